@@ -1,15 +1,15 @@
 """A small synchronous client of the API server, for the commands."""
 
-import http.client
 import json
-import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
+import urllib3
+
 from borealis_local.errors import CommandError
-from borealis_local.state import API_PORT, Identity, State, read_identity
+from borealis_local.state import State, read_identity
 
 Object = dict[str, Any]
 TIMEOUT_S = 10.0
@@ -47,8 +47,11 @@ class Kind:
 class ApiClient:
     """Sends requests to one API server."""
 
-    identity: Identity
-    context: ssl.SSLContext
+    place: str  # which Kubernetes this is, in words that can follow "in"
+    server: str  # URL
+    local: bool  # whether it is local mode, whose Services this machine reaches
+    open_pool: Callable[[], urllib3.PoolManager]
+    credentials: Callable[[], Mapping[str, str]]  # headers; called for each request, because tokens expire
 
     @classmethod
     def of(cls, state: State) -> "ApiClient":
@@ -56,7 +59,13 @@ class ApiClient:
         identity = read_identity(state)
         if identity is None:
             raise CommandError(NOT_UP)
-        return cls(identity=identity, context=ssl.create_default_context(cafile=str(state.tls / "tls.crt")))
+        return cls(
+            place=f"local mode ({state.root})",
+            server=identity.server,
+            local=True,
+            open_pool=lambda: urllib3.PoolManager(ca_certs=str(state.tls / "tls.crt")),
+            credentials=lambda: {"Authorization": f"Bearer {identity.token}"},
+        )
 
     def request(
         self, method: str, path: str, body: object = None, *, kind: str = "application/json", accept: str = ""
@@ -65,21 +74,16 @@ class ApiClient:
 
         CommandError if the server does not answer, RequestFailed if it refuses.
         """
-        headers = {"Authorization": f"Bearer {self.identity.token}", "User-Agent": "borealis"}
+        headers = {**self.credentials(), "User-Agent": "borealis"}
         headers |= {"Content-Type": kind} if body is not None else {}
         headers |= {"Accept": accept or "application/json"}
-        connection = http.client.HTTPSConnection(
-            self.identity.address, API_PORT, timeout=TIMEOUT_S, context=self.context
-        )
+        text = json.dumps(body) if body is not None else None
         try:
-            connection.request(method, path, json.dumps(body) if body is not None else None, headers)
-            response = connection.getresponse()
-            raw = response.read()
-        except (OSError, http.client.HTTPException) as error:
-            raise CommandError(NOT_UP) from error
-        finally:
-            connection.close()
-        return _parsed(response, raw)
+            with self.open_pool() as pool:
+                url = self.server + path
+                return _parsed(pool.request(method, url, body=text, headers=headers, timeout=TIMEOUT_S, retries=False))
+        except (OSError, urllib3.exceptions.HTTPError) as error:
+            raise CommandError(NOT_UP if self.local else f"{self.place} does not answer: {error}") from error
 
     def is_up(self) -> bool:
         """Return whether the server answers."""
@@ -96,13 +100,11 @@ class ApiClient:
         versions = ["v1"]
         groups = self.request("GET", "/apis")["groups"]
         versions += [v["groupVersion"] for g in groups for v in g["versions"]]
-        found = []
-        for version in versions:
-            prefix = "/apis/" if "/" in version else "/api/"
-            for raw in self.request("GET", prefix + version)["resources"]:
-                if "/" not in raw["name"]:
-                    found.append(_kind(version, raw))
-        return found
+        return [kind for version in versions for kind in self._kinds_of(version)]
+
+    def _kinds_of(self, version: str) -> list[Kind]:
+        served = self.find(("/apis/" if "/" in version else "/api/") + version) or {}
+        return [_kind(version, raw) for raw in served.get("resources", ()) if "/" not in raw["name"]]
 
     def find_kind(self, name: str) -> Kind:
         """Return the kind with this name, plural or short name; CommandError lists the kinds if there is none."""
@@ -116,7 +118,7 @@ class ApiClient:
     def apply(self, obj: Mapping[str, Any], namespace: str) -> Object:
         """Apply an object server-side with field manager `borealis`, and return the result."""
         wanted = (obj.get("apiVersion", ""), obj.get("kind", ""))
-        kind = next((k for k in self.kinds() if (k.api_version, k.kind) == wanted), None)
+        kind = next((k for k in self._kinds_of(wanted[0]) if k.kind == wanted[1]), None)
         if kind is None:
             raise CommandError(f'no matches for kind "{wanted[1]}" in version "{wanted[0]}"')
         metadata = obj.get("metadata") or {}
@@ -138,15 +140,15 @@ class ApiClient:
         return list(self.request("GET", path)["items"])
 
 
-def _parsed(response: http.client.HTTPResponse, raw: bytes) -> Any:
-    text = raw.decode(errors="replace")
+def _parsed(response: urllib3.BaseHTTPResponse) -> Any:
+    text = response.data.decode(errors="replace")
     if response.status >= 400:
         try:
             message = json.loads(text)["message"]
         except (ValueError, KeyError):
             message = text or response.reason
         raise RequestFailed(response.status, message)
-    return json.loads(text) if "json" in (response.getheader("Content-Type") or "") else text
+    return json.loads(text) if "json" in response.headers.get("Content-Type", "") else text
 
 
 def _kind(version: str, raw: Mapping[str, Any]) -> Kind:

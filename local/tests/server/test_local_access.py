@@ -3,6 +3,7 @@
 import shutil
 import tempfile
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -26,7 +27,7 @@ def state() -> Iterator[State]:
 def test_only_the_token_opens(state: State) -> None:
     client = ApiClient.of(state)
     assert client.request("GET", "/readyz") == "ok"
-    stranger = ApiClient(identity=new_identity(client.identity.network), context=client.context)
+    stranger = replace(client, credentials=lambda: {"Authorization": f"Bearer {new_identity(1).token}"})
     with pytest.raises(RequestFailed) as refused:
         stranger.request("GET", "/api/v1/secrets")
     assert refused.value.code == 401
