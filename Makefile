@@ -60,10 +60,10 @@ demo: setup  ## a cluster on this machine without Kubernetes: load, a killed wri
 	tools/prepare postgres
 	$(BIN)/python -m borealis_local.demo $(if $(KEEP),--keep)
 
-soak: setup  ## a local cluster under load, with random kills, freezes and power cuts (MINUTES=5 SEED=n REPORT=file)
+soak: setup  ## a local cluster under load, with random kills, freezes and power cuts (MINUTES=5 SEED=n REPORT=file; TRAVEL=1: clones, backtracks)
 	tools/prepare postgres
 	$(BIN)/python -m borealis_local.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
-		$(if $(REPORT),--report $(REPORT))
+		$(if $(REPORT),--report $(REPORT)) $(if $(TRAVEL),--travel)
 
 bench: setup  ## against stock PostgreSQL, slow members, repair, failover; docs/performance.md (2 hours; QUICK=1: 15 minutes)
 	tools/prepare postgres

@@ -18,6 +18,7 @@ import yaml
 from borealis_engine.contract.volume import MEMBERS
 from borealis_local.cli import clusters
 from borealis_local.cli.client import ApiClient
+from borealis_local.cli.creation import create_cluster
 from borealis_local.errors import CommandError
 from borealis_local.soak.processes import find_processes
 from borealis_local.state import State
@@ -59,9 +60,8 @@ class Cluster:
 
     def beside(self, name: str, spec: Mapping[str, object]) -> "Cluster":
         """Create another cluster in the same local mode, and return it at once."""
-        other = replace(self, name=name)
-        self._borealis("local", "apply", "--file", str(other._write(spec)))
-        return other
+        create_cluster(self._client(), "default", name, spec)
+        return replace(self, name=name)
 
     def delete(self) -> None:
         """Delete the cluster, and wait until it is gone. Local mode goes on."""

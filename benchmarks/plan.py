@@ -34,6 +34,7 @@ from benchmarks import (
     stages,
     sustained,
     tpcb,
+    travel,
 )  # fmt: skip
 from benchmarks.cluster import Cluster
 from benchmarks.gray import Commits
@@ -44,7 +45,7 @@ from benchmarks.tpcb import BOREALIS, Say, Target
 FIRST_PORT: Final = 25390  # below the range of ports that systems use for outgoing connections
 PARTS: Final = (
     "tpcb", "copy", "gray", "repair", "stages", "cluster", "sustained", "lag", "pages", "attach", "hydrated",
-    "backup", "history", "capture",
+    "backup", "travel", "history", "capture",
 )  # fmt: skip
 ROOMY: Final[Mapping[str, object]] = {"size": "50Gi"}
 _AGAINST_STOCK: Final = frozenset(("tpcb", "copy"))
@@ -82,6 +83,7 @@ class Size:
     capture_scale: int  # of pgbench's tables, 15 MB each
     capture_mb: tuple[float, ...]  # of changed pages before an image
     capture_s: float  # of TPC-B before the last one
+    travel_gb: tuple[float, ...]
     clients: tuple[int, ...] = (1, 4, 16, 64)
 
 
@@ -90,14 +92,14 @@ FULL: Final = Size(
     probes=500, lag_s=10, commits=3000, long_scale=100, long_rounds=2, long_s=60,
     pages_rounds=3, pages_s=100, backup_s=20, restore_gb=(0.1, 1),
     attach_gb=(0.1, 1, 4), attach_history_gb=10, history_gb=20,
-    capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60,
+    capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8),
 )  # fmt: skip
 QUICK: Final = Size(
     scale=5, rounds=2, seconds=1, warm_s=2, copy_mb=100, gray_s=1, repairs=1, repair_mb=100, repair_s=1, kills=2,
     probes=100, lag_s=3, commits=300, long_scale=5, long_rounds=2, long_s=4, clients=(1, 16, 64),
     pages_rounds=1, pages_s=10, backup_s=3, restore_gb=(0.1,),
     attach_gb=(0.1,), attach_history_gb=0.5, history_gb=1,
-    capture_scale=10, capture_mb=(1, 10), capture_s=5,
+    capture_scale=10, capture_mb=(1, 10), capture_s=5, travel_gb=(0.1,),
 )  # fmt: skip
 
 
@@ -133,6 +135,8 @@ class Plan:
             found |= self._hydrated()
         if "backup" in parts:
             found |= self._backup()
+        if "travel" in parts:
+            found |= self._travel()
         if "history" in parts:
             found |= self._history()
         if "capture" in parts:
@@ -267,6 +271,19 @@ class Plan:
         with self._stock("nofsync", {"shared_buffers": hydrated.BUFFERS}) as stock:
             found = hydrated.measure(bench, stock, rounds=size.rounds, seconds=size.seconds, say=self.say)
             return hydrated.summarise(asyncio.run(found))
+
+    def _travel(self) -> dict[str, float]:
+        bench, found = PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch), dict[str, float]()
+        self.say("Snapshots, clones and backtracks, beside pg_basebackup")
+        for gigabytes in self.size.travel_gb:
+            with (
+                self._running("travel", readers=0, parameters={}) as cluster,
+                self._stock("fsync", settings.ask(cluster.database), checkpoints={}) as stock,
+            ):
+                travel.load(bench, cluster, stock, gigabytes=gigabytes)
+                rounds = min(self.size.rounds, travel.ROUNDS)
+                found |= travel.measure(bench, cluster, stock, gigabytes=gigabytes, rounds=rounds, say=self.say)
+        return found
 
     def _history(self) -> dict[str, float]:
         size, bench = self.size, PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch)

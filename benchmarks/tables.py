@@ -71,6 +71,17 @@ READERS: Final = {
     "attach.writing_s": "new reader while pgbench writes, s",
     "attach.native.writing_s": "pg_basebackup and start meanwhile, s",
 }
+TRAVELS: Final = {
+    "backtrack_s": "backtrack, s",
+    "clone_s": "clone, s",
+    "snapshot.restore_s": "new cluster from a Snapshot, s",
+    "pitr_s": "as of a time, s",
+    "travel.native_s": "pg_basebackup and start, s",
+    "snapshot_s": "taking a Snapshot, s",
+    "source.stored_mb": "the source stores, MB",
+    "snapshot.stored_mb": "a Snapshot adds",
+    "clone.stored_mb": "a clone, after 1 % has changed",
+}
 RESTORES: Final = {
     "restore_s": "a new cluster from a backup, s",
     "restore.native_s": "pg_basebackup and start of a standby, s",
@@ -227,5 +238,5 @@ def _ratio(results: Results, key: str) -> str:
 
 OF_RESULTS: Final[tuple[Callable[[Results], str], ...]] = (
     rates("tpcb", "TPC-B"), rates("simple", "simple update"), latencies, processor, copy, sustained,
-    lags, by_size(READERS), by_size(READING), by_size(RESTORES), others,
+    lags, by_size(READERS), by_size(READING), by_size(TRAVELS), by_size(RESTORES), others,
 )  # fmt: skip

@@ -252,14 +252,30 @@ spec:
                   minimum: 1
                   maximum: 35
                   default: 7
+                backtrackWindow:
+                  description: >-
+                    Hours for which the volume keeps what a Backtrack, or a clone of an earlier time, needs. 0 or left out: no
+                    backtrack. On nearly full disks the window shrinks; status.volume.earliestRestorableTime says how far it reaches.
+                  type: integer
+                  format: int32
+                  minimum: 0
+                  maximum: 72
                 source:
                   description: >-
                     What the cluster begins with instead of an empty database: the content of another one, from its namespace
-                    or from a backup. That is copied once, and neither cluster needs the other afterwards.
+                    or from a backup. A clone of a cluster or Snapshot serves before it has the pages; status.source says
+                    whether it still needs its source.
                   type: object
                   x-kubernetes-validations:
-                    - rule: "self == oldSelf"
+                    - rule: >-
+                        has(self.cluster) == has(oldSelf.cluster) && (!has(self.cluster) || self.cluster == oldSelf.cluster) &&
+                        has(self.snapshot) == has(oldSelf.snapshot) && (!has(self.snapshot) || self.snapshot == oldSelf.snapshot) &&
+                        has(self.backup) == has(oldSelf.backup) && (!has(self.backup) || self.backup == oldSelf.backup) &&
+                        has(self.lsn) == has(oldSelf.lsn) && (!has(self.lsn) || self.lsn == oldSelf.lsn) &&
+                        has(self.time) == has(oldSelf.time) && (!has(self.time) || self.time == oldSelf.time)
                       message: "spec.source: cannot change; make another DBCluster"
+                    - rule: "!(has(self.backup) && has(self.mode) && self.mode == 'copyOnWrite')"
+                      message: "spec.source.mode: a backup is always copied; leave it out"
                     - rule: "[has(self.cluster), has(self.snapshot), has(self.backup)].exists_one(given, given)"
                       message: "spec.source: must name one of cluster, snapshot and backup; leave out the others"
                     - rule: "!(has(self.lsn) && has(self.time)) && !(has(self.snapshot) && (has(self.lsn) || has(self.time)))"
@@ -307,11 +323,21 @@ spec:
                     lsn:
                       description: Position in the cluster's log, such as 0/16B3748.
                       type: string
+                      maxLength: 17
                       pattern: "^[0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8}$"
                     time:
-                      description: The last commit at or before this time is the last one that is copied.
+                      description: >-
+                        The last commit at or before this time is the last one that is copied. RFC 3339, or a span before the
+                        creation of this DBCluster, such as -5m.
                       type: string
-                      format: date-time
+                      maxLength: 40
+                      pattern: "^(-[1-9][0-9]{0,4}[smh]|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[-+][0-9]{2}:[0-9]{2}))$"
+                    mode:
+                      description: >-
+                        copy (default) copies the source's pages in the background, and is independent then. copyOnWrite stores
+                        only what changes, and the source cannot be deleted meanwhile. It can be changed to copy.
+                      type: string
+                      enum: [copy, copyOnWrite]
                 masterUsername:
                   description: Name of the master user, who owns the databases but is no superuser.
                   type: string
@@ -712,6 +738,41 @@ spec:
                       description: Parts of images that storage nodes still fetch from each other.
                       type: integer
                       format: int64
+                    earliestRestorableTime:
+                      description: With spec.backtrackWindow, the earliest time that a Backtrack or a clone can name.
+                      type: string
+                      format: date-time
+                    latestRestorableTime:
+                      description: When that was read. The volume always reaches up to the last commit.
+                      type: string
+                      format: date-time
+                    borrowed:
+                      description: Of a clone, the pages that lie on its source alone.
+                      type: string
+                source:
+                  description: What a clone needs of its source.
+                  type: object
+                  properties:
+                    cluster:
+                      description: Name of the DBCluster whose volume it began with.
+                      type: string
+                    state:
+                      description: restoring, copying, sharing (copyOnWrite) or independent.
+                      type: string
+                    images:
+                      description: Images of the pages that the source keeps for it.
+                      type: array
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: Name of an image.
+                        type: string
+                clones:
+                  description: DBClusters that read this one's pages. Its deletion waits for them.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: Name of a DBCluster.
+                    type: string
                 durableLsn:
                   description: Position in the log up to which all is durable; refreshed once a minute.
                   type: string
@@ -766,7 +827,7 @@ spec:
                 conditions:
                   description: >-
                     Ready, WriterAvailable, StorageHealthy, StorageSpace, LogTrimmed, ThreeZones, PodsRunning, ParametersApplied,
-                    InstancesUpToDate, MasterUserSecretReady, Reconciled; AutoscalingActive with spec.readerAutoscaling; SnapshotsExist while
+                    InstancesUpToDate, MasterUserSecretReady, Reconciled; AutoscalingActive with spec.readerAutoscaling; SnapshotsExist and ClonesExist while
                     a deletion waits for Snapshots; ExtensionsReady with spec.extensions; BackupReady with spec.backup; StorageReplacement while a
                     storage node is being replaced.
                   type: array

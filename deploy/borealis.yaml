@@ -5,6 +5,142 @@ kind: Namespace
 metadata:
   name: borealis-system
 ---
+# Source: borealis/crds/backtracks.borealis.dev.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: backtracks.borealis.dev
+spec:
+  group: borealis.dev
+  scope: Namespaced
+  names:
+    kind: Backtrack
+    listKind: BacktrackList
+    plural: backtracks
+    singular: backtrack
+    categories: [borealis]
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - {name: Cluster, type: string, jsonPath: .spec.clusterName}
+        - {name: Status, type: string, jsonPath: .status.status}
+        - {name: Point, type: string, jsonPath: .status.point}
+        - {name: Message, type: string, jsonPath: '.status.conditions[?(@.type=="Complete")].message', priority: 1}
+        - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+      schema:
+        openAPIV3Schema:
+          description: >-
+            Takes a running DBCluster back to an earlier point, in place. Clients see a failover. It happens once, also if the
+            object is deleted and applied again, and another Backtrack can undo it within the cluster's spec.backtrackWindow.
+          type: object
+          required: [spec]
+          properties:
+            apiVersion:
+              description: Version of this schema.
+              type: string
+            kind:
+              description: Always Backtrack.
+              type: string
+            metadata:
+              type: object
+            spec:
+              description: The cluster, and the point.
+              type: object
+              required: [clusterName]
+              x-kubernetes-validations:
+                - rule: "self == oldSelf"
+                  message: "spec: cannot change; make another Backtrack"
+                - rule: "[has(self.time), has(self.lsn), has(self.snapshot), has(self.undo)].exists_one(given, given)"
+                  message: "spec: must name one of time, lsn, snapshot and undo; leave out the others"
+              properties:
+                clusterName:
+                  description: Name of the DBCluster, in the same namespace.
+                  type: string
+                  maxLength: 45
+                  pattern: "^[a-z]([-a-z0-9]*[a-z0-9])?$"
+                time:
+                  description: >-
+                    The last commit at or before this time is the last one that stays. RFC 3339, or a span before the creation
+                    of this Backtrack, such as -5m.
+                  type: string
+                  maxLength: 40
+                  pattern: "^(-[1-9][0-9]{0,4}[smh]|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[-+][0-9]{2}:[0-9]{2}))$"
+                lsn:
+                  description: Position in the cluster's log, such as 0/16B3748.
+                  type: string
+                  maxLength: 17
+                  pattern: "^[0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8}$"
+                snapshot:
+                  description: Name of a Snapshot of the cluster.
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+                undo:
+                  description: Name of a completed Backtrack. The database becomes what it was just before that one.
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+            status:
+              description: State of the Backtrack.
+              type: object
+              properties:
+                status:
+                  description: pending, applying, completed, or failed. One that has failed has changed nothing.
+                  type: string
+                point:
+                  description: The time or position that the spec names.
+                  type: string
+                epoch:
+                  description: Epoch of the first writer that was asked.
+                  type: integer
+                  format: int64
+                leftLsn:
+                  description: End of the log that was left behind. A Backtrack or a clone can name it.
+                  type: string
+                leftTime:
+                  description: When it was left.
+                  type: string
+                  format: date-time
+                conditions:
+                  description: Complete. Its message says how far it is, or why it has failed.
+                  type: array
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [type]
+                  items:
+                    description: One condition.
+                    type: object
+                    required: [type, status, reason, message, lastTransitionTime]
+                    properties:
+                      type:
+                        description: Name of the condition.
+                        type: string
+                        maxLength: 316
+                      status:
+                        description: "True, False or Unknown."
+                        type: string
+                        enum: ["True", "False", "Unknown"]
+                      reason:
+                        description: Why, in one word for programs.
+                        type: string
+                        maxLength: 1024
+                      message:
+                        description: Why, in words for people.
+                        type: string
+                        maxLength: 32768
+                      observedGeneration:
+                        description: Generation of the spec that the condition describes.
+                        type: integer
+                        format: int64
+                      lastTransitionTime:
+                        description: When the status last changed.
+                        type: string
+                        format: date-time
+
+---
 # Source: borealis/crds/dbclusters.borealis.dev.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -260,14 +396,30 @@ spec:
                   minimum: 1
                   maximum: 35
                   default: 7
+                backtrackWindow:
+                  description: >-
+                    Hours for which the volume keeps what a Backtrack, or a clone of an earlier time, needs. 0 or left out: no
+                    backtrack. On nearly full disks the window shrinks; status.volume.earliestRestorableTime says how far it reaches.
+                  type: integer
+                  format: int32
+                  minimum: 0
+                  maximum: 72
                 source:
                   description: >-
                     What the cluster begins with instead of an empty database: the content of another one, from its namespace
-                    or from a backup. That is copied once, and neither cluster needs the other afterwards.
+                    or from a backup. A clone of a cluster or Snapshot serves before it has the pages; status.source says
+                    whether it still needs its source.
                   type: object
                   x-kubernetes-validations:
-                    - rule: "self == oldSelf"
+                    - rule: >-
+                        has(self.cluster) == has(oldSelf.cluster) && (!has(self.cluster) || self.cluster == oldSelf.cluster) &&
+                        has(self.snapshot) == has(oldSelf.snapshot) && (!has(self.snapshot) || self.snapshot == oldSelf.snapshot) &&
+                        has(self.backup) == has(oldSelf.backup) && (!has(self.backup) || self.backup == oldSelf.backup) &&
+                        has(self.lsn) == has(oldSelf.lsn) && (!has(self.lsn) || self.lsn == oldSelf.lsn) &&
+                        has(self.time) == has(oldSelf.time) && (!has(self.time) || self.time == oldSelf.time)
                       message: "spec.source: cannot change; make another DBCluster"
+                    - rule: "!(has(self.backup) && has(self.mode) && self.mode == 'copyOnWrite')"
+                      message: "spec.source.mode: a backup is always copied; leave it out"
                     - rule: "[has(self.cluster), has(self.snapshot), has(self.backup)].exists_one(given, given)"
                       message: "spec.source: must name one of cluster, snapshot and backup; leave out the others"
                     - rule: "!(has(self.lsn) && has(self.time)) && !(has(self.snapshot) && (has(self.lsn) || has(self.time)))"
@@ -315,11 +467,21 @@ spec:
                     lsn:
                       description: Position in the cluster's log, such as 0/16B3748.
                       type: string
+                      maxLength: 17
                       pattern: "^[0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8}$"
                     time:
-                      description: The last commit at or before this time is the last one that is copied.
+                      description: >-
+                        The last commit at or before this time is the last one that is copied. RFC 3339, or a span before the
+                        creation of this DBCluster, such as -5m.
                       type: string
-                      format: date-time
+                      maxLength: 40
+                      pattern: "^(-[1-9][0-9]{0,4}[smh]|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[-+][0-9]{2}:[0-9]{2}))$"
+                    mode:
+                      description: >-
+                        copy (default) copies the source's pages in the background, and is independent then. copyOnWrite stores
+                        only what changes, and the source cannot be deleted meanwhile. It can be changed to copy.
+                      type: string
+                      enum: [copy, copyOnWrite]
                 masterUsername:
                   description: Name of the master user, who owns the databases but is no superuser.
                   type: string
@@ -720,6 +882,41 @@ spec:
                       description: Parts of images that storage nodes still fetch from each other.
                       type: integer
                       format: int64
+                    earliestRestorableTime:
+                      description: With spec.backtrackWindow, the earliest time that a Backtrack or a clone can name.
+                      type: string
+                      format: date-time
+                    latestRestorableTime:
+                      description: When that was read. The volume always reaches up to the last commit.
+                      type: string
+                      format: date-time
+                    borrowed:
+                      description: Of a clone, the pages that lie on its source alone.
+                      type: string
+                source:
+                  description: What a clone needs of its source.
+                  type: object
+                  properties:
+                    cluster:
+                      description: Name of the DBCluster whose volume it began with.
+                      type: string
+                    state:
+                      description: restoring, copying, sharing (copyOnWrite) or independent.
+                      type: string
+                    images:
+                      description: Images of the pages that the source keeps for it.
+                      type: array
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: Name of an image.
+                        type: string
+                clones:
+                  description: DBClusters that read this one's pages. Its deletion waits for them.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: Name of a DBCluster.
+                    type: string
                 durableLsn:
                   description: Position in the log up to which all is durable; refreshed once a minute.
                   type: string
@@ -774,7 +971,7 @@ spec:
                 conditions:
                   description: >-
                     Ready, WriterAvailable, StorageHealthy, StorageSpace, LogTrimmed, ThreeZones, PodsRunning, ParametersApplied,
-                    InstancesUpToDate, MasterUserSecretReady, Reconciled; AutoscalingActive with spec.readerAutoscaling; SnapshotsExist while
+                    InstancesUpToDate, MasterUserSecretReady, Reconciled; AutoscalingActive with spec.readerAutoscaling; SnapshotsExist and ClonesExist while
                     a deletion waits for Snapshots; ExtensionsReady with spec.extensions; BackupReady with spec.backup; StorageReplacement while a
                     storage node is being replaced.
                   type: array
@@ -1153,7 +1350,10 @@ rules:
     resources: [snapshots]
     verbs: [get, list, watch]
   - apiGroups: [borealis.dev]
-    resources: [dbclusters/status, dbinstances/status, snapshots/status]
+    resources: [backtracks]
+    verbs: [list, watch]
+  - apiGroups: [borealis.dev]
+    resources: [dbclusters/status, dbinstances/status, snapshots/status, backtracks/status]
     verbs: [patch]
   - apiGroups: [borealis.dev]
     resources: [dbclusters/finalizers]   # needed by some admission plugins to set owner references with blockOwnerDeletion

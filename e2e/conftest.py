@@ -34,6 +34,7 @@ THEMES = (
     "damage",
     "growth",
     "backup",
+    "time_travel",
     "gray",
     "strangers",
     "statements",

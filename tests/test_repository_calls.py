@@ -32,6 +32,7 @@ async def test_rights_are_those_of_the_requests(tmp_path: Path, monkeypatch: pyt
         await disturb(play)
         await snapshot(play)
         await restore(play)
+        await backtrack(play)
         await admit_clients(play)
         await delete(play)
         renewal = ("coordination.k8s.io", "leases", "update")
@@ -103,6 +104,11 @@ async def restore(play: RunningOperator) -> None:
     await play.until(lambda: play.api.find("ConfigMap", "copy-volume"), "the copy does not begin")
     play.api.remove("DBCluster", "copy", api=OWN)
     await play.until(lambda: play.api.find("DBCluster", "copy", api=OWN) is None, "the copy is not deleted")
+
+
+async def backtrack(play: RunningOperator) -> None:
+    play.api.make("Backtrack", "oops", api=OWN, spec={"clusterName": "orders", "snapshot": "before"})
+    await play.until(lambda: (play.api.find("Backtrack", "oops", api=OWN) or {}).get("status"), "it gets no answer")
 
 
 async def admit_clients(play: RunningOperator) -> None:

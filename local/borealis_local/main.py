@@ -2,7 +2,7 @@
 
 import typer
 
-from borealis_local.cli import commands, kill, objects, sql
+from borealis_local.cli import commands, kill, objects, sql, time_travel
 from borealis_local.ledger import app as ledger
 
 app = typer.Typer(
@@ -35,6 +35,8 @@ for command in (
     local.command()(command)
 local.command("exec")(objects.execute)
 local.add_typer(kill.app, name="kill")
+app.command()(time_travel.backtrack)
+app.command()(time_travel.clone)
 app.add_typer(local, name="local")
 app.add_typer(ledger, name="ledger")
 

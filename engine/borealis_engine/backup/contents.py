@@ -13,7 +13,7 @@ from typing import Final
 
 from borealis_engine.backup.object_store import ObjectMissing, ObjectStore
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.core.history import epoch_of
+from borealis_engine.core.history import backtracks, branch_start, epoch_of
 from borealis_engine.core.messages import History
 from borealis_engine.proto.backup import (
     BLOBS,
@@ -69,10 +69,11 @@ class Mark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restorable:
-    """An image with the log that follows it without a gap."""
+    """An image with the log that follows it without a gap or a backtrack."""
 
     image: BackupImage
     end: Lsn  # of the log
+    left_at: float = 0.0  # when a backtrack left the branch that ends there, in seconds since 1970; 0 if none did
 
 
 class Contents:
@@ -84,9 +85,10 @@ class Contents:
         self.images: dict[str, BackupImage] = {}  # by the names of their objects, the oldest first
         self.spans: set[LogSpan] = set()
         self.epochs: set[int] = set()  # of which there is a history
+        self._history: History = ()  # the newest one
         self._last = NOTHING  # the stretch of log without a gap that ends at `end`
         # The earliest time that can be restored with all that followed up to `end`, in seconds since 1970.
-        # 0 if there is none: after a gap, until an image is there
+        # 0 if there is none: after a gap or a backtrack, until an image is there
         self.earliest = 0.0
         self._mark = ""  # the last one that was written
 
@@ -103,7 +105,7 @@ class Contents:
     async def read(self) -> None:
         """Read the listings, and the description of each image that is not known yet."""
         known, old = frozenset(self.spans), frozenset(self.epochs)
-        images, spans, epochs = await asyncio.gather(*(self._list(each) for each in (IMAGES, LOG, HISTORIES)))
+        images, spans = await asyncio.gather(self._list(IMAGES), self._list(LOG))
         new = [name for name in images if name not in self.images]
         slots = asyncio.Semaphore(READS)
 
@@ -119,7 +121,10 @@ class Contents:
         if len(stretches) > 1:  # a long listing takes several requests, and parts may be merged in between
             self.spans |= set(await self.list_log())
             stretches = join_spans(self.spans)
+        epochs = await self._list(HISTORIES)  # last: a history is written before its log
         self.epochs = {int(name.rpartition("/")[2], 16) for name in epochs} | (self.epochs - old)
+        if max(self.epochs, default=0) > epoch_of(self._history):
+            self._history = max(await self.history(), self._history, key=epoch_of)
         self._last = stretches[-1] if stretches else NOTHING
         self._find_earliest()
 
@@ -135,6 +140,8 @@ class Contents:
         """Write the epochs of the log."""
         await self.store.put(f"{self.folder}{history_name(epoch_of(history))}", render_history(history))
         self.epochs.add(epoch_of(history))
+        self._history = max(history, self._history, key=epoch_of)
+        self._find_earliest()
 
     async def put_log(self, span: LogSpan, part: bytes) -> None:
         """Write a part of the log."""
@@ -207,27 +214,34 @@ class Contents:
     def find_restorable(self) -> list[Restorable]:
         """Return all images whose log reaches the point where they are consistent, the oldest first."""
         stretches, found = join_spans(self.spans), list[Restorable]()
+        left = [(entry.start, entry.backtrack.at) for entry in backtracks(self._history) if entry.backtrack]
         for image in self.images.values():
             index = bisect_right(stretches, image.log_start, key=lambda stretch: stretch.start) - 1
             if index >= 0 and stretches[index].end >= image.end:
-                found.append(Restorable(image=image, end=stretches[index].end))
+                last = stretches[index].end
+                end, at = next((each for each in left if image.end <= each[0] <= last), (last, 0.0))
+                found.append(Restorable(image=image, end=end, left_at=at))
         return found
 
     def find_log(self, found: Restorable) -> Sequence[LogSpan]:
         """Return the parts of the log that follow an image."""
-        return chain(self.spans, found.image.log_start)
+        return [span for span in chain(self.spans, found.image.log_start) if span.start < found.end]
 
     def _find_earliest(self) -> None:
         """Find the first image that the log up to `end` makes whole."""
         log, images = self._last, self.images.values()
-        whole = (image.made_at for image in images if log.start <= image.log_start and image.end <= log.end)
-        self.earliest = min(whole, default=0.0)
+        whole = [image for image in images if log.start <= image.log_start and image.end <= log.end]
+        branch = branch_start(self._history)
+        reached = not branch or any(image.end > branch for image in whole)
+        self.earliest = min((image.made_at for image in whole), default=0.0) if reached else 0.0
 
     async def find_completion(self, found: Restorable) -> float:
         """Return the time from before which all commits are in the log after an image, in seconds since 1970.
 
         It is no later than when that was written, by the store's clock: that of a maker may be ahead.
         """
+        if found.left_at:
+            return found.left_at
         marked = await self._read_mark(found)
         for span in reversed(self.find_log(found)):
             _, _, complete_at = parse_log(await self.store.get(self.folder + span.name))

@@ -16,7 +16,8 @@ from borealis_engine.backup.expiry import expire
 from borealis_engine.backup.object_store import ObjectInfo
 from borealis_engine.client.images import ImageClient, repeat
 from borealis_engine.client.log_source import NearestLogSource
-from borealis_engine.contract.volume import Epoch
+from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.core.history import branch_start
 from borealis_engine.core.messages import History
 from borealis_engine.postgres.image import open_image
 from borealis_engine.postgres.image_choice import ImageChoice, newest_usable
@@ -59,6 +60,7 @@ class ImageCopier:
         """
         try:
             while True:
+                branch = branch_start(history())
                 image, self._chosen = self._chosen or await self._find_due(history()), None
                 if image is not None:
                     await self._copy_held(image)
@@ -66,9 +68,15 @@ class ImageCopier:
                     await expire(self._contents, days=self._days)
                     self._tidied_at = time.monotonic()
                 on_done()
-                await asyncio.sleep(LOOK_S)
+                await self._rest(history, branch)
         finally:
             self._choice.release()
+
+    async def _rest(self, history: Callable[[], History], branch: Lsn) -> None:
+        """Wait for LOOK_S, or for a backtrack: no later commit can be restored before its image is in the store."""
+        until = time.monotonic() + LOOK_S
+        while time.monotonic() < until and branch_start(history()) == branch:  # noqa: ASYNC110
+            await asyncio.sleep(min(LOOK_S, 0.5))
 
     async def _initial_image(self, digest: str) -> Image:
         return open_image(await self._source.image(digest), digest)
@@ -78,6 +86,8 @@ class ImageCopier:
         newest = newest_usable((await self._images.list_images()).values(), history)
         last = next(reversed(self._contents.images.values()), None)
         if not self._contents.earliest and (newest is None or newest.redo >= self._contents.start):
+            return await self._choice.choose(history, set())
+        if last is not None and 0 < last.end <= branch_start(history):
             return await self._choice.choose(history, set())
         if newest is None or last is None or newest.redo < last.log_start + last.segment_size:
             return None

@@ -104,6 +104,8 @@ class BackupLog:
 class BackupOrigin:
     """The backup of a cluster, which may be gone."""
 
+    shares_blobs = False  # nothing keeps a backup from expiring, so all pages are copied
+
     def __init__(self, point: Point, place: BackupPlace, secret: Path | None, *, own: str, zone: str) -> None:
         """`own` is the uid of the new cluster, which may make a backup in the same place."""
         self.point = point
@@ -146,6 +148,7 @@ class BackupOrigin:
             found = [each for each in found if each.image.made_at <= at.timestamp()]
             if found and at.timestamp() > await contents.find_completion(found[-1]):
                 return None
+            found = [each for each in found if each.end == found[-1].end]  # older ones end before the time
         else:
             found = [each for each in found if each.end == contents.end]
         blobs = await contents.list_blobs()

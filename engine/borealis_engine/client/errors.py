@@ -24,6 +24,7 @@ class Cause(StrEnum):
     SERVER_DIED = "server-died"  # the database ended, or closed the log writer's stream
     UNACKNOWLEDGED = "unacknowledged-commit"  # became visible without a quorum
     NO_ROOM = "no-room"  # the storage nodes have no room for the log that the database wrote
+    BACKTRACK = "backtrack"  # the database goes back to an earlier point
     OTHER = "other"
 
 

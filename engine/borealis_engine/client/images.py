@@ -1,22 +1,26 @@
 """The images of the volume, for instances and storage nodes: which there are, their pieces, and how one is published.
 
 Any node may fail, hang or lie. Invariant: what is handed out has the checksum that was asked for, and one bad node
-never stops a reader while another one has the blob.
+never stops a reader while another one has the blob. What a clone lacks is read from its origins.
 """
 
 import asyncio
 import hashlib
 import logging
+import tempfile
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import IO, Final, TypeAlias, TypeVar
 
 from crc32c import crc32c
 
-from borealis_engine.client.connections import Connections, Volume
+from borealis_engine.client.connections import Connections
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.client.hedging import Hearing, ask_in_turn
+from borealis_engine.client.members import Members
 from borealis_engine.client.page_requests import get_blob, list_images, verify_blob
 from borealis_engine.client.publication import Publication
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
@@ -27,6 +31,7 @@ from borealis_engine.transport.errors import Disconnected, NetError, RequestRefu
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
+Ask: TypeAlias = Callable[["ImageClient", Member, Hearing], Awaitable[T]]  # asks a node of a volume
 
 LIST_S: Final = 1.0  # for all lists together
 ALL: Final = 7  # members, while one of the six is replaced
@@ -39,9 +44,11 @@ PAUSE_S: Final = 0.3  # between two rounds over all nodes
 class ImageClient:
     """Reads and publishes images from one process; for its event loop alone."""
 
-    def __init__(self, volume: Volume, *, zone: str) -> None:
+    def __init__(self, volume: Members, *, zone: str) -> None:
         """`zone` is the own one, whose nodes are asked first."""
-        self._zone = zone
+        self._volume, self._zone = volume, zone
+        self._origin: ImageClient | None = ImageClient(volume.origins[0], zone=zone) if volume.origins else None
+        self._borrowed: set[str] = set()  # blobs that the origin gave last time, which is then asked first
         self._connections = Connections(volume)
         self._slots = asyncio.Semaphore(READS)
         self._orders: tuple[VolumeConfig, dict[str, list[Member]]] = (volume.config, {})  # see `_sources`
@@ -62,10 +69,10 @@ class ImageClient:
     async def read(self, piece: Piece) -> bytes:
         """Return the bytes of a piece, whose checksum was right. BlobUnavailable if no node gives it in time."""
 
-        async def ask(member: Member, hearing: Hearing) -> bytes:
-            data = await self._get(member, GetBlob(blob=piece.blob, offset=piece.offset, size=piece.size), hearing)
+        async def ask(volume: ImageClient, member: Member, hearing: Hearing) -> bytes:
+            data = await volume._get(member, GetBlob(blob=piece.blob, offset=piece.offset, size=piece.size), hearing)
             if crc32c(data) != piece.crc:
-                self._have_checked(member, piece.blob)
+                volume._have_checked(member, piece.blob)
                 raise Disconnected(f"{member.name} sent a damaged piece of blob {piece.blob}")
             return data
 
@@ -74,11 +81,33 @@ class ImageClient:
     async def read_blob(self, name: str) -> bytes:
         """Return a whole blob, whose digest was right. BlobUnavailable if no node gives it in time."""
 
-        async def ask(member: Member, hearing: Hearing) -> bytes:
-            data = await self._get(member, GetBlob(blob=name), hearing)
+        async def ask(volume: ImageClient, member: Member, hearing: Hearing) -> bytes:
+            data = await volume._get(member, GetBlob(blob=name), hearing)
             if hashlib.sha256(data).hexdigest() != name:
                 raise Disconnected(f"{member.name} sent something else for blob {name}")
             return data
+
+        return await self._ask(name, ask)
+
+    async def download(self, name: str, folder: Path) -> IO[bytes]:
+        """Do what `read_blob` does, but into a nameless file in `folder`, which the caller closes."""
+
+        async def ask(volume: ImageClient, member: Member, hearing: Hearing) -> IO[bytes]:
+            with ExitStack() as failure:
+                file, digest = failure.enter_context(tempfile.TemporaryFile(dir=folder)), hashlib.sha256()
+
+                async def take(piece: BlobData) -> None:
+                    hearing.note()
+                    digest.update(piece.data)
+                    await asyncio.to_thread(file.write, piece.data)
+
+                async with volume._connections.conversation(member) as conversation:
+                    await get_blob(conversation, GetBlob(blob=name), take)
+                if digest.hexdigest() != name:
+                    raise Disconnected(f"{member.name} sent something else for blob {name}")
+                file.flush()
+                failure.pop_all()
+            return file
 
         return await self._ask(name, ask)
 
@@ -107,31 +136,31 @@ class ImageClient:
         """
         return await Publication(self._connections, manifest, blobs, away=self._away).run()
 
+    async def upload(self, manifest: bytes, blobs: Mapping[str, Path]) -> None:
+        """Do the slow part of `publish`. The image never counts, and its blobs stay for some minutes."""
+        await Publication(self._connections, manifest, blobs, away=self._away).upload()
+
     async def aclose(self) -> None:
         """Drop all connections."""
+        if self._origin is not None:
+            await self._origin.aclose()
         checks = list(self._checks.values())
         for check in checks:
             check.cancel()
         await asyncio.gather(*checks, return_exceptions=True)
         self._connections.close()
 
-    async def _ask(self, blob: str, ask: Callable[[Member, Hearing], Awaitable[T]]) -> T:
+    async def _ask(self, blob: str, ask: Ask[T]) -> T:
         """Wait for a slot, and return the first good answer."""
         async with self._slots:
             return await self._ask_all(blob, ask)
 
-    async def _ask_all(self, blob: str, ask: Callable[[Member, Hearing], Awaitable[T]]) -> T:
+    async def _ask_all(self, blob: str, ask: Ask[T]) -> T:
         """Ask all nodes, and again for PATIENCE_S if one may still have the blob."""
         until = time.monotonic() + PATIENCE_S
         while True:
             errors: dict[str, NetError] = {}
-
-            def failed(member: Member, error: NetError, errors: dict[str, NetError] = errors) -> None:
-                errors[member.name] = error
-                if not isinstance(error, RequestRefused):
-                    self._connections.note_failure(member)
-
-            answer = await ask_in_turn(self._sources(blob), ask, failed)
+            answer = await self._ask_round(blob, ask, errors)
             if answer is not None:
                 return answer
             absent = all(map(_is_absence, errors.values()))
@@ -140,6 +169,28 @@ class ImageClient:
                 kind = BlobAbsent if absent else BlobUnavailable
                 raise kind(f"no storage node gives blob {blob}: {reasons or 'there is none'}")
             await asyncio.sleep(PAUSE_S)
+
+    async def _ask_round(self, blob: str, ask: Ask[T], errors: dict[str, NetError]) -> T | None:
+        """Ask each node of this volume and of its origins once. `errors` gets the failures by the nodes' names."""
+
+        def failed(member: Member, error: NetError) -> None:
+            errors[member.name] = error
+            if not isinstance(error, RequestRefused):
+                self._connections.note_failure(member)
+
+        async def here() -> T | None:
+            return await ask_in_turn(self._sources(blob), partial(ask, self), failed)
+
+        if self._origin is None or not self._volume.origins:
+            return await here()
+        borrowed = blob in self._borrowed
+        if not borrowed and (answer := await here()) is not None:
+            return answer
+        if (answer := await self._origin._ask_round(blob, ask, errors)) is not None:
+            self._borrowed.add(blob)
+            return answer
+        self._borrowed.discard(blob)
+        return await here() if borrowed else None
 
     async def _get(self, member: Member, request: GetBlob, hearing: Hearing) -> bytes:
         pieces: list[bytes] = []

@@ -23,7 +23,7 @@ from borealis_engine.core import effects as fx
 from borealis_engine.core.drain import Drain
 from borealis_engine.core.fault_detection import MemberHealth
 from borealis_engine.core.journal import NOBODY
-from borealis_engine.core.messages import Append, Envelope
+from borealis_engine.core.messages import Append, BacktrackMark, Envelope
 from borealis_engine.core.proposer import Proposer
 from borealis_engine.core.retention import Retention
 from borealis_engine.proto.image import Image
@@ -70,13 +70,21 @@ class Leadership(LeadershipState):
 
     def __init__(
         self, *, config: VolumeConfig, tls: Tls, lease: float, segment_size: int,
-        make_image: Callable[[], Awaitable[Image]], known: Epoch = NOBODY,
+        make_image: Callable[[], Awaitable[Image]], known: Epoch = NOBODY, backtrack: BacktrackMark | None = None,
     ) -> None:  # fmt: skip
         self._loop = asyncio.get_running_loop()
         identity = secrets.token_hex(8)
         self._members = Members(tls=tls, identity=identity, config=config, listener=self)
         scan = partial(find_end, segment_size=segment_size)
-        self._core = Proposer(config=config, owner=identity, lease=lease, scan=scan, now=self._loop.time(), known=known)
+        self._core = Proposer(
+            config=config,
+            owner=identity,
+            lease=lease,
+            scan=scan,
+            now=self._loop.time(),
+            known=known,
+            backtrack=backtrack,
+        )
         self._drain = Drain(self._core.effects, self._carry_out)
         self.elected: asyncio.Future[fx.Elected] = self._loop.create_future()
         self.ended: asyncio.Future[None] = self._loop.create_future()

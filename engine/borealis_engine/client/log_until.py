@@ -14,7 +14,10 @@ class LogUntil:
     def __init__(self, source: LogSource, history: History, end: Lsn) -> None:
         """`history` is that of the volume, or a longer one."""
         self._source, self.end = source, end
-        self.history = tuple(entry for entry in history if entry.start < end)
+        count = sum(entry.start < end for entry in history)
+        if 0 < count < len(history) and history[count - 1].backtrack and history[count].start == end:
+            count += 1  # the epoch after a backtrack shows that it has happened
+        self.history = history[:count]
 
     def order(self) -> list[Member]:
         """Return the members to ask, best first."""

@@ -6,7 +6,7 @@ disconnected, in this order, and never a message of an older connection after a 
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
 from typing import Protocol
 
 from borealis_engine.client import requests
@@ -43,13 +43,32 @@ class Listener(Protocol):
 class Members:
     """Standing connections to all members; `start` begins, `aclose` ends."""
 
-    def __init__(self, *, tls: Tls, identity: str, config: VolumeConfig, listener: Listener | None = None) -> None:
+    def __init__(
+        self,
+        *,
+        tls: Tls,
+        identity: str,
+        config: VolumeConfig,
+        listener: Listener | None = None,
+        guests: Mapping[str, Tls] | None = None,
+    ) -> None:
+        """`guests` has the credentials for the volume's origins, by the uid of each."""
         self._config = config
         self._listener = listener
         self._endpoint = Endpoint(tls=tls, identity=identity, generation=lambda: self._config.generation)
         self._gossip = ConfigGossip()
         self._lines: dict[MemberId, _MemberConnection] = {}
         self._broadcast: Broadcast | None = None
+        self._origins: list[Members] = []  # a volume loses origins, and never gets new ones
+        for origin in reversed(config.origins):
+            if guests and (guest := guests.get(origin.config.cluster_uid)):
+                nearer = Members(tls=guest, identity=identity, config=origin.config)
+                nearer._origins, self._origins = self._origins, [nearer, *self._origins]
+
+    @property
+    def origins(self) -> Sequence["Members"]:
+        """Return the volumes that may have blobs which this one lacks, the nearest first."""
+        return self._origins
 
     @property
     def config(self) -> VolumeConfig:
@@ -71,9 +90,18 @@ class Members:
         """Adopt the configuration if it is higher; give the one in force."""
         if is_newer(config, self._config):
             self._config = config
+            self._follow_origins()
             if self._lines:
                 self._match_config()
         return self._config
+
+    def _follow_origins(self) -> None:
+        """Take the origins' addresses from the configuration, and forget those that it no longer names."""
+        named = {origin.config.cluster_uid: origin.config for origin in self._config.origins}
+        kept = self._origins = [each for each in self._origins if each.config.cluster_uid in named]
+        for index, each in enumerate(kept):
+            each.configure(named[each.config.cluster_uid])
+            each._origins = kept[index + 1 :]
 
     def send(self, member: MemberId, message: m.Message) -> bool:
         """Queue a message on the standing connection; False (and nothing sent) when there is none."""

@@ -15,8 +15,9 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import IO, Final
 
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.errors import BlobsLost, ImageVoid
@@ -76,7 +77,9 @@ class Publication:
         """
         self.name = hashlib.sha256(manifest).hexdigest()
         self._connections, self._manifest, self._files, self._away = connections, manifest, blobs, away
-        self._needed = parse_manifest(manifest).blobs
+        parsed = parse_manifest(manifest)
+        self._needed = parsed.blobs
+        self._borrowed = parsed.loan.blobs if connections.config.origins else frozenset()
         self._deliveries: dict[MemberId, Delivery] = {}
         self._news = asyncio.Event()  # a delivery has changed
         self._complete = asyncio.Event()  # nodes may be told that the image is complete
@@ -86,9 +89,7 @@ class Publication:
     async def run(self) -> str:
         """Publish the image and return its name. ImageVoid or BlobsLost if the volume will never take it."""
         try:
-            while not self._everywhere():
-                await self._wait()
-                await self._look_for_lost_blobs()
+            await self._distribute()
             self._complete.set()
             while not self._counts():
                 await self._wait()
@@ -100,6 +101,19 @@ class Publication:
             await _end(self._deliveries.values())
         self._report()
         return self.name
+
+    async def upload(self) -> None:
+        """Bring the blobs to their places, and leave the image unfinished. Errors are those of `run`."""
+        try:
+            await self._distribute()
+        finally:
+            await _end(self._deliveries.values())
+        self._away.update(each.member.id for each in self._late())
+
+    async def _distribute(self) -> None:
+        while not self._everywhere():
+            await self._wait()
+            await self._look_for_lost_blobs()
 
     def _everywhere(self) -> bool:
         """Return whether all blobs are on their places, as far as the nodes take any."""
@@ -149,7 +163,7 @@ class Publication:
         self._looked_at = now
         troubles = {each.member.name: each.trouble or f"lacks {each.missing} blobs" for each in self._late()}
         log.warning("image %s waits: %s", self.name[:12], troubles)
-        for blob in self._needed.keys() - self._files.keys():
+        for blob in self._needed.keys() - self._files.keys() - self._borrowed:
             if await self._is_lost(blob):
                 raise BlobsLost(f"image {self.name[:12]} cannot be published: no storage node has blob {blob}")
 
@@ -212,9 +226,7 @@ class Publication:
         for blob, path in self._files.items():
             if blob in self._needed and any(member.id == delivery.member.id for member in places(blob, config)):
                 with path.open("rb") as file:
-                    await self._put(
-                        delivery, blob, self._needed[blob], lambda at: asyncio.to_thread(_read_file, file, at)
-                    )
+                    await self._put(delivery, blob, self._needed[blob], partial(read_file, file))
                 brought.append(blob)
             if time.monotonic() - spoken_at >= REMIND_S:
                 await self._remind(delivery.member, brought)
@@ -256,5 +268,6 @@ async def _end(deliveries: Iterable[Delivery]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def _read_file(file: BinaryIO, offset: int) -> bytes:
-    return os.pread(file.fileno(), PIECE, offset)
+async def read_file(file: IO[bytes], offset: int) -> bytes:
+    """Return the next piece of a blob's file, for `put_blob`."""
+    return await asyncio.to_thread(os.pread, file.fileno(), PIECE, offset)

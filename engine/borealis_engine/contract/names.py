@@ -4,6 +4,8 @@ from typing import Final
 
 MAJORS: Final = ("15", "16", "17", "18")  # of PostgreSQL, that Borealis supports
 
+PROTOCOL: Final = 1  # of this release, in statuses; from 1 on a process knows backtracks and lent images
+
 LOG_PORT: Final = 7400
 CONTROL_PORT: Final = 7401
 PROBE_PORT: Final = 7402
@@ -15,6 +17,7 @@ EVENTS: Final = "/events"  # GET -> NDJSON of statuses: on change, and at least 
 VOLUME: Final = "/volume"  # GET -> VolumeConfig in force; PUT VolumeConfig; 409 with a newer one if one is known
 PROMOTE: Final = "/promote"  # POST {} -> 202; progress shows in status; idempotent
 RESIGN: Final = "/resign"  # POST {} -> 202; the writer gives its epoch up and stops
+BACKTRACK: Final = "/backtrack"  # POST BacktrackRequest -> 202; the status answers; idempotent; 409 if not the writer
 DATABASE: Final = "/database"  # PUT DatabaseSpec -> 200 once true in SQL on the writer; 409 if not the writer
 SETTINGS: Final = "/settings"  # PUT Settings -> 200 once reloaded, 202 before PostgreSQL is up; instances only
 CLAIM: Final = "/claim"  # PUT Claim -> 200: the node uses no more bytes than that; storage nodes only
@@ -35,9 +38,8 @@ ENV_ENGINE_VERSION: Final = "BOREALIS_ENGINE_VERSION"  # PostgreSQL major, insta
 ENV_SETTINGS: Final = "BOREALIS_SETTINGS"  # Settings as JSON, as known when the instance pod was made
 # If set, a new volume begins with another one's content: `latest`, or that of an LSN or a time (RFC 3339)
 ENV_SOURCE_POINT: Final = "BOREALIS_SOURCE_POINT"
-ENV_SOURCE_VOLUME: Final = "BOREALIS_SOURCE_VOLUME"  # VolumeConfig of that volume
-ENV_SOURCE_TLS_DIR: Final = "BOREALIS_SOURCE_TLS_DIR"  # certificates of an instance there
-ENV_SOURCE_BACKUP: Final = "BOREALIS_SOURCE_BACKUP"  # or the BackupPlace of one, as JSON
+ENV_SOURCE_BACKUP: Final = "BOREALIS_SOURCE_BACKUP"  # BackupPlace as JSON; without it the volume's first origin is read
+ENV_GUEST_TLS_DIR: Final = "BOREALIS_GUEST_TLS_DIR_{}"  # certificates for each of the volume's origins, from 0 on
 ENV_BACKUP: Final = "BOREALIS_BACKUP"  # BackupPlace as JSON: a materializer also makes the backup
 ENV_BACKUP_SECRET_DIR: Final = "BOREALIS_BACKUP_SECRET_DIR"  # credentials for either; a file for each key of the Secret
 ENV_SERVER_TLS_DIR: Final = "BOREALIS_SERVER_TLS_DIR"  # certificate that PostgreSQL shows to clients; absent: no TLS
@@ -57,6 +59,7 @@ REPLICATION: Final = "borealis_replication"  # its members may use logical repli
 ROLE_STORAGE: Final = "storage"
 ROLE_INSTANCE: Final = "instance"
 ROLE_OPERATOR: Final = "operator"
+ROLE_GUEST: Final = "guest"  # an instance of a clone: it may read log and pages, and nothing else
 
 
 def role_uri(cluster_uid: str, role: str) -> str:

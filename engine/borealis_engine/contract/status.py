@@ -62,6 +62,7 @@ class ImageStatus(JsonValue):
     made_at: float  # seconds since 1970
     size: int  # bytes of all blobs
     complete: bool  # all blobs were on their places: the image counts
+    borrows: str = ""  # the image of the volume's origin whose blobs it names; empty if it names none
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,6 +72,38 @@ class BackupStatus(JsonValue):
     earliest: float = 0.0  # the cluster can be restored as it was then
     latest: float = 0.0  # and up to then: all commits of before are in the store
     trouble: str = ""  # why the last attempt to write there failed; empty after a success
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BacktrackRequest(JsonValue):
+    """Asks the writer to take the database back to an earlier point."""
+
+    name: str  # a volume carries out each name once
+    point: str  # an LSN, or a time (RFC 3339)
+    epoch: int  # of the first writer that was asked
+
+
+class BacktrackStage(StrEnum):
+    """How far a backtrack has come."""
+
+    RESTORING = "restoring"  # the writer still serves
+    SWITCHING = "switching"  # it has stopped, and is going to be the writer again
+    DONE = "done"
+    FAILED = "failed"  # the database is as it was
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BacktrackStatus(JsonValue):
+    """The answer to a BacktrackRequest."""
+
+    name: str
+    stage: BacktrackStage
+    message: str = ""
+    left_lsn: int = 0  # once done: the end of the branch that was left; a backtrack to there undoes this one
+    at: float = 0.0  # once done: when, in seconds since 1970
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "stage", BacktrackStage(self.stage))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,12 +136,16 @@ class InstanceStatus(JsonValue):
     disk_needed: int = 0  # bytes, if its disk is too small for this materializer, which copies the whole database
     retained: str = ""  # what holds the log back, as the writer sees it, such as a Snapshot; empty if nothing does
     backup: BackupStatus | None = None  # of a materializer that makes one
+    backtrack: BacktrackStatus | None = None  # the last one that this instance was asked for as the writer
+    protocol: int = 0  # `names.PROTOCOL` of its release
     message: str = ""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "role", Role(self.role))
         if isinstance(self.backup, Mapping):  # from JSON
             object.__setattr__(self, "backup", BackupStatus(**self.backup))
+        if isinstance(self.backtrack, Mapping):
+            object.__setattr__(self, "backtrack", BacktrackStatus(**self.backtrack))
         object.__setattr__(self, "pending_restart", tuple(self.pending_restart))
 
 
@@ -138,7 +175,9 @@ class StorageStatus(JsonValue):
     page_bytes: int = 0  # of `bytes_used`: blobs
     pages_missing: int = 0  # blobs that belong on this node and are not here yet
     pages_leaving: int = 0  # blobs that are here and belong on other nodes now
-    pages_revision: int = 0  # of the configuration by which these two were counted; 0: they are not known yet
+    bytes_borrowed: int = 0  # of blobs that would belong on this node, and are read from the volume's origin
+    pages_revision: int = 0  # of the configuration by which these three were counted; 0: they are not known yet
+    protocol: int = 0  # `names.PROTOCOL` of its release
     message: str = ""
 
     def __post_init__(self) -> None:

@@ -9,8 +9,8 @@ the one that is `joining`. Generation g+2 has the new member in the old one's pl
 generation g+1 that it is `current`. If the replacement is given up, g+2 has the old six again. docs/decisions/011
 explains why two generations never make conflicting decisions.
 
-`page_nodes`, `page_copies`, `pins`, `replay_target` and the weights say how the volume keeps its pages. A change of
-them raises the revision, because no election depends on them.
+The weights, and the fields from `page_nodes` on, say how the volume keeps its pages. A change of them raises the
+revision, because no election depends on them.
 """
 
 import json
@@ -70,6 +70,22 @@ class Joining:
     replaces: MemberId
 
 
+@dataclass(frozen=True, slots=True, kw_only=True, order=True)
+class LentImage:
+    """An image that storage nodes keep for a clone, without the log since."""
+
+    clone: str  # uid of the DBCluster
+    image: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OriginVolume:
+    """The volume of another cluster, from which a clone reads the blobs that it does not have."""
+
+    cluster: str  # name of the DBCluster
+    config: "VolumeConfig"  # without its pins and origins
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeConfig:
     """Membership and address book of one volume. While a member is `joining`, `members` are still the old six.
@@ -88,6 +104,9 @@ class VolumeConfig:
     page_copies: int = PAGE_COPIES
     pins: tuple[Pin, ...] | None = ()
     replay_target: float = REPLAY_TARGET_S  # seconds that it may take to replay the log since the newest image
+    loans: tuple[LentImage, ...] = ()
+    origins: tuple[OriginVolume, ...] = ()  # of a clone, until it has all blobs: its source, that one's source, ...
+    copy_on_write: bool = False  # nobody copies the blobs of the origins
 
     @property
     def page_keepers(self) -> tuple[Member, ...]:
@@ -114,6 +133,11 @@ class VolumeConfig:
         return (*self.everyone, *self.page_nodes)
 
     @property
+    def lent(self) -> frozenset[str]:
+        """The names of the images that clones need."""
+        return frozenset(loan.image for loan in self.loans)
+
+    @property
     def version(self) -> tuple[int, int]:
         """(generation, revision): of two configurations nodes keep the higher one."""
         return (self.generation, self.revision)
@@ -138,6 +162,12 @@ class VolumeConfig:
             raw["pins"] = [{"name": pin.name, "lsn": pin.lsn} for pin in self.pins]
         if self.replay_target != REPLAY_TARGET_S:
             raw["replayTarget"] = self.replay_target
+        if self.loans:
+            raw["loans"] = [{"clone": loan.clone, "image": loan.image} for loan in self.loans]
+        if self.origins:
+            raw["origins"] = [{"cluster": each.cluster, **json.loads(each.config.to_json())} for each in self.origins]
+        if self.copy_on_write:
+            raw["copyOnWrite"] = True
         return json.dumps(raw, separators=(",", ":"))
 
     @classmethod
@@ -160,6 +190,12 @@ class VolumeConfig:
             page_copies=int(raw.get("pageCopies", PAGE_COPIES)),
             pins=_parse_pins(raw["pins"]) if "pins" in raw else None,
             replay_target=float(raw.get("replayTarget", REPLAY_TARGET_S)),
+            loans=tuple(LentImage(clone=str(each["clone"]), image=str(each["image"])) for each in raw.get("loans", ())),
+            origins=tuple(
+                OriginVolume(cluster=str(each["cluster"]), config=cls.from_json(json.dumps(each)))
+                for each in raw.get("origins", ())
+            ),
+            copy_on_write=bool(raw.get("copyOnWrite")),
         )
 
 

@@ -7,7 +7,7 @@ LSN. So two logs agree up to the common point of their histories, and no byte is
 from itertools import pairwise
 
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.core.messages import EpochStart, History
+from borealis_engine.core.messages import BacktrackMark, EpochStart, History
 
 
 def held(history: History, flush: Lsn) -> History:
@@ -17,10 +17,10 @@ def held(history: History, flush: Lsn) -> History:
     return tuple(entry for entry in history if entry.start <= flush)
 
 
-def extend(history: History, epoch: Epoch, start: Lsn) -> History:
+def extend(history: History, epoch: Epoch, start: Lsn, backtrack: BacktrackMark | None = None) -> History:
     """Return `history` with a new `epoch` from `start` on. Epochs that wrote nothing below `start` are left out."""
     kept = tuple(entry for i, entry in enumerate(history) if i == 0 or entry.start < start)
-    return (*kept, EpochStart(epoch=epoch, start=start))
+    return (*kept, EpochStart(epoch=epoch, start=start, backtrack=backtrack))
 
 
 def common_point(mine: History, flush: Lsn, theirs: History) -> Lsn | None:
@@ -49,3 +49,22 @@ def includes(history: History, epoch: Epoch, end: Lsn) -> bool:
         if entry is not None and entry.epoch == epoch:
             return entry.start <= end and (following is None or end <= following.start)
     return False
+
+
+def backtracks(history: History) -> History:
+    """Return the epochs that have taken the database back.
+
+    The last epoch is none of them yet. The next election keeps it only if its record is whole.
+    """
+    return tuple(entry for entry in history[:-1] if entry.backtrack is not None)
+
+
+def branch_start(history: History) -> Lsn:
+    """Return where the last backtrack begins, or 0 without one. No image that ends at or below it leads any further."""
+    return max((entry.start for entry in backtracks(history)), default=Lsn(0))
+
+
+def leads_to_end(history: History, epoch: Epoch, end: Lsn) -> bool:
+    """Return whether replay from the point (epoch, end) reaches the end of a log with this history."""
+    undecided = bool(history) and history[-1].backtrack is not None and history[-1].epoch == epoch
+    return includes(history, epoch, end) and end > branch_start(history) and not undecided

@@ -31,16 +31,25 @@ class Reason(IntEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class BacktrackMark:
+    """Marks an epoch that takes the database back to an earlier point (docs/decisions/044)."""
+
+    name: str  # of the request
+    at: float  # seconds since 1970; commits of earlier epochs are older
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class EpochStart:
     """One entry of the epoch history: `epoch` owns the bytes from `start` to the next entry's start.
 
     The first entry is always epoch 1, the bytes that came with image 0. Only this entry has an `image`, the hex SHA-256
-    of the blob.
+    of the blob. An epoch with a `backtrack` begins with an image of pages: replay cannot reach it from older ones.
     """
 
     epoch: Epoch
     start: Lsn
     image: str = ""
+    backtrack: BacktrackMark | None = None
 
 
 History: TypeAlias = tuple[EpochStart, ...]

@@ -100,13 +100,13 @@ class Proposer(ProposerState):
 
     def __init__(
         self, *, config: VolumeConfig, owner: str, lease: float, scan: Scan, now: float, window: int = WINDOW,
-        known: Epoch = NOBODY,
+        known: Epoch = NOBODY, backtrack: m.BacktrackMark | None = None,
     ) -> None:  # fmt: skip
         """Begin the campaign. `scan` finds the last record end in a piece of log; `window` bounds the memory, in bytes.
 
-        `lease` is in seconds. `known` is the epoch whose leader is thought dead, or 0.
+        `lease` is in seconds. `known` is the epoch whose leader is thought dead, or 0. `backtrack` marks the new epoch.
         """
-        self.config = config
+        self.config, self._backtrack = config, backtrack
         self._owner, self._lease, self._scan, self._limit = owner, lease, scan, window
         self._peers = {member.id: Peer(id=member.id) for member in config.everyone}
         self._effects: list[fx.ProposerEffect] = []
@@ -342,7 +342,7 @@ class Proposer(ProposerState):
         elif recovery.end is not None:
             self._recovery = None
             end: LogEnd = recovery.end
-            leader.open_log(extend(recovery.history, self.epoch, end.end), end.padding, None, now)
+            leader.open_log(extend(recovery.history, self.epoch, end.end, self._backtrack), end.padding, None, now)
 
     def _hear_as_leader(self, leader: Leader, peer: Peer, message: m.Message, now: float) -> None:
         if isinstance(message, m.ImageStored):

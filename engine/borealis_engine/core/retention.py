@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn, MemberId, VolumeConfig
-from borealis_engine.core.history import includes
+from borealis_engine.core.history import backtracks, includes
 from borealis_engine.core.journal import NOWHERE
 from borealis_engine.core.messages import History, ImageList
 from borealis_engine.core.quorum import elects, sixes
@@ -47,6 +47,7 @@ class _Candidate:
     log_start: Lsn  # the start of its WAL segment
     end: Lsn  # from there on the database is consistent
     certain: bool
+    begins_branch: bool = False  # it is the image of a backtrack
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,6 +93,8 @@ def plan_retention(
     demands = [latest, *pinned, *named]
     lowest = min(demands, key=lambda demand: demand.floor)
     names = {image.name for demand in demands for image in demand.images}
+    # Log after a backtrack is of no use without the image that it begins with
+    names |= {image.name for image in candidates if image.begins_branch and image.log_start >= lowest.floor}
     kept = [image for image in candidates if image.name and image.name in names]
     return Retention(
         revision=config.revision,
@@ -130,7 +133,7 @@ def _candidates(
     known = {image.manifest: image for each in lists.values() for image in each.images}
     retained = {name for each in lists.values() for name in each.retained}
     silent = {member.id for member in config.everyone} - lists.keys()
-    found = list[_Candidate]()
+    found, branches = list[_Candidate](), {entry.epoch for entry in backtracks(history)}
     for image in known.values():
         start = Lsn(image.redo - image.redo % segment_size)
         if start < before.floor or not includes(history, image.epoch, image.end):
@@ -138,9 +141,8 @@ def _candidates(
         holders = {member for member, each in lists.items() if _lists_complete(each, image.manifest)}
         certain = image.manifest in before.counted or elects(sixes(config), holders)
         if certain or elects(sixes(config), holders | silent) or image.manifest in retained:
-            found.append(
-                _Candidate(name=image.manifest, redo=image.redo, log_start=start, end=image.end, certain=certain)
-            )
+            kept = _Candidate(name=image.manifest, redo=image.redo, log_start=start, end=image.end, certain=certain)
+            found.append(replace(kept, begins_branch=image.epoch in branches))
     first = history[0].start
     if before.floor <= first:
         found.append(_Candidate(name="", redo=first, log_start=first, end=history[1].start, certain=True))

@@ -6,7 +6,7 @@ from typing import Final
 
 from borealis_engine.client.members import Members
 from borealis_engine.contract import names
-from borealis_engine.contract.status import DatabaseSpec
+from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec
 from borealis_engine.control.server import Reply
 from borealis_engine.main.instance_program import ENVIRONMENT, Commands, InstanceConfiguration, InstanceProgram, tune
 from borealis_engine.postgres.errors import PostgresError, SpecInvalid
@@ -52,6 +52,12 @@ def commands(instance: Instance) -> Commands:
         instance.want_resignation()
         return Reply(status=202)
 
+    async def backtrack(body: bytes) -> Reply:
+        try:
+            return Reply(status=202 if instance.want_backtrack(BacktrackRequest.from_json(body)) else 409)
+        except (AttributeError, TypeError, ValueError) as error:
+            return Reply(status=400, body={"error": str(error)})
+
     async def database(body: bytes) -> Reply:
         try:
             done = await instance.apply(DatabaseSpec.from_json(body))
@@ -64,6 +70,7 @@ def commands(instance: Instance) -> Commands:
     return {
         ("POST", names.PROMOTE): promote,
         ("POST", names.RESIGN): resign,
+        ("POST", names.BACKTRACK): backtrack,
         ("PUT", names.DATABASE): database,
         ("PUT", names.SETTINGS): partial(tune, instance),
     }

@@ -78,6 +78,9 @@ class ImageLibrary:
     @asynccontextmanager
     async def reading(self, name: str) -> AsyncIterator[FileTree]:
         """Return the files of an image, which the volume keeps until the block ends."""
+        if (origins := self.members.config.origins) and (lent := self.manifests[name].loan.image):
+            source = f"image {lent[:SHORT]} of {origins[0].cluster}"
+            raise ImagesUnavailable(f"this clone borrows its pages from {source}: ask a storage node there")
         holding = asyncio.create_task(repeat(partial(self.images.list_images, reading=name)))
         try:
             yield await read_tree(self.manifests[name], self.images.read)

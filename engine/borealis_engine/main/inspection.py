@@ -224,6 +224,7 @@ def as_text(report: Report) -> Iterator[str]:
     yield f"promised    epoch {state.promised} to {state.owner}{resigned}" if state.promised else "promised    nothing"
     for title, entry in zip(["history", *[""] * len(state.history)], state.history, strict=False):
         image = f", image {entry.image}" if entry.image else ""
+        image += f", backtrack {entry.backtrack.name}" if entry.backtrack else ""
         reached = "" if entry in state.held else ", not reached by the log"
         yield f"{title:11} epoch {entry.epoch} from {format_lsn(entry.start)}{image}{reached}"
     yield f"log         {_held(report)}{', older log was given up' if state.floor else ''}"

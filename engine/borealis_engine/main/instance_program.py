@@ -6,6 +6,7 @@ import os
 import secrets
 import signal
 import sys
+import threading
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
@@ -20,7 +21,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.volume import VolumeConfig, parse
+from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.control.server import Changes, Command, Reply, Surface, serve_control, serve_probes
 from borealis_engine.main.environment import ConfigInvalid, Environment
 from borealis_engine.main.logs import JsonLines, log_as_json
@@ -31,13 +32,13 @@ from borealis_engine.postgres.errors import PostgresError
 from borealis_engine.postgres.lives import InstanceIdentity, Lives
 from borealis_engine.postgres.memory import memory_limit
 from borealis_engine.postgres.metrics import make_registry
-from borealis_engine.postgres.origin import OpenOrigin, Point, VolumeOrigin
+from borealis_engine.postgres.origin import OpenOrigin, Point, open_source
 from borealis_engine.postgres.process import reap_strangers
 from borealis_engine.postgres.settings import LocalSettings, choose_buffers
 from borealis_engine.postgres.tuning import parse_settings
 from borealis_engine.transport.door import raise_descriptor_limit
 from borealis_engine.transport.errors import TlsInvalid
-from borealis_engine.transport.tls import load_tls
+from borealis_engine.transport.tls import Tls, load_tls
 
 REAP_S: Final = 5.0  # seconds between two looks for dead child processes, where the program is PID 1
 ENVIRONMENT: Final = f"""\
@@ -51,8 +52,8 @@ environment:
   {names.ENV_SERVER_TLS_DIR}  holds tls.crt and tls.key that PostgreSQL shows to clients; default: no TLS
   {names.ENV_SETTINGS}    parameters of PostgreSQL, Settings as JSON; default: none
   {names.ENV_SOURCE_POINT}  where a new volume begins: `latest`, an LSN or a time of another volume; default: empty
-  {names.ENV_SOURCE_VOLUME}, {names.ENV_SOURCE_TLS_DIR}  that volume, and certificates of an instance there
-  {names.ENV_SOURCE_BACKUP}  or the backup of a cluster, BackupPlace as JSON
+  {names.ENV_SOURCE_BACKUP}  its backup, BackupPlace as JSON; default: the first origin in {names.ENV_VOLUME}
+  {names.ENV_GUEST_TLS_DIR.format("N")}  certificates (role {names.ROLE_GUEST}) for origin N, from 0 on
   {names.ENV_BACKUP_SECRET_DIR}  settings and credentials of the object store; default: those of the environment
   {names.ENV_LEASE_SECONDS}   default {names.DEFAULT_LEASE_S:g}
   {names.ENV_ENGINE_VERSION}  major of PostgreSQL; default: the newest found
@@ -72,6 +73,7 @@ class InstanceConfiguration:
     site: Site
     identity: InstanceIdentity
     volume: VolumeConfig
+    guests: Mapping[str, Tls]  # credentials for the volume's origins, by the uid of each
     settings: Settings
     open_origin: OpenOrigin | None  # leads to what a new volume begins with; None for an empty database
     backup: tuple[BackupPlace, Path | None] | None  # where to make a backup, and the credentials
@@ -97,6 +99,7 @@ def read_configuration(environment: Environment, listen: Callable[[str], tuple[s
         cluster=environment.text(names.ENV_CLUSTER, "give the name of the DBCluster"),
         host=host,
         volume=volume,
+        guests=read_guests(environment, volume),
         settings=read_settings(environment),
         open_origin=read_origin(environment, volume.cluster_uid),
         backup=read_backup(environment, names.ENV_BACKUP),
@@ -148,14 +151,18 @@ def read_origin(environment: Environment, uid: str) -> OpenOrigin | None:
     except ValueError as error:
         raise ConfigInvalid(f"{names.ENV_SOURCE_POINT}={text} cannot be read ({error}): {remedy}") from error
     if backup := read_backup(environment, names.ENV_SOURCE_BACKUP):
-        return partial(BackupOrigin, point, *backup, own=uid)
-    secret = environment.folder(names.ENV_SOURCE_TLS_DIR, "give the certificates of an instance of that volume")
-    remedy = "give the VolumeConfig of that volume as JSON"
-    try:
-        config = parse(environment.text(names.ENV_SOURCE_VOLUME, remedy))
-    except ValueError as error:
-        raise ConfigInvalid(f"{names.ENV_SOURCE_VOLUME} cannot be read ({error}): {remedy}") from error
-    return partial(VolumeOrigin, point, config, load_tls(secret, cluster_uid=config.cluster_uid))
+        return lambda members, zone: BackupOrigin(point, *backup, own=uid, zone=zone)
+    return partial(open_source, point)
+
+
+def read_guests(environment: Environment, volume: VolumeConfig) -> dict[str, Tls]:
+    """Return the credentials for the volume's origins. Those of an origin that was deleted since are gone."""
+    found = dict[str, Tls]()
+    for number, origin in enumerate(volume.origins):
+        folder, uid = environment.optional_folder(names.ENV_GUEST_TLS_DIR.format(number)), origin.config.cluster_uid
+        if folder is not None and (folder / "tls.key").exists():
+            found[uid] = load_tls(folder, cluster_uid=uid)
+    return found
 
 
 def read_backup(environment: Environment, variable: str) -> tuple[BackupPlace, Path | None] | None:
@@ -229,9 +236,12 @@ class InstanceProgram(Generic[L]):
         for signum in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signum, stop.set)
         changes, identity, host = Changes(), configuration.identity, configuration.host
-        members = Members(tls=identity.tls, identity=secrets.token_hex(8), config=configuration.volume)
+        members = Members(
+            tls=identity.tls, identity=secrets.token_hex(8), config=configuration.volume, guests=configuration.guests
+        )
         instance = self.make(configuration, members, changes.changed)
-        lines.where = lambda: instance.where
+        # A look at D takes the leader back from the fast path, which only the event loop may do
+        lines.where = lambda: instance.where if threading.current_thread() is threading.main_thread() else (0, Lsn(0))
         surface = Surface(
             status=lambda: instance.status,
             configure=instance.configure,

@@ -99,18 +99,15 @@ class Attached:
     def __init__(
         self, site: Site, image: StartingImage, source: LogSource, *, history: History, durable: Lsn,
         configuration: ServerConfiguration | None = None, on_progress: OnProgress = lambda done, size: None,
-        variables: Mapping[str, str] | None = None, data: Path | None = None,
+        variables: Mapping[str, str] | None = None,
     ) -> None:  # fmt: skip
-        """`on_progress` is called while the image is written. `variables` are for PostgreSQL's environment.
-
-        `data` is the directory that another one has released, and which is used as it is.
-        """
+        """`on_progress` is called while the image is written. `variables` are for PostgreSQL's environment."""
         system = System(
             identifier=image.system_identifier, version=site.binaries.version, segment_size=image.segment_size
         )
         self.site, self.image = site, image
         self.configuration = configuration or ServerConfiguration(place=site.place)
-        self.data = data or site.fresh()
+        self.data = site.fresh()
         self.variables = variables  # `start` reads them
         self._on_progress = on_progress
         self.promoted = False  # PostgreSQL was told to leave recovery, which cannot be undone; `promotion` sets it
@@ -202,16 +199,12 @@ class Attached:
 
     async def stop(self) -> None:
         """Stop PostgreSQL immediately, close the feed and delete the directory. A second call does nothing."""
-        await asyncio.to_thread(directory.discard, await self.release())
-
-    async def release(self) -> Path:
-        """Stop PostgreSQL immediately, and close the feed. Return the directory, which is the caller's now."""
         if self._watch is not None:
             self._watch.cancel()
             await asyncio.gather(self._watch, return_exceptions=True)
         await self.halt()
         await self._stack.aclose()
-        return self.data
+        await asyncio.to_thread(directory.discard, self.data)
 
     def _require_memory(self, arguments: Sequence[str]) -> None:
         """Raise ServerDied if the user's parameters need more memory than there is.

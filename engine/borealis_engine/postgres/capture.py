@@ -17,6 +17,7 @@ from borealis_engine.postgres.changes import find_changes, settle
 from borealis_engine.postgres.errors import CaptureFailed
 from borealis_engine.postgres.image_files import ImageFiles, find_files
 from borealis_engine.postgres.image_reader import Read, Stretch, read_tree, visit_pages
+from borealis_engine.postgres.page_copier import Fetch
 from borealis_engine.postgres.tree_writer import TreeWriter
 from borealis_engine.postgres.write_notes import WriteNotes
 from borealis_engine.proto.manifest import ImagePoint, Manifest, render_manifest
@@ -35,21 +36,34 @@ class Captured:
     blobs: Mapping[str, Path]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LazyFiles:
+    """Files that may lack pages. A fetch changes their times, so only PostgreSQL's marks say what it has written."""
+
+    paths: frozenset[str]
+    fetch: Fetch
+
+
+COMPLETE: Final = LazyFiles(paths=frozenset(), fetch=lambda *_: None)
+
+
 class Capture:
     """Knows a data directory and the last image of it."""
 
     def __init__(
-        self, data: Path, spool: Path, *, base: FileTree | None = None, notes: WriteNotes | None = None
-    ) -> None:
+        self, data: Path, spool: Path, *, base: FileTree | None = None, notes: WriteNotes | None = None,
+        lazy: LazyFiles = COMPLETE,
+    ) -> None:  # fmt: skip
         """Create it before PostgreSQL starts in `data`, because it looks up the times of all files.
 
         `base` is what `restore` has returned for `data`. Without it, the first image has every page. `spool` is a
         directory for blobs, and is emptied. `notes` is what PostgreSQL is started with (`WriteNotes.environment`).
         Without it, changed files are copied whole.
         """
-        self._data, self._spool, self._notes = data, spool, notes
+        self._data, self._spool, self._notes, self._lazy = data, spool, notes, lazy
         self._tree = base or FileTree()  # that of the last image
-        found = find_files(data).files if base else {}
+        self._loan = self._tree.loan
+        found = self._look().files if base else {}
         same = {path: times for path, times in found.items() if path in self._tree.files}
         self._times = settle(same)  # of the files as the last image has them
         self._usage = BlobUsage(self._tree.blobs)
@@ -59,23 +73,27 @@ class Capture:
         shutil.rmtree(spool, ignore_errors=True)
         spool.mkdir(mode=0o700, parents=True)
 
-    def capture(self, point: ImagePoint, *, largest_blob: int) -> Captured:
+    def capture(self, point: ImagePoint, *, largest_blob: int, tidy: bool = True) -> Captured:
         """Make the next image. This blocks for as long as it copies, so call it in a thread.
 
         `point.size` does not matter: the image has its own. `largest_blob` is that of `core.placement`. If a capture or
         a publication fails, replay may go on: the next image has all that changed since, and `Captured.blobs` names
-        again what was not published. Raise CaptureFailed if the directory changes meanwhile.
+        again what was not published. Raise CaptureFailed if the directory changes meanwhile. With `tidy`, what is left
+        in half-empty blobs is written anew.
         """
-        seen = find_files(self._data)
+        seen = self._look()
         times = settle(seen.files)  # first: so a later write shows in the times
         written = self._notes.read() if self._notes and self._notes.used else None
-        emptied = self._usage.choose_emptied(budget=EMPTY_AT_LEAST + self._written, largest=largest_blob)
+        if written is None or written.full:
+            self.copy_whole(*self._lazy.paths)
+        budget = EMPTY_AT_LEAST + self._written
+        emptied = self._usage.choose_emptied(budget=budget, largest=largest_blob) if tidy else frozenset()
         writer = BlobWriter(self._spool, largest_blob)
         try:
             changes = find_changes(self._times, seen.files, written)
             moving = {user for user in self._usage.users(emptied) if isinstance(user, str)} & seen.files.keys()
-            tree = TreeWriter(self._data, self._tree, seen, writer).write(changes, emptied, moving)
-            _require_same(seen, find_files(self._data))
+            tree = TreeWriter(self._data, self._tree, seen, writer, self._fetch).write(changes, emptied, moving)
+            _require_same(seen, self._look())
         except BaseException:
             writer.abandon()
             raise
@@ -83,8 +101,10 @@ class Capture:
         self._times = times
         if self._notes:
             self._notes.clear()
-        size = sum(times.size for times in seen.files.values())
-        manifest = Manifest(point=replace(point, size=size), tree=tree.buckets, blobs=self._usage.sizes)
+        size, blobs = sum(times.size for times in seen.files.values()), self._usage.sizes
+        manifest = Manifest(
+            point=replace(point, size=size), tree=tree.buckets, blobs=blobs, loan=self._loan.within(blobs)
+        )
         return Captured(manifest=render_manifest(manifest), blobs=dict(self._unpublished))
 
     def published(self, captured: Captured) -> None:
@@ -92,6 +112,21 @@ class Capture:
         for blob, path in captured.blobs.items():
             path.unlink(missing_ok=True)
             self._unpublished.pop(blob, None)
+
+    def copy_whole(self, *paths: str) -> None:
+        """Have the next image copy all pages of these files, whatever their times and marks say."""
+        for path in paths:
+            self._times.pop(path, None)
+
+    def _look(self) -> ImageFiles:
+        seen = find_files(self._data)
+        for path in self._lazy.paths & seen.files.keys():
+            seen.files[path] = seen.files[path]._replace(changed_ns=0)
+        return seen
+
+    def _fetch(self, path: str, extent: int, pages: int) -> None:
+        if path in self._lazy.paths:
+            self._lazy.fetch(path, extent, pages)
 
     def _adopt(self, tree: FileTree, written: Iterable[str], blobs: Mapping[str, Path]) -> None:
         """Take over the tree of a new image, in which `written` are the files that changed."""

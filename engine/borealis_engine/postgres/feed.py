@@ -15,7 +15,7 @@ from typing import Final
 from borealis_engine.client.errors import FeedBroken, LogGone
 from borealis_engine.client.log_source import RETRY_S, LogSource
 from borealis_engine.contract.volume import Epoch, Lsn, Member, format_lsn
-from borealis_engine.core.history import epoch_of
+from borealis_engine.core.history import branch_start, epoch_of
 from borealis_engine.core.messages import Feed, History
 from borealis_engine.postgres import timelines
 from borealis_engine.postgres.cutter import Cutter, RecordPiece
@@ -56,7 +56,7 @@ class FeedServer:
         self.heard_at = time.monotonic()  # when a storage node last sent anything (monotonic clock)
         self.timeline = Epoch(0)  # timeline that the receiver streams, or streamed last; 0 before the first one
         self.goal = Lsn(0)  # E during a promotion, else 0; `promotion` sets and resets it
-        self.gone = ""  # why this PostgreSQL can never follow again: the volume has given up the log that it needs
+        self.gone = ""  # why this PostgreSQL can never follow again: its log was given up, or left by a backtrack
         self._source, self._system = source, system
         self._before, self._changed_at = epoch_of(history), float("-inf")  # the previous epoch, and when it ended
         self._asked = 0  # number of second opinions so far; each comes from another node than the one before
@@ -110,6 +110,8 @@ class FeedServer:
         if history and (epoch_of(history), durable) > self._known:
             if epoch_of(history) != epoch_of(self.history):
                 self._before, self._changed_at = epoch_of(self.history), time.monotonic()
+                if branch_start(history) > branch_start(self.history):
+                    self.gone = "a backtrack has taken the database to another point"
             self.history, self.durable = history, durable
 
     @property

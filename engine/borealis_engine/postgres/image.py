@@ -78,8 +78,8 @@ class ImageMaker:
             raise ImageNotMade(str(error)) from error
 
 
-def pack_image(binaries: Binaries, data: Path, account: Account | None, *, has_files: bool = True) -> Image:
-    """Pack a data directory, or only its log. Raise CommandFailed unless it was shut down cleanly."""
+def pack_image(binaries: Binaries, data: Path, account: Account | None) -> Image:
+    """Pack a data directory. Raise CommandFailed unless it was shut down cleanly."""
     control = read_control(binaries, data, account)
     if control["state"] != "shut down":
         raise CommandFailed(f"{data} is {control['state']!r}, not shut down")
@@ -99,9 +99,13 @@ def pack_image(binaries: Binaries, data: Path, account: Account | None, *, has_f
         segment_size=segment_size,
         wal_start=start,
         wal_end=end,
-        has_files=has_files,
     )
-    blob = render_head(description) + log[: end - start] + (_archive(data) if has_files else b"")
+    return assemble_image(description, log[: end - start] + _archive(data))
+
+
+def assemble_image(description: ImageDescription, content: bytes) -> Image:
+    """Return image 0. `content` is its log, and then the archive of its files if it has any."""
+    blob = render_head(description) + content
     return Image(digest=hashlib.sha256(blob).hexdigest(), blob=blob, head=parse_head(blob))
 
 

@@ -10,7 +10,7 @@ from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.client.images import ALL, repeat
 from borealis_engine.contract.volume import WRITE_QUORUM, MemberId, format_lsn
 from borealis_engine.core.attachable import by_age, find_attachable
-from borealis_engine.core.history import includes
+from borealis_engine.core.history import branch_start, leads_to_end
 from borealis_engine.core.messages import HeldImage, History, ImageList
 from borealis_engine.postgres.errors import AttachFailed
 from borealis_engine.postgres.starting_image import InitialImage, LaterImage, StartingImage
@@ -45,16 +45,19 @@ class ImageChoice:
         self._needs_log = False  # whether the log since then is protected, too
         self._holding: asyncio.Task[None] | None = None  # says that the image is in use; `release` cancels it
 
-    async def choose(self, history: History, unreadable: set[str]) -> StartingImage:
+    async def choose(
+        self, history: History, unreadable: set[str], is_late: Callable[[HeldImage], bool] = lambda _: False
+    ) -> StartingImage:
         """Return the newest complete image of this history, or image 0 if there is none.
 
         `unreadable` has the names of images that are out of the question. Those whose manifest cannot be read join
-        them.
+        them. `is_late` says which images lie beyond the point that is wanted.
         """
         self.release()
         # One of any four members knows an image that counts, and a dead one is not waited for
         lists = await self._images.list_images(enough=WRITE_QUORUM)
-        while held := newest_usable(lists.values(), history, without=unreadable):
+        late = {image.manifest for image in find_attachable(lists.values()) if is_late(image)}
+        while held := newest_usable(lists.values(), history, without=unreadable | late):
             # The leader keeps an image for some seconds after a newer one has replaced it, so this is early enough
             self._needs_log = True
             self._hold(partial(self._images.list_images, using=held.manifest))
@@ -66,6 +69,8 @@ class ImageChoice:
                 log.warning("image %s at %s cannot be used: %s", held.manifest[:12], format_lsn(held.end), error)
                 unreadable.add(held.manifest)
                 self.release()
+        if branch_start(history):
+            raise AttachFailed("no storage node gives an image from after the last backtrack")
         image = await self._initial(history[0].image)
         if not image.head.description.has_files:
             raise AttachFailed("no storage node gives the image of pages with which the volume begins")
@@ -108,11 +113,11 @@ class ImageChoice:
 def newest_usable(lists: Iterable[ImageList], history: History, *, without: Collection[str] = ()) -> HeldImage | None:
     """Return the newest image to attach to that lies in `history`, or None if no member knows one.
 
-    An image of another history contains log that an election has cut off.
+    An image of another history contains log that an election has cut off. One from before a backtrack has other data.
     """
     usable = [
         image
         for image in find_attachable(lists)
-        if image.manifest not in without and includes(history, image.epoch, image.end)
+        if image.manifest not in without and leads_to_end(history, image.epoch, image.end)
     ]
     return max(usable, key=by_age, default=None)

@@ -28,7 +28,7 @@ _LEFT_OUT: Final = re.compile(  # by name, in any directory
     r"|(backup_label|tablespace_map|backup_manifest|current_logfiles)(\.old|\.tmp)?"
     r"|(postgresql|postgresql\.auto|pg_hba|pg_ident)\.conf.*"
     r"|server\.(crt|key).*"
-    r"|no_base_backup"
+    r"|no_base_backup|missing_pages"
 )
 _NO_TABLESPACE: Final = "no_base_backup"  # what directory.refuse_base_backup links to
 _RELATION: Final = re.compile(r"(\d+)(_fsm|_vm)?(\.\d+)?")

@@ -42,6 +42,7 @@ async def read_tree(manifest: Manifest, read: Read) -> FileTree:
         lists={path: lists[piece] for path, piece in large.items()},
         buckets=manifest.tree,
         blobs=manifest.blobs,
+        loan=manifest.loan,
     )
 
 

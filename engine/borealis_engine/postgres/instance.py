@@ -15,22 +15,26 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar, Final
 
+from borealis_engine.client.borrowing import copy_borrowed
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable, Cause, ImageNotMade, LeadershipEnded
 from borealis_engine.client.hot_pages import recall_hot_pages
 from borealis_engine.client.leadership import Leadership
 from borealis_engine.client.members import Members
 from borealis_engine.client.retention import RetentionKeeper
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import DatabaseSpec, InstanceStatus, Role
+from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, InstanceStatus, Role
 from borealis_engine.contract.volume import Lsn, VolumeConfig, format_lsn
 from borealis_engine.core.fault_detection import MemberHealth, slow_members
+from borealis_engine.core.history import branch_start
 from borealis_engine.core.journal import NOBODY
 from borealis_engine.core.messages import History
 from borealis_engine.postgres import takeover
 from borealis_engine.postgres.attached import Attached, Site
 from borealis_engine.postgres.backend_stats import keep_backend_stats
+from borealis_engine.postgres.backtrack import Backtracker
 from borealis_engine.postgres.checkpoint_keeper import CheckpointKeeper
 from borealis_engine.postgres.errors import PromotionFailed, StandbyClosed
+from borealis_engine.postgres.first_image import make_first_image
 from borealis_engine.postgres.hot_pages import keep_hot_pages, parse_hot_pages
 from borealis_engine.postgres.image import SEGMENT_MIB, ImageMaker
 from borealis_engine.postgres.lives import CLOSED, InstanceIdentity, Lives
@@ -41,7 +45,6 @@ from borealis_engine.postgres.page_faults import PageFaults
 from borealis_engine.postgres.process import choose_grace
 from borealis_engine.postgres.promotion import promote_closed, stay_standby
 from borealis_engine.postgres.provision import Provision
-from borealis_engine.postgres.restored import make_first_image
 from borealis_engine.postgres.room import RoomKeeper
 from borealis_engine.postgres.settings import MIB
 from borealis_engine.postgres.shared_lease import SharedLease
@@ -75,12 +78,13 @@ class Instance(Lives):
         # Set when this instance is to become the writer; cleared once it has, has failed, or has ended
         self._wanted = asyncio.Event()
         self._provision = Provision(on_change)
+        self._backtracker = Backtracker(site, identity, members, self._images, on_change)
         self._leadership: Leadership | None = None  # the present candidacy or leadership; None on a reader
         self._retention: RetentionKeeper | None = None  # of the present leadership; None on a reader
         self._lease: SharedLease | None = None  # of this life's PostgreSQL, if the library for it is there
         self._copies = open_origin is not None  # a new volume begins with the content of another one
         self._again = ""  # ends the message of a further attempt to copy it: why the last one has failed
-        first = partial(make_first_image, open_origin, site, self._images, lambda: members.config, zone=identity.zone)
+        first = partial(make_first_image, open_origin, site, members, self._images, zone=identity.zone)
         self._image_maker = ImageMaker(
             partial(first, tell=lambda step: self._become(Role.ATTACHING, step + self._again))
         )
@@ -113,6 +117,7 @@ class Instance(Lives):
             extensions=self._provision.extensions,
             slow=slow_members(self.member_health),
             full=self._full,
+            backtrack=self._backtracker.status,
         )
 
     @property
@@ -134,6 +139,13 @@ class Instance(Lives):
         if self._leadership is not None:
             self._leadership.end("asked to resign", Cause.RESIGNED)
 
+    def want_backtrack(self, request: BacktrackRequest) -> bool:
+        """Ask for a backtrack, of which the status tells. Return False if this is not the writer."""
+        if self._role is not Role.WRITER or self._leadership is None or self._leadership.ended.done():
+            return False
+        self._backtracker.request(request, self._leadership)
+        return True
+
     def configure(self, config: VolumeConfig) -> VolumeConfig:
         """Store a volume configuration if it is newer than the present one. Return the newer of both."""
         kept = super().configure(config)
@@ -151,7 +163,12 @@ class Instance(Lives):
     # --- one life ---------------------------------------------------------------------------------------------
 
     async def _live(self) -> None:
-        while True:
+        if self._backtracker.is_prepared:
+            self._become(Role.PROMOTING, "writing a backtrack into the log")
+            await self._backtracker.switch()
+            await self._become_writer()
+            await self._backtracker.abandon()
+        while self._role is not Role.WRITER:
             if self._attached is None:
                 # Without a history, the volume is to be created here
                 history, durable = await self._find_volume(self._wanted)
@@ -180,7 +197,7 @@ class Instance(Lives):
         return attached
 
     async def _fetch_pages(self, attached: Attached, faults: PageFaults) -> None:
-        """Fetch the hot pages, and then all that are missing, if the disk has room for them.
+        """Fetch the hot pages, and then all that are missing, unless the disk is small or a clone copies on write.
 
         If the storage nodes have lost some, and there is a newer image, stop PostgreSQL. Storage nodes keep an image
         for as long as they hear that it is read. So they lose it only if this process was silent for long, or all
@@ -188,7 +205,7 @@ class Instance(Lives):
         """
         with suppress(BlobUnavailable, ManifestMalformed, OSError):  # PostgreSQL asks for them if it needs them
             await faults.fetch_hot(parse_hot_pages(await recall_hot_pages(self._members)))
-        if faults.evicts:
+        if faults.evicts or self._members.config.copy_on_write:
             return
         while faults.left:
             try:
@@ -265,6 +282,8 @@ class Instance(Lives):
         if wrote:
             self.counters.leaderships_ended[cause] += 1
         await super()._end(reason, cause)
+        if cause is not Cause.BACKTRACK:
+            await self._backtracker.abandon()
         self._leadership, self._retention, self._full = None, None, ""
         self._provision.end()
         self._wanted.clear()
@@ -298,6 +317,8 @@ class Instance(Lives):
             elected = await takeover.campaign(leadership, lease=self._identity.lease)
             where = {"epoch": elected.epoch, "lsn": format_lsn(elected.end)}
             log.info("elected", extra=where)
+            if self._attached is not None and self._attached.image.end <= branch_start(elected.history):
+                await self._detach()  # this election has found a backtrack
             attached = self._attached or await self._attach(elected.history, elected.end)
             self._become(Role.PROMOTING, f"elected for epoch {elected.epoch}, replaying")
             await takeover.prepare(attached, leadership, elected)
@@ -314,6 +335,7 @@ class Instance(Lives):
         self._accompany(keeper.run())
         self._accompany(keep_hot_pages(self._site.sql_address, self._members))
         self._accompany(heed_feedback(writer, attached, self._members))
+        self._accompany(copy_borrowed(self._members, self._images, self._site.data))
         self._retention = RetentionKeeper(
             leadership, self._images, lambda: self._members.config, history=elected.history,
             segment_size=attached.image.segment_size, on_change=self._on_change,

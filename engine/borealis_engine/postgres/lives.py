@@ -18,6 +18,7 @@ from borealis_engine.client.errors import BlobUnavailable, Cause, VolumeError
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.log_source import NearestLogSource
 from borealis_engine.client.members import Members
+from borealis_engine.contract.names import PROTOCOL
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.volume import Lsn, VolumeConfig, format_lsn
@@ -129,6 +130,7 @@ class Lives:
             refused=self._tuning.refused,
             pending_restart=self._tuning.pending,
             tls=self._attached is not None and self._attached.configuration.tls,
+            protocol=PROTOCOL,
             message=self._message,
         )
 
@@ -205,6 +207,10 @@ class Lives:
         if self._attached is not None:
             await self._attached.halt(choose_grace(self._identity.lease))
         await self._give_up()
+        await self._detach()
+
+    async def _detach(self) -> None:
+        """Stop PostgreSQL and all that runs beside it, and delete the directory."""
         self._choice.release()
         for task in self._companions:
             task.cancel()

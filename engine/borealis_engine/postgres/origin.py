@@ -1,11 +1,13 @@
-"""Where a new volume gets its content from: the log and the images of another one, up to a point."""
+"""What a restoration reads: the log and the images of a volume, up to a point."""
 
 import asyncio
-import secrets
+import math
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime
-from typing import Final, Protocol
+from datetime import UTC, datetime
+from functools import partial
+from typing import Final, Protocol, TypeAlias
 
 from borealis_engine.client.committed_end import find_committed_end
 from borealis_engine.client.connections import Connections
@@ -14,12 +16,15 @@ from borealis_engine.client.images import ImageClient
 from borealis_engine.client.log_source import NearestLogSource
 from borealis_engine.client.log_until import LogUntil
 from borealis_engine.client.members import Members
-from borealis_engine.contract.volume import Lsn, VolumeConfig, format_lsn, parse_lsn
+from borealis_engine.contract.volume import WRITE_QUORUM, Lsn, format_lsn, parse_lsn
+from borealis_engine.core.attachable import by_age, find_attachable
+from borealis_engine.core.messages import HeldImage
+from borealis_engine.postgres.errors import AttachFailed
 from borealis_engine.postgres.image import open_image
 from borealis_engine.postgres.image_choice import ImageChoice
-from borealis_engine.postgres.starting_image import InitialImage, LaterImage, StartingImage
+from borealis_engine.postgres.missing_pages import is_available
+from borealis_engine.postgres.starting_image import InitialImage, StartingImage
 from borealis_engine.proto.image import Image
-from borealis_engine.transport.tls import Tls
 
 ANSWER_S: Final = 30.0  # seconds for a volume to show where its commits end
 
@@ -48,6 +53,7 @@ class Origin(Protocol):
     """The source of one restoration. Its methods raise ImageNotMade with the reason if the point cannot be reached."""
 
     point: Point
+    shares_blobs: bool  # its blobs stay readable, so the restored image may name them
 
     async def find_log(self) -> LogUntil:
         """Return the log up to the point. If that is a time, it may go on behind it."""
@@ -59,26 +65,30 @@ class Origin(Protocol):
         """Release the image and close all connections."""
 
 
-class OpenOrigin(Protocol):
-    """Opens an origin for one attempt at a restoration."""
+# Opens an origin for one attempt at a restoration. It gets the members of the new volume, and the instance's zone.
+OpenOrigin: TypeAlias = Callable[[Members, str], Origin]
 
-    def __call__(self, *, zone: str) -> Origin:
-        """Return an origin. An instance in `zone` reads from it."""
+
+def open_source(point: Point, members: Members, zone: str) -> Origin:
+    """Return the volume that is the source of a clone."""
+    if not members.origins:
+        raise ImageNotMade("this pod has no certificates for the source's storage nodes: delete it")
+    return VolumeOrigin(point, members.origins[0], zone=zone)
 
 
 class VolumeOrigin:
-    """The volume of another cluster."""
+    """A volume: that of another cluster for a clone, the own one for a backtrack."""
 
-    def __init__(self, point: Point, config: VolumeConfig, tls: Tls, *, zone: str) -> None:
-        """`tls` is that of an instance there."""
-        self.point = point
-        self._members = Members(tls=tls, identity=secrets.token_hex(8), config=config)
+    shares_blobs = True
+
+    def __init__(self, point: Point, members: Members, *, zone: str) -> None:
+        self.point, self._members = point, members
         self._log = NearestLogSource(self._members, zone=zone)
         self._images = ImageClient(self._members, zone=zone)
-        self._choice = ImageChoice(self._images, self._initial_image, lazily=False)
+        self._choice = ImageChoice(self._images, self._initial_image, lazily=is_available())
 
     async def find_log(self) -> LogUntil:
-        """Return the log up to the point, or up to now if that is a time."""
+        """Return the log up to the point, or up to the end of its branch if that is a time."""
         at = self.point.time
         if at is not None and at.timestamp() > time.time():
             raise ImageNotMade(f"{at.isoformat()} lies in the future")
@@ -95,16 +105,21 @@ class VolumeOrigin:
             raise ImageNotMade(f"its log ends at {format_lsn(durable)}, before {format_lsn(end)}")
         if end <= history[0].start:
             raise ImageNotMade(f"its log begins at {format_lsn(history[0].start)}, after {format_lsn(end)}")
+        if at is not None:  # the database of that time is on the branch that the next backtrack has left
+            end = next((each.start for each in history if each.backtrack and each.backtrack.at > at.timestamp()), end)
         return LogUntil(self._log, history, end)
 
     async def choose_image(self, log: LogUntil) -> StartingImage:
         """Return the newest image from before the point, which the volume keeps until `aclose`."""
-        late = set[str]()
-        while True:
-            image = await self._choice.choose(log.history, late)
-            if isinstance(image, InitialImage) or not self._is_late(image, log.end):
-                return image
-            late.add(image.name)
+        try:
+            image = await self._choice.choose(log.history, set(), partial(self._is_late, log.end))
+        except AttachFailed as error:
+            raise ImageNotMade(await self._describe_bounds() or str(error)) from error
+        if isinstance(image, InitialImage):
+            lists = await self._images.list_images(enough=WRITE_QUORUM)
+            if any(each.floor > image.log_start for each in lists.values()):
+                raise ImageNotMade(await self._describe_bounds())
+        return image
 
     async def aclose(self) -> None:
         """Let the volume drop the image, and close all connections."""
@@ -114,7 +129,17 @@ class VolumeOrigin:
     async def _initial_image(self, digest: str) -> Image:
         return open_image(await self._log.image(digest), digest)
 
-    def _is_late(self, image: StartingImage, end: Lsn) -> bool:
+    def _is_late(self, end: Lsn, image: HeldImage) -> bool:
         at = self.point.time
-        made = image.manifest.point.made_at if isinstance(image, LaterImage) else 0.0
-        return image.end > end or (at is not None and made > at.timestamp())
+        return image.end > end or (at is not None and image.made_at > at.timestamp())
+
+    async def _describe_bounds(self) -> str:
+        """Say how far back the volume reaches; empty if no storage node knows an image."""
+        oldest = min(find_attachable((await self._images.list_images()).values()), key=by_age, default=None)
+        if oldest is None:
+            return ""
+        since = datetime.fromtimestamp(math.ceil(oldest.made_at), UTC)
+        return (
+            f"the volume has no image for that point: it reaches from {since:%Y-%m-%dT%H:%M:%SZ}"
+            f" ({format_lsn(oldest.end)}) to now; name such a time, or restore the backup"
+        )

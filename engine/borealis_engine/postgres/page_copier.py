@@ -2,7 +2,7 @@
 
 import os
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -12,10 +12,11 @@ from borealis_engine.postgres.page_checksums import find_damaged
 from borealis_engine.proto.pages import EXTENT, PAGE, pack_pages
 
 Wanted: TypeAlias = tuple[str, int, int]  # path of a file, number of an extent, and its pages as bits
+Fetch: TypeAlias = Callable[[str, int, int], None]  # returns once such pages are in their file
 AHEAD: Final = 4  # extents in memory for each thread
 
 
-def copy_pages(data: Path, wanted: Iterable[Wanted]) -> Iterator[tuple[bytes, int]]:
+def copy_pages(data: Path, wanted: Iterable[Wanted], fetch: Fetch = lambda *_: None) -> Iterator[tuple[bytes, int]]:
     """Yield for each of `wanted` what `pack_pages` returns.
 
     Raise DirectoryDamaged if the checksum of a page is wrong, and CaptureFailed if a file has become shorter.
@@ -25,6 +26,7 @@ def copy_pages(data: Path, wanted: Iterable[Wanted]) -> Iterator[tuple[bytes, in
     with ThreadPoolExecutor(threads, "copy pages") as pool:
         try:
             for each in wanted:
+                fetch(*each)
                 left.append(pool.submit(_pack, data, *each))
                 if len(left) >= threads * AHEAD:
                     yield left.popleft().result()

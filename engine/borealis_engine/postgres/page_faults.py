@@ -124,7 +124,7 @@ class PageFaults:
                 at = time.monotonic()
                 if self.await_room is not None:
                     await self.await_room()
-                await self._fetch_from(path, extent, pages & _window(first, STEP))
+                await self.fetch_pages(path, extent, pages & _window(first, STEP))
                 await asyncio.sleep(time.monotonic() - at)
         log.info("fetched %d hot pages after %.1f s", before - self.left, time.monotonic() - began)
 
@@ -181,9 +181,9 @@ class PageFaults:
     async def _fetch(self, path: str, first: int, count: int) -> None:
         """Fetch what is missing of so many pages."""
         for extent in range(first // EXTENT_PAGES, (first + count - 1) // EXTENT_PAGES + 1):
-            await self._fetch_from(path, extent, _window(first - extent * EXTENT_PAGES, count))
+            await self.fetch_pages(path, extent, _window(first - extent * EXTENT_PAGES, count))
 
-    async def _fetch_from(self, path: str, extent: int, pages: int) -> None:
+    async def fetch_pages(self, path: str, extent: int, pages: int) -> None:
         """Fetch what is missing of some pages of one extent, given as bits."""
         async with self._lock(path, extent):
             wanted = self._missing.of(path, extent) & pages & (1 << self._reader.count(path, extent)) - 1

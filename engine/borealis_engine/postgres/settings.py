@@ -9,7 +9,6 @@ overrides every file, so neither SQL nor a superuser's ALTER SYSTEM changes them
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
 from typing import Final
 
 from borealis_engine.contract.names import SUPERUSER
@@ -121,7 +120,6 @@ class ServerConfiguration:
     parameters: Mapping[str, str] = field(default_factory=dict)  # the user's parameters that PostgreSQL accepts
     read_only: bool = False  # new transactions cannot write, except the agent's
     urgent: bool = False  # a promotion is near, and replay cancels queries at once
-    until: datetime | None = None  # replay pauses before the first commit after this time
     makes_images: bool = False  # a materializer: restartpoints are made on demand, and queries never delay replay
     log_limit: int = DEFAULT_LOG_LIMIT  # bytes of log since the last checkpoint, at most; see `checkpoints`
 
@@ -163,8 +161,6 @@ def render_configuration(configuration: ServerConfiguration) -> str:
         own |= {"default_transaction_read_only": "on", "autovacuum": "off"}
     if configuration.makes_images:
         own |= {"checkpoint_timeout": "1d", WAL_SIZE: "1TB", "wal_recycle": "off", "hot_standby_feedback": "off"}
-    if configuration.until is not None:
-        own |= {"recovery_target_time": configuration.until.isoformat(), "recovery_target_action": "pause"}
     if configuration.urgent or configuration.makes_images:
         own |= {"max_standby_streaming_delay": "0", "max_standby_archive_delay": "0"}
     return render_settings({**DEFAULTS, **configuration.parameters, **LIMITS, **own})

@@ -95,6 +95,7 @@ class LaterImage:
         self.tree: FileTree | None = None  # all files; None before `write_files` has written them
         self.later: FileTree | None = None  # those that have no content yet; None as above, and if there are none
         self.outgrows_disk = False  # not all pages can be on the instance's disk; `write_files` sets it
+        self.stays_sparse = False  # few pages will be fetched, so no room is reserved; set it before `write_files`
         self.read, self._lazily = read, lazily
 
     async def write_files(self, data: Path, progress: OnProgress, configuration: ServerConfiguration) -> None:
@@ -105,7 +106,8 @@ class LaterImage:
             self.manifest.point.size,
         )
         self.outgrows_disk = self._lazily and disk.free < size + disk.reserve(size, configuration)
-        self.tree = await restore(self.manifest, data, self.read, progress, wanted, reserve=not self.outgrows_disk)
+        reserve = not (self.outgrows_disk or self.stays_sparse)
+        self.tree = await restore(self.manifest, data, self.read, progress, wanted, reserve=reserve)
         later = {path: file for path, file in self.tree.files.items() if not wanted(file)}
         self.later = replace(self.tree, files=later) if later else None
 

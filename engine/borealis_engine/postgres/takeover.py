@@ -51,7 +51,7 @@ async def prepare(attached: Attached, leadership: Leadership, elected: Elected) 
         lambda died: leadership.end(f"PostgreSQL ended with {died.result()}", Cause.SERVER_DIED)
     )
     attached.feed.learn_durable(elected.history, elected.end)
-    await _unless_ended(leadership, catch_up(attached, elected.end))
+    await unless_ended(leadership, catch_up(attached, elected.end))
 
 
 async def take_over(
@@ -73,17 +73,17 @@ async def take_over(
             attached.site.sql_address, leadership, start=elected.end, timeline=elected.epoch, latency=latency, held=True
         )
 
-    writer = await _unless_ended(leadership, take_first_place(attached.site.sql_address, connect))
-    await _unless_ended(leadership, promote(attached, elected.epoch, elected.end))
+    writer = await unless_ended(leadership, take_first_place(attached.site.sql_address, connect))
+    await unless_ended(leadership, promote(attached, elected.epoch, elected.end))
     writer.release()
     writer.ended.add_done_callback(lambda ended: leadership.end(str(ended.exception()), Cause.SERVER_DIED))
     leadership.attach(writer)
     leadership.tasks.spawn(Guard(attached.site.sql_address, leadership, writer, given_up, lease=lease).run())
-    await _unless_ended(leadership, prove_writable(attached, elected.epoch))
+    await unless_ended(leadership, prove_writable(attached, elected.epoch))
     return writer
 
 
-async def _unless_ended(leadership: Leadership, work: Coroutine[Any, Any, T]) -> T:
+async def unless_ended(leadership: Leadership, work: Coroutine[Any, Any, T]) -> T:
     """Run a step. Raise LeadershipEnded if the leadership ends first, and PromotionFailed if PostgreSQL refuses."""
     task = asyncio.create_task(work)
     either: set[asyncio.Future[Any]] = {task, leadership.ended}

@@ -19,10 +19,11 @@ def named_entries(history: History, durable: Lsn) -> tuple[EpochStart, ...]:
     """Return the history entries that PostgreSQL may know as timelines, oldest first.
 
     The last one is left out while its first record is not durable. History contains no epochs that wrote nothing, and
-    epoch 1 comes with the image.
+    epoch 1 comes with the image. A backtrack counts once another epoch follows it.
     """
     last = history[-1]
-    return history if len(history) == 1 or durable >= last.start + FIRST_RECORD else history[:-1]
+    begun = durable >= last.start + FIRST_RECORD and last.backtrack is None
+    return history if len(history) == 1 or begun else history[:-1]
 
 
 def limit(history: History, timeline: Epoch) -> Lsn | None:

@@ -9,7 +9,7 @@ from borealis_engine.postgres.blob_writer import BlobWriter
 from borealis_engine.postgres.changes import ChangedPages
 from borealis_engine.postgres.image_files import ImageFiles
 from borealis_engine.postgres.layering import plan_layer
-from borealis_engine.postgres.page_copier import copy_pages
+from borealis_engine.postgres.page_copier import Fetch, copy_pages
 from borealis_engine.proto.manifest import Piece
 from borealis_engine.proto.pages import Layer
 from borealis_engine.proto.tree import (
@@ -36,8 +36,8 @@ Plan: TypeAlias = list[tuple[Extent, int]]  # of a file: for each extent what `p
 class TreeWriter:
     """Makes one tree from the last one."""
 
-    def __init__(self, data: Path, last: FileTree, seen: ImageFiles, blobs: BlobWriter) -> None:
-        self._data, self._last, self._seen, self._blobs = data, last, seen, blobs
+    def __init__(self, data: Path, last: FileTree, seen: ImageFiles, blobs: BlobWriter, fetch: Fetch) -> None:
+        self._data, self._last, self._seen, self._blobs, self._fetch = data, last, seen, blobs, fetch
 
     def write(self, changes: Mapping[str, ChangedPages], emptied: Set[str], moving: Set[str]) -> FileTree:
         """Write the tree of the directory as it was `seen`.
@@ -47,7 +47,7 @@ class TreeWriter:
         files = {path: file for path, file in self._last.files.items() if path in self._seen.files}
         lists = {path: text for path, text in self._last.lists.items() if path in files}
         plans = {path: self._plan(path, changes.get(path), emptied) for path in sorted(changes.keys() | moving)}
-        packed = copy_pages(self._data, _wanted(plans))
+        packed = copy_pages(self._data, _wanted(plans), self._fetch)
         for path, plan in plans.items():
             extents = [self._write_extent(kept, wanted, packed) for kept, wanted in plan]
             lists.pop(path, None)

@@ -30,12 +30,12 @@ class WrittenPages:
     """The marks as of one moment."""
 
     def __init__(self, marks: Mapping[int, int], *, full: bool) -> None:
-        self._marks, self._full = marks, full
+        self._marks, self.full = marks, full
         self._inodes = {key >> 12 for key in marks}
 
     def knows(self, inode: int) -> bool:
         """Return whether anything of a file is marked, and the marks are all there are."""
-        return not self._full and _key(inode, 0) >> 12 in self._inodes
+        return not self.full and _key(inode, 0) >> 12 in self._inodes
 
     def of(self, inode: int, extent: int) -> int:
         """Return the pages of an extent that were written, as bits."""

@@ -14,7 +14,7 @@ import zstandard
 from crc32c import crc32c
 
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.core.messages import EpochStart, History
+from borealis_engine.core.messages import BacktrackMark, EpochStart, History
 from borealis_engine.proto.manifest import unpack
 
 FORMAT: Final = 1
@@ -102,16 +102,21 @@ def parse_image(data: bytes) -> BackupImage:
 
 def render_history(history: History) -> bytes:
     """Return the bytes of the object that has the epochs of the log."""
-    return json.dumps({"format": FORMAT, "epochs": [asdict(entry) for entry in history]}).encode()
+    epochs = [{key: value for key, value in asdict(entry).items() if value is not None} for entry in history]
+    return json.dumps({"format": FORMAT, "epochs": epochs}).encode()
 
 
 def parse_history(data: bytes) -> History:
     """Parse `render_history`. Raise ObjectMalformed for anything else."""
     raw = _parse(data)
     try:
-        return tuple(EpochStart(**entry) for entry in raw["epochs"])
+        return tuple(_parse_epoch(**entry) for entry in raw["epochs"])
     except (KeyError, TypeError) as error:
         raise ObjectMalformed(f"unreadable history of epochs: {error}") from error
+
+
+def _parse_epoch(*, backtrack: Mapping[str, Any] | None = None, **entry: Any) -> EpochStart:
+    return EpochStart(**entry, backtrack=BacktrackMark(**backtrack) if backtrack else None)
 
 
 def render_log(start: Lsn, data: bytes | bytearray, *, complete_at: float) -> bytes:

@@ -6,7 +6,7 @@ the data. The table is the format, so a change of a row needs a new frames.VERSI
 
 import struct
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from operator import attrgetter
 from typing import Any, Final, TypeAlias
@@ -19,6 +19,9 @@ Buffer: TypeAlias = bytes | bytearray | memoryview
 _SIZE: Final = struct.Struct(">I")
 _ENTRY: Final = struct.Struct(">QQ")
 _COUNT: Final = struct.Struct(">I")
+_MARK: Final = struct.Struct(">Id")  # index of the entry, and time of its backtrack
+# In the count of a history: marks of backtracks follow it. A release without them refuses it rather than drop them.
+_MARKED: Final = 1 << 31
 _POSITION_HEAD: Final = struct.Struct(">QQQQ?")
 _POSITION_FIELDS: Final = attrgetter("start", "flush", "durable_epoch", "durable", "image_here")
 _IMAGE_HEAD: Final = struct.Struct(">QQQdd?d")
@@ -64,19 +67,38 @@ def _write_history(history: m.History) -> bytes:
     image = history[0].image if history else ""
     numbers = [number for entry in history for number in (entry.epoch, entry.start)]
     entries = struct.pack(f">{len(numbers)}Q", *numbers)
-    return _write_text(image) + _COUNT.pack(len(history)) + entries
+    marks = [
+        _MARK.pack(index, entry.backtrack.at) + _write_text(entry.backtrack.name)
+        for index, entry in enumerate(history)
+        if entry.backtrack is not None
+    ]
+    if not marks:
+        return _write_text(image) + _COUNT.pack(len(history)) + entries
+    return b"".join([_write_text(image), _COUNT.pack(len(history) | _MARKED), entries, _COUNT.pack(len(marks)), *marks])
 
 
 def _read_history(body: memoryview, at: int) -> tuple[m.History, int]:
     image, at = _read_text(body, at)
-    (count,) = _COUNT.unpack_from(body, at)
+    marked, count = divmod(_COUNT.unpack_from(body, at)[0], _MARKED)
     at += _COUNT.size
     if count > MAX_HISTORY:
         raise ProtocolError(f"a history of {count} leaderships")
     end = at + count * _ENTRY.size
     if end > len(body):
         raise ProtocolError("a history runs beyond its frame")
-    return _parse_entries(bytes(body[at:end]), image), end
+    history = _parse_entries(bytes(body[at:end]), image)
+    return _read_marks(history, body, end) if marked else (history, end)
+
+
+def _read_marks(history: m.History, body: memoryview, at: int) -> tuple[m.History, int]:
+    entries, (count,), at = list(history), _COUNT.unpack_from(body, at), at + _COUNT.size
+    for _ in range(count):
+        index, time = _MARK.unpack_from(body, at)
+        name, at = _read_text(body, at + _MARK.size)
+        if not 0 < index < len(entries):
+            raise ProtocolError("a backtrack of no epoch")
+        entries[index] = replace(entries[index], backtrack=m.BacktrackMark(name=name, at=time))
+    return tuple(entries), at
 
 
 @lru_cache(maxsize=4)

@@ -2,11 +2,11 @@
 
 An image is immutable. Its content lies in blobs, files on storage nodes that are named by their SHA-256. A blob holds
 many *pieces*, each with a checksum of its own, so that one piece can be read and verified alone. The manifest is a blob
-as well, and names all others. Storage nodes read only `point` and `blobs`; the tree is for instances and people.
+as well, and names all others. Storage nodes do not read the tree, which is for instances and people.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
@@ -54,12 +54,29 @@ class Piece:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Loan:
+    """The blobs that an image of a clone shares with an `image` of its origin. They may lie on that volume alone."""
+
+    image: str = ""
+    blobs: frozenset[str] = frozenset()
+
+    def within(self, blobs: Iterable[str]) -> "Loan":
+        """Return what is left of the loan in an image with these blobs."""
+        left = self.blobs.intersection(blobs)
+        return Loan(image=self.image if left else "", blobs=left)
+
+
+NO_LOAN: Final = Loan()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
     """One image. `tree` has the pieces that list its files; `blobs` has the size in bytes of each blob, by name."""
 
     point: ImagePoint
     tree: tuple[Piece, ...]
     blobs: Mapping[str, int]
+    loan: Loan = NO_LOAN
 
 
 def render_manifest(manifest: Manifest) -> bytes:
@@ -70,6 +87,8 @@ def render_manifest(manifest: Manifest) -> bytes:
         "tree": [[piece.blob, piece.offset, piece.size, piece.crc] for piece in manifest.tree],
         "blobs": dict(sorted(manifest.blobs.items())),
     }
+    if manifest.loan.blobs:
+        raw["loan"] = [manifest.loan.image, *sorted(manifest.loan.blobs)]
     text = json.dumps(raw, separators=(",", ":")).encode()
     return MAGIC + zstandard.ZstdCompressor(level=3).compress(text)
 
@@ -82,10 +101,12 @@ def parse_manifest(data: bytes) -> Manifest:
         raw: dict[str, Any] = json.loads(unpack(data[len(MAGIC) :], MAX_TEXT))
         if raw["format"] != FORMAT:
             raise ManifestMalformed(f"format {raw['format']!r} is unknown to this release, which knows {FORMAT}")
+        lent, *borrowed = map(str, raw.get("loan", [""]))
         return Manifest(
             point=ImagePoint(**raw["point"]),
             tree=tuple(Piece(blob=blob, offset=offset, size=size, crc=crc) for blob, offset, size, crc in raw["tree"]),
             blobs={str(blob): int(size) for blob, size in raw["blobs"].items()},
+            loan=Loan(image=lent, blobs=frozenset(borrowed)).within(raw["blobs"]),
         )
     except (KeyError, TypeError, ValueError, zstandard.ZstdError) as error:
         raise ManifestMalformed(f"unreadable manifest: {error}") from error

@@ -19,9 +19,9 @@ class WalBuilder:
     def position(self) -> int:
         return self.start + len(self.data)
 
-    def record(self, length: int, *, info: int = 0, rmgr: int = 10) -> None:
-        """Append one record of `length` bytes, its header included."""
-        body = struct.pack("=IIQBBHI", length, 1, 0, info, rmgr, 0, 0) + b"\xab" * (length - 24)
+    def record(self, length: int, *, info: int = 0, rmgr: int = 10, content: bytes = b"") -> None:
+        """Append one record of `length` bytes, its header included. `content` follows the header."""
+        body = struct.pack("=IIQBBHI", length, 1, 0, info, rmgr, 0, 0) + content.ljust(length - 24, b"\xab")
         self._put(body, fresh=True)
         self._put(bytes(-self.position % 8), fresh=False)
         self.ends.append(self.position)

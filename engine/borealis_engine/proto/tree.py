@@ -20,7 +20,7 @@ from typing import Any, Final, TypeAlias
 import zstandard
 from crc32c import crc32c
 
-from borealis_engine.proto.manifest import MAX_TEXT, ManifestMalformed, Piece, unpack
+from borealis_engine.proto.manifest import MAX_TEXT, NO_LOAN, Loan, ManifestMalformed, Piece, unpack
 from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE, Layer
 
 BUCKET_FILES: Final = 32  # what a new number of buckets aims at
@@ -57,6 +57,7 @@ class FileTree:
     lists: Mapping[str, bytes] = field(default_factory=dict)  # of large files: the content of the piece `extents`
     buckets: tuple[Piece, ...] = ()  # `tree` of the manifest
     blobs: Mapping[str, int] = field(default_factory=dict)  # those of the manifest
+    loan: Loan = NO_LOAN  # that of the manifest
 
     def extents(self, path: str) -> tuple[Extent, ...]:
         """Return the extents of a file, or none if there is no such file. Raise ManifestMalformed for a wrong list."""

@@ -107,6 +107,11 @@ def records(data: bytes | memoryview, start: Lsn, boundary: Lsn, segment_size: i
     return _ScanWindow(base=start, segment_size=segment_size, data=bytearray(data)).records(boundary)
 
 
+def header_size(page: int, segment_size: int) -> int:
+    """Return the size of the header of the page that begins at `page`."""
+    return SHORT_HEADER if page % segment_size else LONG_HEADER
+
+
 class _ScanWindow:
     """Contiguous WAL from the start of a page on."""
 
@@ -185,7 +190,7 @@ class _ScanWindow:
 
         The size is 0 for a page of zeros.
         """
-        size = SHORT_HEADER if page % self.segment_size else LONG_HEADER
+        size = header_size(page, self.segment_size)
         at = page - self.base
         if at + size > len(self.data):
             return None
@@ -219,7 +224,7 @@ class _ScanWindow:
         kind = self._skip(start, 16, align=1)
         at = kind - self.base
         if kind % PAGE == 0:
-            at += SHORT_HEADER if kind % self.segment_size else LONG_HEADER
+            at += header_size(kind, self.segment_size)
         info, rmgr = self.data[at] & INFO_MASK, self.data[at + 1]
         if rmgr == RM_XLOG and info == XLOG_SWITCH:
             end = self._segment_end(end)

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from borealis_engine.contract.names import LOG_PORT
+from borealis_engine.contract.names import LOG_PORT, PROTOCOL
 from borealis_engine.contract.status import NO_ROOM, Claim, StorageState, StorageStatus
 from borealis_engine.contract.volume import MemberId, VolumeConfig, parse
 from borealis_engine.control.server import Changes
@@ -213,6 +213,8 @@ class StorageNode:
             page_bytes=store.blobs.bytes_used if store else 0,
             pages_missing=len(pages.missing) if pages else 0,
             pages_leaving=len(pages.leaving) if pages else 0,
+            bytes_borrowed=pages.borrowed if pages else 0,
+            protocol=PROTOCOL,
             pages_revision=pages.version[1] if pages and pages.version[0] == node.config.generation else 0,
             message=node.unfit or "; ".join(filter(None, self._troubles())),
         )

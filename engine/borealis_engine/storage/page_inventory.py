@@ -2,13 +2,13 @@
 
 A blob is *named* while a known image lists it. Invariants: a blob that is named and belongs here is never dropped. A
 blob that is not named yet stays for GRACE_S after its uploader last spoke of it. An image stays for as long as an
-instance attaches to it, whatever the leader says. Times are those of one monotonic clock, so no step of the system's
-clock deletes anything.
+instance attaches to it or it is lent to a clone, whatever the leader says. Times are those of one monotonic clock, so
+no step of the system's clock deletes anything.
 """
 
 import threading
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -39,6 +39,7 @@ class PageView:
     awaited: frozenset[str] = frozenset()
     leaving: frozenset[str] = frozenset()  # are here and belong on other nodes now
     unnamed: frozenset[str] = frozenset()  # are here, and no known image lists them
+    borrowed: int = 0  # bytes of those that belong here, and are read from the origin instead
 
 
 class PageInventory:
@@ -77,7 +78,7 @@ class PageInventory:
         """
         with self._lock:
             image = self.blobs.publish(manifest, complete=complete)
-            if manifest in find_outdated(self.blobs.images, self._retained):
+            if manifest in self._outdated():
                 self.blobs.forget(manifest)
                 raise ImageOutdated(f"image {manifest} is older than those that the volume keeps")
             for blob in image.manifest.blobs:
@@ -87,14 +88,16 @@ class PageInventory:
             else:
                 self._heard[manifest] = self._clock()
         belongs = self._placement(self._config())
-        return sum(belongs(blob) and not self.blobs.has(blob) for blob in image.manifest.blobs)
+        own = image.manifest.blobs.keys() - _find_borrowed([image], self._config()).keys()
+        return sum(belongs(blob) and not self.blobs.has(blob) for blob in own)
 
     def wants(self, image: HeldImage) -> bool:
         """Return whether a complete image that another node knows should be known here as well, and is not."""
         known = self.blobs.images.get(image.manifest)
         if known is not None and known.complete:
             return False
-        return image.manifest in self._retained or image.redo >= find_newest(self.blobs.images, self._retained)
+        kept = image.manifest in self._retained or image.manifest in self._config().lent
+        return kept or image.redo >= find_newest(self.blobs.images, self._retained)
 
     def retain(self, images: Collection[str]) -> None:
         """Note which images the volume keeps, besides those that are newer than all of these."""
@@ -122,7 +125,7 @@ class PageInventory:
             recent = {name: at for name, at in self._heard.items() if now - at < self.grace_s}
             given_up = {name for name, image in images.items() if not image.complete and name not in recent}
             used = {name for times in (self._used, self._read) for name, at in times.items() if now - at < ATTACH_S}
-            forgotten = (find_outdated(images, self._retained) | given_up) - self._retained - used
+            forgotten = (self._outdated() | given_up) - self._retained - used
             for image in forgotten:
                 self.blobs.forget(image)
                 self._used.pop(image, None)
@@ -159,6 +162,7 @@ class PageInventory:
                 made_at=held.made_at,
                 size=sum(images[held.manifest].manifest.blobs.values()),
                 complete=held.complete,
+                borrows=images[held.manifest].manifest.loan.image,
             )
             for held in self.list_images()
             if held.manifest in images
@@ -214,13 +218,18 @@ class PageInventory:
         known = self._placed[1]
         self._placed = self._placed[0], {blob: known[blob] for blob in known.keys() & named}
         needed = set[str]().union(*(image.manifest.blobs for image in images.values() if image.complete))
+        borrowed = _find_borrowed(images.values(), config)
         return PageView(
             version=config.version,
-            missing=frozenset((mine & needed) - here | unreadable),
-            awaited=frozenset(mine - needed - here),
+            missing=frozenset((mine & needed) - here - borrowed.keys() | unreadable),
+            awaited=frozenset(mine - needed - here - borrowed.keys()),
+            borrowed=sum(borrowed[blob] for blob in (mine & borrowed.keys()) - here),
             leaving=frozenset((named - mine) & here),
             unnamed=unnamed,
         )
+
+    def _outdated(self) -> set[str]:
+        return find_outdated(self.blobs.images, self._retained).difference(self._config().lent)
 
     def _is_named(self, blob: str) -> bool:
         """Return whether a known image lists the blob, or may list it: a manifest that cannot be read may list any."""
@@ -256,9 +265,20 @@ def find_newest(images: Mapping[str, KnownImage], retained: Collection[str]) -> 
 
 
 def find_outdated(images: Mapping[str, KnownImage], retained: Collection[str]) -> set[str]:
-    """Return the images that the volume does not keep: those that are older than the newest one and not retained."""
-    newest = find_newest(images, retained)
-    return {name for name, image in images.items() if image.manifest.point.redo < newest and name not in retained}
+    """Return the images that the volume does not keep: those that are older than the newest one and not retained.
+
+    An attempt at a restore that was not elected leaves an image of another database, which may seem to be newer.
+    """
+    newest, points = find_newest(images, retained), {name: image.manifest.point for name, image in images.items()}
+    own = {points[name].system_identifier for name in retained if name in points}
+    foreign = {name for name, point in points.items() if own and point.system_identifier not in own}
+    return foreign | {name for name, point in points.items() if point.redo < newest and name not in retained}
+
+
+def _find_borrowed(images: Iterable[KnownImage], config: VolumeConfig) -> dict[str, int]:
+    """Return the sizes of the blobs that the volume's origin keeps. Once it has none, they count as any other."""
+    manifests = [image.manifest for image in images] if config.origins else []
+    return {blob: manifest.blobs[blob] for manifest in manifests for blob in manifest.loan.blobs}
 
 
 def _describe(name: str, image: KnownImage, unused: float) -> HeldImage:

@@ -134,7 +134,8 @@ class PageKeeper:
             self._inventory.retain({image.manifest for image in listed})
         if len(lists) >= WRITE_QUORUM:
             self._inventory.forget_damaged({image.manifest for each in lists.values() for image in each.images})
-        known = [self._learn_image(image) for image in find_attachable(lists.values()) if self._inventory.wants(image)]
+        useful = find_attachable(lists.values(), self._shell.node.config.lent)
+        known = [self._learn_image(image) for image in useful if self._inventory.wants(image)]
         # Four members know an image that counts, so one of any three does. This node is none of them while it is new.
         if all(known) and len(lists) >= READ_QUORUM:
             self._learnt_at = time.monotonic()

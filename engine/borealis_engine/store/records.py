@@ -5,6 +5,7 @@ Each file begins with a STATE frame, so that it can be understood without the fi
 
 import json
 from collections.abc import Iterator, Sequence
+from dataclasses import asdict
 from typing import Any, Final, TypeAlias, assert_never
 
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -19,7 +20,7 @@ from borealis_engine.core.journal import (
     Trimmed,
     Withdrawn,
 )
-from borealis_engine.core.messages import EpochStart, History
+from borealis_engine.core.messages import BacktrackMark, EpochStart, History
 from borealis_engine.store.disk import Buffer
 from borealis_engine.store.errors import DiskCorrupt
 from borealis_engine.store.frames import Frame, render_frame
@@ -157,8 +158,13 @@ def _dump(raw: dict[str, object]) -> bytes:
 
 
 def _history_out(history: History) -> list[list[object]]:
-    return [[entry.epoch, entry.start, entry.image] for entry in history]
+    return [
+        [each.epoch, each.start, each.image, *([asdict(each.backtrack)] if each.backtrack else ())] for each in history
+    ]
 
 
 def _history_in(raw: list[list[Any]]) -> History:
-    return tuple(EpochStart(epoch=Epoch(e), start=Lsn(s), image=str(i)) for e, s, i in raw)
+    return tuple(
+        EpochStart(epoch=Epoch(e), start=Lsn(s), image=str(i), backtrack=BacktrackMark(**mark[0]) if mark else None)
+        for e, s, i, *mark in raw
+    )

@@ -16,7 +16,14 @@ import aiohttp
 import psycopg
 
 from borealis_engine.contract import names
-from borealis_engine.contract.status import DatabaseSpec, InstanceStatus, Role
+from borealis_engine.contract.status import (
+    BacktrackRequest,
+    BacktrackStage,
+    BacktrackStatus,
+    DatabaseSpec,
+    InstanceStatus,
+    Role,
+)
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.program import Program
 
@@ -59,14 +66,42 @@ class Agent:
         if (answers := (promoted, await self.apply(spec))) != (202, 200):
             raise RuntimeError(f"{self.name} answered {answers}:\n{self.log()}")
 
+    async def take_over(self) -> None:
+        """Ask for a promotion until it is the writer."""
+        async with asyncio.timeout(DEADLINE_S):
+            while (await self.status()).role is not Role.WRITER:
+                await self.post(names.PROMOTE)
+                await asyncio.sleep(POLL_S)
+
+    async def backtrack(self, name: str, point: str) -> BacktrackStatus:
+        """Ask the writer for a backtrack until it is done or has failed, and return the answer."""
+        request = BacktrackRequest(name=name, point=point, epoch=(await self.status()).epoch)
+        ended = (BacktrackStage.DONE, BacktrackStage.FAILED)
+        while True:
+            await self.post(names.BACKTRACK, request.to_json())
+            status = await self.until(
+                lambda s: s.role is Role.WRITER and (not s.backtrack or s.backtrack.stage in ended)
+            )
+            if status.backtrack is not None and status.backtrack.name == name:
+                return status.backtrack
+
+    async def make_image(self, writer: "Agent", spec: DatabaseSpec) -> None:
+        """Write log that leaves no rows, until this hasty materializer has an image with all commits of before."""
+        end = (await writer.status()).durable_lsn
+        await self.ready(Role.MATERIALIZER)
+        async with asyncio.timeout(DEADLINE_S):
+            while (await self.status()).image_lsn < end:
+                await ask(writer, spec, "select pg_logical_emit_message(true, 'filler', repeat('x', 4000000))")
+                await asyncio.sleep(10 * POLL_S)
+
     async def status(self) -> InstanceStatus:
         """Ask over the control port; aiohttp.ClientError if it does not answer."""
         async with self._session() as session, session.get(self._url(names.STATUS), ssl=self._tls()) as reply:
             return InstanceStatus.from_json(await reply.read())
 
-    async def post(self, path: str) -> int:
+    async def post(self, path: str, body: str = "") -> int:
         """Send a command and give the HTTP status."""
-        async with self._session() as session, session.post(self._url(path), ssl=self._tls()) as reply:
+        async with self._session() as session, session.post(self._url(path), data=body, ssl=self._tls()) as reply:
             return reply.status
 
     async def apply(self, spec: DatabaseSpec) -> int:
@@ -178,3 +213,9 @@ async def ask(agent: Agent, spec: DatabaseSpec, *statements: str) -> list[tuple[
 def at(time: object) -> str:
     """Return a time that PostgreSQL told in UTC as a point of the log."""
     return str(time).replace(" ", "T") + ":00"
+
+
+async def read_clock(agent: Agent, spec: DatabaseSpec) -> str:
+    """Return the present time as a point of the log."""
+    [(time,)] = await ask(agent, spec, "select clock_timestamp()::text")
+    return at(time)

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from borealis_engine.contract.names import ROLE_INSTANCE, ROLE_STORAGE
+from borealis_engine.contract.names import ROLE_GUEST, ROLE_INSTANCE, ROLE_STORAGE
 from borealis_engine.core.effects import Conn
 from borealis_engine.proto.errors import ProtocolError
 from borealis_engine.transport.channel import Endpoint
@@ -86,7 +86,7 @@ class Port:
         """Start the thread of a connection; OSError, MemoryError or RuntimeError if the system has none."""
         if len(self._threads) >= THREADS:
             raise ConnectionRefusedError(f"{THREADS} threads are at work already")
-        endpoint, roles = self._handler.endpoint, (ROLE_INSTANCE, ROLE_STORAGE)
+        endpoint, roles = self._handler.endpoint, (ROLE_INSTANCE, ROLE_STORAGE, ROLE_GUEST)
         wire = endpoint.tls.wire
         stream: Stream = TlsStream(sock, endpoint, roles) if wire is None else WireStream(sock, endpoint, roles, wire)
         line = _AcceptedConnection(Conn(next(self._numbers)), stream, stranger)

@@ -15,8 +15,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from borealis_engine.contract.names import ROLE_STORAGE
-from borealis_engine.core.messages import Envelope, GetBlob, GetImage, ListImages, Message, Read, Refused
+from borealis_engine.contract.names import ROLE_GUEST, ROLE_STORAGE
+from borealis_engine.core.messages import (
+    Envelope,
+    GetBlob,
+    GetImage,
+    ListImages,
+    Message,
+    PreVote,
+    Read,
+    Refused,
+    Subscribe,
+)
 from borealis_engine.proto.frames import Decoder, encode
 from borealis_engine.transport.channel import Endpoint, tune
 from borealis_engine.transport.door import HANDSHAKE_S
@@ -27,6 +37,7 @@ SEND_WAIT_S: Final = 0.2  # seconds that a small message waits behind another on
 CHUNK: Final = 256 * 1024  # bytes taken from the socket at once
 # All that a storage node has to say to another one
 OF_MEMBERS: Final = (Read, GetImage, GetBlob, ListImages, Refused)
+OF_GUESTS: Final = (Subscribe, GetImage, GetBlob, ListImages, PreVote)  # the last one binds nobody
 RECORD: Final = 16 * 1024  # bytes of a TLS record
 
 
@@ -77,6 +88,8 @@ class Stream(ABC):
         envelopes = self._decoder.receive_data(data)
         if self.role == ROLE_STORAGE and not all(isinstance(each.message, OF_MEMBERS) for each in envelopes):
             raise PeerRejected("a storage node may read log and pages here, and nothing else")
+        if self.role == ROLE_GUEST and not all(isinstance(each.message, OF_GUESTS) for each in envelopes):
+            raise PeerRejected("a guest may read log and pages here, and nothing else")
         self.between_frames = not self._decoder.pending
         return envelopes
 

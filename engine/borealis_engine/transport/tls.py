@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from borealis_engine.contract.names import ROLE_INSTANCE, ROLE_OPERATOR, ROLE_STORAGE, role_uri
+from borealis_engine.contract.names import ROLE_GUEST, ROLE_INSTANCE, ROLE_OPERATOR, ROLE_STORAGE, role_uri
 from borealis_engine.transport.errors import PeerRejected, TlsInvalid
 from borealis_engine.transport.wire import Contexts, load_contexts
 
-ROLES = (ROLE_STORAGE, ROLE_INSTANCE, ROLE_OPERATOR)
+ROLES = (ROLE_STORAGE, ROLE_INSTANCE, ROLE_OPERATOR, ROLE_GUEST)
 FILES = ("ca.crt", "tls.crt", "tls.key")
 
 

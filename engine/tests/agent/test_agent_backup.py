@@ -14,7 +14,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.status import BackupStatus, DatabaseSpec, InstanceStatus, Role
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, at
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, at, read_clock
 
 pytestmark = pytest.mark.postgres
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
@@ -248,3 +248,17 @@ async def test_all_dies_at_once_and_the_store_has_what_was_promised(
     found = await restored(place, folder / "2", datetime.fromtimestamp(at, UTC).isoformat())
     assert found == [*range(len(found))]
     assert sum(acked <= at for acked in load.acked) <= len(found) <= sum(began <= at for began in load.began)
+
+
+async def test_both_sides_of_a_backtrack_can_be_restored(pods: list[Agent], place: BackupPlace, folder: Path) -> None:
+    writer, maker = pods
+    await reaches_now(maker)
+    await ask(writer, SPEC, *TABLES, "insert into t values (1) returning i")
+    one = await read_clock(writer, SPEC)
+    await ask(writer, SPEC, "insert into t values (2) returning i")
+    two = await read_clock(writer, SPEC)
+    await writer.backtrack("back", one)
+    await ask(writer, SPEC, "insert into t values (3) returning i")
+    await reaches_now(maker)
+    assert await restored(place, folder / "1", "latest") == [1, 3]
+    assert await restored(place, folder / "2", two) == [1, 2]

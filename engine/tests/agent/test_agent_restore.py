@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,6 +12,7 @@ from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.contract.volume import Lsn, format_lsn, parse_lsn
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, at
+from borealis_engine.testing.clones import CloneNodes, cloning, revise
 
 pytestmark = pytest.mark.postgres
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
@@ -32,31 +33,17 @@ async def writer(folder: Path) -> AsyncIterator[Agent]:
             await agent.kill()
 
 
-def source(writer: Agent, point: str) -> Mapping[str, str]:
-    """Return what an instance needs to begin with the content of the writer's volume."""
-    return {
-        names.ENV_SOURCE_POINT: point,
-        names.ENV_SOURCE_VOLUME: writer.nodes.config.to_json(),
-        names.ENV_SOURCE_TLS_DIR: str(writer.nodes.certificates[names.ROLE_INSTANCE]),
-    }
-
-
 async def restored(writer: Agent, folder: Path, point: str) -> list[int]:
     """Return the rows of a new volume that began at a point, and show that both volumes take more."""
     folder.mkdir()  # noqa: ASYNC240
-    async with StorageNodes(folder, cluster="copy") as nodes:
-        first, second = Agent(nodes, folder, 0), Agent(nodes, folder, 1)
-        try:
-            await first.start(source(writer, point))
-            await first.lead(NEW)
-            found = [int(str(row[0])) for row in await ask(first, NEW, "select i from t order by i")]
-            await ask(first, NEW, "insert into t values (-1) returning i")
-            await second.start(source(writer, point))
-            await second.ready(Role.READER)
-            assert await ask(second, NEW, "select i from t where i = -1") == [(-1,)]
-        finally:
-            await first.kill()
-            await second.kill()
+    async with cloning(CloneNodes(folder, writer.nodes, point)) as (first, second, *_):
+        await first.start()
+        await first.lead(NEW)
+        found = [int(str(row[0])) for row in await ask(first, NEW, "select i from t order by i")]
+        await ask(first, NEW, "insert into t values (-1) returning i")
+        await second.start()
+        await second.ready(Role.READER)
+        assert await ask(second, NEW, "select i from t where i = -1") == [(-1,)]
     assert await ask(writer, SPEC, "select i from t where i = -1") == []
     return found
 
@@ -75,7 +62,6 @@ async def test_a_new_volume_begins_with_another_ones_content(writer: Agent, fold
 
 
 async def test_a_time_after_which_nothing_was_committed(writer: Agent, folder: Path) -> None:
-    """PostgreSQL refuses to leave recovery before the time that it was told, so it starts once more without it."""
     await ask(writer, SPEC, "create table t(i int primary key)", "insert into t values (1) returning i")
     [(time,)] = await ask(writer, SPEC, "select clock_timestamp()::text")
     assert await restored(writer, folder / "1", at(time)) == [1]
@@ -85,13 +71,9 @@ async def test_a_timeline_has_only_just_begun_at_the_point(writer: Agent, folder
     """PostgreSQL learns of a timeline only once that has more than its first record."""
     lines = map(json.loads, writer.log().splitlines())
     (start,) = (parse_lsn(line["lsn"]) for line in lines if line["message"] == "elected")
-    async with StorageNodes(folder / "copy", cluster="copy") as nodes:
-        agent = Agent(nodes, folder / "copy", 0)
-        try:
-            await agent.start(source(writer, format_lsn(Lsn(start + 48))))
-            await agent.lead(NEW)
-        finally:
-            await agent.kill()
+    async with cloning(CloneNodes(folder / "copy", writer.nodes, format_lsn(Lsn(start + 48)))) as (agent, *_):
+        await agent.start()
+        await agent.lead(NEW)
 
 
 async def test_a_transaction_with_many_subtransactions_is_open_at_the_point(writer: Agent, folder: Path) -> None:
@@ -146,34 +128,71 @@ async def test_a_copy_of_now_has_what_the_storage_nodes_of_its_zone_have_not_hea
 async def test_a_point_that_does_not_exist_is_told_and_makes_nothing(
     writer: Agent, folder: Path, point: str, words: str
 ) -> None:
-    async with StorageNodes(folder / "copy", cluster="copy") as nodes:
-        agent = Agent(nodes, folder / "copy", 0)
-        try:
-            await agent.start(source(writer, point))
-            await agent.until(lambda status: status.role is Role.STARTING)
-            assert await agent.post(names.PROMOTE) == 202
-            await agent.until(lambda status: words in status.message)
-        finally:
-            await agent.kill()
+    async with cloning(CloneNodes(folder / "copy", writer.nodes, point)) as (agent, *_):
+        await agent.start()
+        await agent.until(lambda status: status.role is Role.STARTING)
+        assert await agent.post(names.PROMOTE) == 202
+        await agent.until(lambda status: words in status.message)
 
 
 async def test_another_instance_copies_anew_if_the_first_one_dies_with_its_image(writer: Agent, folder: Path) -> None:
     """The first one's image is on the storage nodes by then. Unless it was elected, the image belongs to no log."""
     await ask(writer, SPEC, "create table t(i int primary key)", "insert into t values (1) returning i")
-    async with StorageNodes(folder / "copy", cluster="copy") as nodes:
-        first, second, third = (Agent(nodes, folder / "copy", number) for number in range(3))
-        try:
-            await first.start(source(writer, "latest"))
-            await first.until(lambda status: status.role is Role.STARTING)
-            assert await first.post(names.PROMOTE) == 202
-            await first.until(lambda status: "restored the source's content" in first.log())
-            await first.kill()
-            await second.start(source(writer, "latest"))
+    async with cloning(CloneNodes(folder / "copy", writer.nodes, "latest")) as (first, second, third):
+        await first.start()
+        await first.until(lambda status: status.role is Role.STARTING)
+        assert await first.post(names.PROMOTE) == 202
+        await first.until(lambda status: "restored the source's content" in first.log())
+        await first.kill()
+        await second.start()
+        await second.lead(NEW)
+        await ask(second, NEW, "insert into t values (2) returning i")
+        await third.start()
+        await third.ready(Role.READER)
+        assert await ask(third, NEW, "select i from t order by i") == [(1,), (2,)]
+
+
+SUM = "select count(*), sum(hashtext(s)) from large"
+
+
+async def count_bytes(nodes: StorageNodes) -> tuple[int, int]:
+    """Return the bytes of all blobs that the nodes have, and that they borrow, by the present configuration."""
+    while True:
+        statuses = [await nodes.status(number) for number in range(6)]
+        if all(status.pages_revision == nodes.config.revision for status in statuses):
+            assert not any(status.pages_missing for status in statuses)
+            return sum(s.page_bytes for s in statuses), sum(s.bytes_borrowed for s in statuses)
+        await asyncio.sleep(0.2)
+
+
+async def test_clones_serve_with_borrowed_pages_until_they_have_copied_them(writer: Agent, folder: Path) -> None:
+    maker = Agent(writer.nodes, folder, 4, program="materializer")
+    await maker.start({names.ENV_HASTY_IMAGES: "true"})
+    large = "create table large as select i, sha512(i::text::bytea)::text as s from generate_series(1, 100000) i"
+    await ask(writer, SPEC, large, "select")
+    await maker.make_image(writer, SPEC)
+    await maker.kill()
+    child = CloneNodes(folder / "1", writer.nodes, "latest")
+    async with asyncio.timeout(2 * DEADLINE_S), cloning(child, lends=False) as (first, *_):
+        await first.start()
+        leading = asyncio.create_task(first.lead(NEW))
+        await first.until(lambda status: "waiting until the source keeps" in status.message)
+        assert not (await child.status(0)).has_image, "no volume begins before the loan"
+        await child.lend()
+        await leading
+        own, borrowed = await count_bytes(child)
+        assert own < borrowed / 20
+        wanted = await ask(first, NEW, "update large set s = 'changed' where i < 10", SUM)
+
+        grandchild = CloneNodes(folder / "2", child, "latest", cluster="second")
+        async with cloning(grandchild) as (second, reader, _):
+            await second.start()
             await second.lead(NEW)
-            await ask(second, NEW, "insert into t values (2) returning i")
-            await third.start()
-            await third.ready(Role.READER)
-            assert await ask(third, NEW, "select i from t order by i") == [(1,), (2,)]
-        finally:
-            for agent in (first, second, third):
-                await agent.kill()
+            assert await ask(second, NEW, SUM) == wanted
+            await revise(grandchild, second, copy_on_write=False)
+            while (await count_bytes(grandchild))[1]:  # noqa: ASYNC110
+                await asyncio.sleep(0.2)
+            await revise(grandchild, second, origins=())
+            await reader.start()
+            await reader.ready(Role.READER)
+            assert await ask(reader, NEW, SUM) == wanted

@@ -15,8 +15,9 @@ from borealis_engine.contract.volume import (
     Pin,
     VolumeConfig,
 )
+from borealis_engine.core.history import leads_to_end
 from borealis_engine.core.journal import NOWHERE
-from borealis_engine.core.messages import EpochStart, HeldImage, History, ImageList
+from borealis_engine.core.messages import BacktrackMark, EpochStart, HeldImage, History, ImageList
 from borealis_engine.core.retention import ATTACH_S, SUPERSEDED_S, UNKNOWN_PINS, Retention, plan_retention
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -245,3 +246,23 @@ def test_a_floor_never_falls_nor_passes_what_a_pin_or_the_newest_image_needs(dat
     steps = (Course.make, Course.make, Course.publish, Course.pin, Course.elect, Course.plan, Course.plan, Course.plan)
     for step in data.draw(st.lists(st.sampled_from(steps), max_size=30)):
         step(course)
+
+
+BACKTRACKED: History = (
+    *HISTORY,
+    EpochStart(epoch=Epoch(6), start=Lsn(3000), backtrack=BacktrackMark(name="oops", at=0.0)),
+    EpochStart(epoch=Epoch(7), start=Lsn(3020)),
+)
+
+
+@pytest.mark.parametrize(("pinned", "kept"), [(2500, ("4000", "3020", "2500")), (3500, ("4000", "3500"))])
+def test_the_image_of_a_backtrack_stays_as_long_as_its_log(pinned: int, kept: tuple[str, ...]) -> None:
+    lists = everywhere(image(2500), image(3020, epoch=6), image(3500, epoch=7), image(4000, epoch=7))
+    config = replace(CONFIG, pins=(Pin(name="pin", lsn=Lsn(pinned)),))
+    assert plan_retention(lists, config, BACKTRACKED, before=Retention(), segment_size=SEGMENT, now=0).images == kept
+
+
+def test_a_backtrack_replaces_older_images_once_another_epoch_follows_it() -> None:
+    points = ((Epoch(5), Lsn(3000)), (Epoch(6), Lsn(3020)))
+    assert [leads_to_end(BACKTRACKED[:-1], *point) for point in points] == [True, False]
+    assert [leads_to_end(BACKTRACKED, *point) for point in points] == [False, True]

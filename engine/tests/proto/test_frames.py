@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 HISTORY = (
     m.EpochStart(epoch=Epoch(1), start=Lsn(0x1000000), image="ab" * 32),
+    m.EpochStart(epoch=Epoch(6), start=Lsn(0x1234000), backtrack=m.BacktrackMark(name="oops", at=1.5)),
     m.EpochStart(epoch=Epoch(7), start=Lsn(0x1234567)),
 )
 AT = m.Position(history=HISTORY, flush=Lsn(2**63))

@@ -7,11 +7,21 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from borealis_engine.contract.volume import Epoch, Generation, Joining, Lsn, Member, MemberId, VolumeConfig
+from borealis_engine.contract.volume import (
+    Epoch,
+    Generation,
+    Joining,
+    LentImage,
+    Lsn,
+    Member,
+    MemberId,
+    OriginVolume,
+    VolumeConfig,
+)
 from borealis_engine.core.messages import Retain
 from borealis_engine.core.placement import places
 from borealis_engine.core.retention import ATTACH_S
-from borealis_engine.proto.manifest import MAGIC
+from borealis_engine.proto.manifest import MAGIC, Loan, Manifest, parse_manifest, render_manifest
 from borealis_engine.storage.background import Background, Pace
 from borealis_engine.storage.page_inventory import GRACE_S, ImageOutdated, PageInventory
 from borealis_engine.storage.page_keeper import SHARE
@@ -300,3 +310,39 @@ async def test_makers_are_answered_while_garbage_goes(site: Site, monkeypatch: p
     thread.stop()
     assert len(gone) > 20
     assert max(gone) <= 2
+
+
+def test_a_lent_image_stays_whatever_the_leader_says(site: Site) -> None:
+    old, new = site.image(1), site.image(2)
+    site.config = replace(site.config, loans=(LentImage(clone="c", image=old.name),))
+    site.retain(new)
+    for each in (new, old):
+        site.inventory.publish(each.name, complete=True)
+    assert old.name in site.clean()
+    site.config = replace(site.config, loans=())
+    assert old.name not in site.clean()
+
+
+def publish(site: Site, manifest: Manifest) -> int:
+    data = render_manifest(manifest)
+    site.upload(data, hashlib.sha256(data).hexdigest())
+    return site.inventory.publish(hashlib.sha256(data).hexdigest(), complete=True)
+
+
+def test_borrowed_blobs_are_missing_only_without_an_origin(site: Site) -> None:
+    plain = parse_manifest(fake_image(site.folder, *[100] * 40, redo=SEGMENT).manifest)
+    mine = set(filter(site.belongs, plain.blobs))
+    site.config = replace(site.config, origins=(OriginVolume(cluster="source", config=site.config),))
+    assert publish(site, replace(plain, loan=Loan(image="theirs", blobs=frozenset(plain.blobs)))) == 0
+    assert (site.inventory.survey().missing, site.inventory.survey().borrowed) == (set(), 100 * len(mine))
+    site.config = replace(site.config, origins=())
+    assert (site.inventory.survey().missing, site.inventory.survey().borrowed) == (mine, 0)
+
+
+def test_the_image_of_a_restore_that_was_not_elected_goes_although_it_lies_ahead(site: Site) -> None:
+    own, other = site.image(1), parse_manifest(site.image(99).manifest)
+    publish(site, replace(other, point=replace(other.point, system_identifier=987654)))
+    site.inventory.publish(own.name, complete=True)
+    site.retain(own)
+    site.clean()
+    assert site.blobs.images.keys() == {own.name}

@@ -304,14 +304,15 @@ async def test_a_disk_that_could_not_be_opened_for_want_of_descriptors_is_tried_
             await until(node.renewal.is_set)
 
 
-async def test_a_storage_nodes_certificate_writes_nothing(site: InProcessNode) -> None:
+@pytest.mark.parametrize("role", [names.ROLE_STORAGE, names.ROLE_GUEST])
+async def test_the_certificate_of_a_storage_node_or_a_clone_writes_nothing(site: InProcessNode, role: str) -> None:
     """It reads log and images of the others; who leads is between instances and members."""
-    async with converse(site.endpoint(names.ROLE_STORAGE), site.member) as conversation:
+    async with converse(site.endpoint(role), site.member) as conversation:
         with pytest.raises(Disconnected):
             await prepare(conversation, 2)
     await until(lambda: counted(site, Drop.REJECTED) == 1)
     assert site.node.durable.promised == 0
-    async with converse(site.endpoint(names.ROLE_STORAGE), site.member) as conversation:
+    async with converse(site.endpoint(role), site.member) as conversation:
         await conversation.send(GetImage(image="ab" * 32))
         with pytest.raises(RequestRefused, match="unknown"):
             await conversation.receive()

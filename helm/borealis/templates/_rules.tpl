@@ -10,7 +10,10 @@
   resources: [snapshots]
   verbs: [get, list, watch]
 - apiGroups: [borealis.dev]
-  resources: [dbclusters/status, dbinstances/status, snapshots/status]
+  resources: [backtracks]
+  verbs: [list, watch]
+- apiGroups: [borealis.dev]
+  resources: [dbclusters/status, dbinstances/status, snapshots/status, backtracks/status]
   verbs: [patch]
 - apiGroups: [borealis.dev]
   resources: [dbclusters/finalizers]   # needed by some admission plugins to set owner references with blockOwnerDeletion

@@ -14,7 +14,7 @@ from borealis_local.errors import CommandError
 from borealis_local.state import ENV_STATE, State, default_directory
 
 READY_S, POLL_S = 180.0, 0.3
-SHOWN = ("DBCluster", "DBInstance", "Snapshot", "Pod", "Service", "Node")
+SHOWN = ("DBCluster", "DBInstance", "Snapshot", "Backtrack", "Pod", "Service", "Node")
 StateOption = Annotated[
     Path | None,
     typer.Option(

@@ -31,6 +31,7 @@ from borealis_local.soak.cycles import DATABASE, Soak
 from borealis_local.soak.disks import verify_disks
 from borealis_local.soak.logs import find_alarms, find_surprises
 from borealis_local.soak.report import Report
+from borealis_local.soak.travel import TravelSoak
 
 PLACE: Final = "/var/tmp"  # on a disk, and open to PostgreSQL's user
 SPEC: Final = {
@@ -71,7 +72,7 @@ def main() -> None:
     try:
         _prepare(local, folder, given.scale)
         say("the cluster is up")
-        _run(Soak(local, folder, report, say), say.began + given.minutes * 60)
+        _run((TravelSoak if given.travel else Soak)(local, folder, report, say), say.began + given.minutes * 60)
     except BROKEN as error:
         report.findings.append(f"{type(error).__name__}: {error}")
         say(report.findings[-1])
@@ -100,6 +101,8 @@ def _run(soak: Soak, until: float) -> None:
         began = time.monotonic()
         soak.cycle()
         longest = max(longest, time.monotonic() - began)
+    if not report.findings:
+        soak.finish()
 
 
 def _stop(local: LocalCluster, report: Report, say: Timeline) -> None:
@@ -146,6 +149,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=5.0, help="for how long it runs, about (default 5)")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000), help="draws the faults; default: any")
     parser.add_argument("--scale", type=int, default=5, help="of pgbench's tables (default 5: 75 MB)")
+    parser.add_argument("--travel", action="store_true", help="with Snapshots, clones and backtracks to random times")
     parser.add_argument("--report", type=Path, help="write all counts to this file, as JSON")
     parser.add_argument("--directory", type=Path, default=Path(PLACE), help=f"default {PLACE}")
     return parser.parse_args()

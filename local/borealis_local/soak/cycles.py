@@ -59,6 +59,9 @@ class Soak:
         self._find(find_alarms(self._local.state) - set(self.report.findings))
         self.report.epochs += int(self._local.status()["epoch"]) - epoch
 
+    def finish(self) -> None:
+        """Check what has to hold after the last cycle. Each of these cycles leaves nothing open."""
+
     def _strike(self, until: float) -> None:
         """Do one fault after another; none lasts when this returns."""
         try:

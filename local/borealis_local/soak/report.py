@@ -14,6 +14,7 @@ class Report:
     minutes: float = 0.0
     cycles: int = 0
     faults: Counter[str] = field(default_factory=Counter)  # by action and role
+    travels: Counter[str] = field(default_factory=Counter)  # clones and backtracks, each compared with the books
     epochs: int = 0  # leaderships that began, burnt epochs included
     acked: int = 0
     lost: int = 0  # acknowledged rows that are gone
@@ -50,6 +51,7 @@ class Report:
             "cycles": self.cycles,
             "faults": self.faults.total(),
             "epochs": self.epochs,
+            **{kind.replace(" ", "_"): count for kind, count in sorted(self.travels.items())},
             "acked": self.acked,
             "lost": self.lost,
             "findings": len(self.findings),

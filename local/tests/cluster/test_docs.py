@@ -38,7 +38,7 @@ def environment() -> Iterator[dict[str, str]]:
         shutil.rmtree(scratch)
 
 
-@pytest.mark.parametrize("page", ["docs/quickstart.md", "docs/connect.md"])
+@pytest.mark.parametrize("page", ["docs/quickstart.md", "docs/connect.md", "docs/time-travel.md"])
 def test_the_commands_of_a_page_work(page: str, environment: dict[str, str]) -> None:
     done = subprocess.run(
         [sys.executable, "tools/doc_commands.py", "run", "local", page],
@@ -55,4 +55,4 @@ def test_the_commands_of_a_page_work(page: str, environment: dict[str, str]) -> 
 
 def test_no_page_with_commands_for_local_mode_is_left_out() -> None:
     marked = {str(p.relative_to(ROOT)) for p in (ROOT / "docs").glob("*.md") if "<!-- run: local -->" in p.read_text()}
-    assert marked == {"docs/quickstart.md", "docs/connect.md"}
+    assert marked == {"docs/quickstart.md", "docs/connect.md", "docs/time-travel.md"}

@@ -19,7 +19,7 @@ from borealis_operator.api.classes import CLASS_NAME
 from borealis_operator.api.clients import Peer, parse_clients
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.extensions import Extensions, parse_extensions
-from borealis_operator.api.fields import OBJECT_NAME, Raw, duration, flag, number, quantity, section, text
+from borealis_operator.api.fields import OBJECT_NAME, Raw, duration, flag, number, quantity, section, text, timestamp
 from borealis_operator.api.resources import Resources
 from borealis_operator.api.scratch import Scratch, parse_scratch
 from borealis_operator.api.source import Origin, Source, parse_source
@@ -34,6 +34,8 @@ DEFAULT_MASTER: Final = "borealis"
 IDENTIFIER: Final = r"[a-z_][a-z0-9_]{0,62}"
 RESERVED: Final = frozenset({"postgres", "public", "none", "current_user", "session_user", "user"})
 AGENTS: Final = frozenset({SUPERUSER, REPLICATION})
+WINDOW: Final = "spec.backtrackWindow"
+MAX_WINDOW: Final = 72  # hours
 MAX_NAME: Final = 45  # leaves room for "-instance-<n>-<5 characters>" in a label of 63
 SERVICE_NAME: Final = r"[a-z]([-a-z0-9]*[a-z0-9])?"
 PARAMETER_NAME: Final = r"[a-z_][a-z0-9_]{0,62}([.][a-z_][a-z0-9_]{0,62})?"
@@ -94,6 +96,7 @@ class ClusterSpec:
     clients: tuple[Peer, ...] | None = None  # that may connect; None: all
     extensions: Extensions = field(default_factory=dict)  # by database; "" for the first one
     backup: Backup | None = None  # that is made of the cluster
+    window_s: float = 0.0  # how far back a backtrack is to reach
     source: Source | None = None  # what the cluster begins with; None: an empty database
     origin: Origin | None = None  # the source as it was found; None also once the cluster has a volume
 
@@ -132,6 +135,7 @@ class Cluster:
     deleting: bool
     spec: ClusterSpec
     status: ClusterStatus
+    created: float = 0.0  # seconds since 1970
 
     @property
     def name(self) -> str:
@@ -158,13 +162,15 @@ def parse_cluster(raw: Raw, catalogue: Catalogue) -> Cluster:
         raise ConfigInvalid("metadata.name", f"is longer than {MAX_NAME} characters", "use a shorter name")
     remedy = "use lower case letters, digits and '-', starting with a letter"
     text(meta, "name", "metadata.name", pattern=SERVICE_NAME, remedy=remedy)
+    created = timestamp(meta.get("creationTimestamp"))
     return Cluster(
         key=ClusterKey(namespace=meta["namespace"], name=meta["name"]),
         uid=meta["uid"],
         generation=int(meta.get("generation", 1)),
         deleting=bool(meta.get("deletionTimestamp")),
-        spec=parse_spec(section(raw, "spec"), status, catalogue),
+        spec=parse_spec(section(raw, "spec"), status, catalogue, created=created),
         status=status,
+        created=created,
     )
 
 
@@ -179,7 +185,7 @@ def parse_status(raw: Raw) -> ClusterStatus:
     )
 
 
-def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue) -> ClusterSpec:
+def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, created: float = 0.0) -> ClusterSpec:
     """Parse the spec with its defaults; ConfigInvalid names the first field that is wrong."""
     version = _version(spec, status, catalogue)
     resources = section(spec, "instance", "resources")
@@ -204,7 +210,8 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue) -> Cluste
         clients=parse_clients(spec),
         extensions=parse_extensions(spec),
         backup=parse_backup(spec),
-        source=parse_source(spec),
+        window_s=3600.0 * number(spec, "backtrackWindow", WINDOW, default=0, low=0, high=MAX_WINDOW),
+        source=parse_source(spec, created=created),
     )
 
 

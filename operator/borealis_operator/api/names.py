@@ -18,7 +18,6 @@ LABEL_CLUSTER: Final = f"{GROUP}/cluster"
 LABEL_COMPONENT: Final = f"{GROUP}/component"
 LABEL_INSTANCE: Final = f"{GROUP}/instance"
 LABEL_ROLE: Final = f"{GROUP}/role"
-LABEL_SOURCE: Final = f"{GROUP}/source"  # on a pod: the cluster whose volume it reads
 LABEL_SERVICE: Final = "kubernetes.io/service-name"
 LABEL_SLICE_MANAGED: Final = "endpointslice.kubernetes.io/managed-by"
 LABEL_ZONE: Final = "topology.kubernetes.io/zone"
@@ -92,6 +91,11 @@ def writer_service(cluster: str) -> str:
 def reader_service(cluster: str) -> str:
     """Return the name of the reader endpoint: a Service and its EndpointSlice."""
     return f"{cluster}-ro"
+
+
+def origin_label(cluster: str) -> str:
+    """Return the label of pods that read the volume of another cluster."""
+    return f"origin.{GROUP}/{cluster}"
 
 
 def cluster_selector(cluster: str) -> str:

@@ -2,12 +2,12 @@
 
 import re
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Final
 
 from borealis_operator.api.backup import Backup, parse_place
 from borealis_operator.api.errors import ConfigInvalid
-from borealis_operator.api.fields import OBJECT_NAME, Raw, section, text
+from borealis_operator.api.fields import OBJECT_NAME, Raw, duration, section, text
 
 LATEST: Final = "latest"
 LSN: Final = re.compile(r"[0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8}")
@@ -22,6 +22,7 @@ class Source:
     backup: Backup | None = None  # of `cluster`, which need not exist any more
     point: str = LATEST  # or an LSN or time of the cluster's
     time: datetime | None = None  # if the point is one
+    copy_on_write: bool = False  # the new cluster goes on reading the source's pages, and copies none
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,11 +31,10 @@ class Origin:
 
     cluster: str
     point: str
-    volume: str = ""  # the VolumeConfig of that cluster as JSON; empty if its backup is read
-    backup: Backup | None = None
+    backup: Backup | None = None  # None: the volume of that cluster is read
 
 
-def parse_source(spec: Raw) -> Source | None:
+def parse_source(spec: Raw, *, created: float = 0.0) -> Source | None:
     """Return the source, or None if the cluster begins empty. ConfigInvalid names a wrong field."""
     if not spec.get("source"):
         return None
@@ -43,17 +43,18 @@ def parse_source(spec: Raw) -> Source | None:
     cluster = text(given, "cluster", "spec.source.cluster", pattern=OBJECT_NAME, remedy=remedy)
     snapshot = text(given, "snapshot", "spec.source.snapshot", pattern=OBJECT_NAME, remedy=remedy)
     backup = None if given.get("backup") is None else parse_place(given, "spec.source.backup")
-    lsn, time = text(given, "lsn", "spec.source.lsn"), text(given, "time", "spec.source.time")
+    lsn, time = parse_lsn_field(given, "spec.source.lsn"), parse_time_field(given, "spec.source.time", now=created)
     if [bool(cluster), bool(snapshot), bool(backup)].count(True) != 1:
         raise ConfigInvalid("spec.source", "names not exactly one source", "give one of cluster, snapshot and backup")
     if (lsn and time) or (snapshot and (lsn or time)):
         remedy = "give either lsn or time, beside cluster or backup"
         raise ConfigInvalid("spec.source", "names more than one point", remedy)
-    if lsn and not LSN.fullmatch(lsn):
-        raise ConfigInvalid("spec.source.lsn", f"{lsn!r} is no position of a log", "use a form such as 0/16B3748")
+    mode = text(given, "mode", "spec.source.mode", pattern="copy|copyOnWrite", remedy="use copy or copyOnWrite")
     cluster = _parse_name(given) if backup else cluster
-    point = lsn or time or LATEST
-    return Source(cluster=cluster, snapshot=snapshot, backup=backup, point=point, time=_parse_time(time))
+    point = time.isoformat().replace("+00:00", "Z") if time else lsn or LATEST
+    return Source(
+        cluster=cluster, snapshot=snapshot, backup=backup, point=point, time=time, copy_on_write=mode == "copyOnWrite"
+    )
 
 
 def _parse_name(given: Raw) -> str:
@@ -65,14 +66,25 @@ def _parse_name(given: Raw) -> str:
     return name
 
 
-def _parse_time(value: str) -> datetime | None:
-    """Return a time with its zone, or None if none is given."""
+def parse_lsn_field(given: Raw, field: str) -> str:
+    """Return `lsn` as it was written; empty if none is given."""
+    lsn = text(given, "lsn", field)
+    if lsn and not LSN.fullmatch(lsn):
+        raise ConfigInvalid(field, f"{lsn!r} is no position of a log", "use a form such as 0/16B3748")
+    return lsn
+
+
+def parse_time_field(given: Raw, field: str, *, now: float) -> datetime | None:
+    """Return `time` with its zone, or None if none is given. One such as -5m counts from `now`."""
+    value = text(given, "time", field)
     if not value:
         return None
+    if value.startswith("-"):
+        return datetime.fromtimestamp(now - duration({"time": value[1:]}, "time", field, default=""), UTC)
     try:
         found: datetime | None = datetime.fromisoformat(value.replace("Z", "+00:00"))
     except ValueError:
         found = None
     if found is None or found.tzinfo is None:
-        raise ConfigInvalid("spec.source.time", f"{value!r} is no time", "use a form such as 2026-05-04T03:02:01Z")
+        raise ConfigInvalid(field, f"{value!r} is no time", "use a form such as 2026-05-04T03:02:01Z or -5m")
     return found

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import assert_never
 
+from borealis_engine.contract.names import ROLE_GUEST
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Claim
 
@@ -81,7 +82,7 @@ class Executor:
                 await self._create(render_master(action.cluster, secrets.token_urlsafe(24)))
             case do.Announce():
                 await self._announce(cluster, action, now)
-            case do.PushVolume() | do.SetClaim() | do.AskPromotion() | do.SetDatabase():
+            case do.PushVolume() | do.SetClaim() | do.AskPromotion() | do.AskBacktrack() | do.SetDatabase():
                 await self._ask(action)
             case do.InOrder():
                 for part in action.parts:
@@ -140,7 +141,9 @@ class Executor:
             elif action.kind == "DBCluster" or not isinstance(error, NotFound):
                 raise
 
-    async def _ask(self, action: do.PushVolume | do.SetClaim | do.AskPromotion | do.SetDatabase) -> None:
+    async def _ask(
+        self, action: do.PushVolume | do.SetClaim | do.AskPromotion | do.AskBacktrack | do.SetDatabase
+    ) -> None:
         try:
             match action:
                 case do.PushVolume():
@@ -149,6 +152,8 @@ class Executor:
                     await self.agents.set_claim(action.pod.uid, Claim(size=action.size))
                 case do.AskPromotion():
                     await self.agents.promote(action.pod.uid)
+                case do.AskBacktrack():
+                    await self.agents.backtrack(action.pod.uid, action.request)
                 case do.SetDatabase():
                     await self.agents.set_database(action.pod.uid, action.database)
                 case _:
@@ -204,7 +209,7 @@ def stands_alone(action: do.Action) -> bool:
         case do.Delete():
             return action.kind in (AUTOSCALER, POLICY)
         case do.MakeCertificates():
-            return action.roles == (SERVER,)
+            return action.roles in ((SERVER,), (ROLE_GUEST,))
         case do.MakeMaster() | do.InOrder():
             return True
         case do.Patch():
@@ -225,7 +230,7 @@ def log_action(cluster: ClusterReference, action: do.Action) -> None:
             log.info("delete %s %s", action.kind, action.name, extra=extra)
         case do.Announce():
             log.info("%s: %s", action.reason, action.message, extra=extra)
-        case do.AskPromotion() | do.SetDatabase():
+        case do.AskPromotion() | do.AskBacktrack() | do.SetDatabase():
             log.info("%s %s", type(action).__name__, action.pod.name, extra={**extra, "node": action.pod.name})
         case do.Patch(kind="Snapshot"):
             log.info("Snapshot %s is %s", action.name, action.body["status"]["status"], extra=extra)

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -15,7 +15,12 @@ from borealis_operator.api.fields import section
 from borealis_operator.api.names import GROUP, LABEL_CLUSTER, LABEL_MANAGED, MANAGER, VERSION
 from borealis_operator.kube.credentials import find_credentials
 from borealis_operator.reconcile.metrics import CLUSTERS, PASSES
-from borealis_operator.reconcile.orphans import report_orphaned_instance, report_orphaned_snapshot, retry_report
+from borealis_operator.reconcile.orphans import (
+    report_orphaned_backtrack,
+    report_orphaned_instance,
+    report_orphaned_snapshot,
+    retry_report,
+)
 from borealis_operator.reconcile.reconciler import Reconciler
 from borealis_operator.reconcile.removal import Remover
 from borealis_operator.reconcile.wakeups import Wakeups
@@ -42,7 +47,8 @@ def make_registry(wiring: Wiring) -> kopf.OperatorRegistry:
     kopf.on.login(registry=registry)(find_credentials)
     _wire_clusters(registry, wiring)
     _wire_children(registry, wiring)
-    _wire_snapshots(registry, wiring)
+    _wire_requests(registry, wiring, "snapshots", report_orphaned_snapshot)
+    _wire_requests(registry, wiring, "backtracks", report_orphaned_backtrack)
     return registry
 
 
@@ -56,8 +62,10 @@ def _wire_clusters(registry: kopf.OperatorRegistry, wiring: Wiring) -> None:
             await _sleep(wiring.wakeups, key, stopped, timeout=delay)
 
     @kopf.on.event(GROUP, VERSION, "dbclusters", registry=registry)
-    async def wake(namespace: str | None, name: str, **_: Any) -> None:
-        wiring.wakeups.wake(ClusterKey(namespace=namespace or "", name=name))
+    async def wake(namespace: str | None, name: str, body: kopf.Body, **_: Any) -> None:
+        source, clones = section(body, "status", "source").get("cluster"), section(body, "status").get("clones") or ()
+        for concerned in filter(None, (name, source, *clones)):
+            wiring.wakeups.wake(ClusterKey(namespace=namespace or "", name=concerned))
 
     @kopf.on.delete(GROUP, VERSION, "dbclusters", registry=registry)
     async def remove(namespace: str | None, name: str, **_: Any) -> None:
@@ -118,12 +126,14 @@ def _wire_children(registry: kopf.OperatorRegistry, wiring: Wiring) -> None:
         await retry_report(f"DBInstance {name}", lambda: report_orphaned_instance(executor, raw, now=time.time()))
 
 
-def _wire_snapshots(registry: kopf.OperatorRegistry, wiring: Wiring) -> None:
-    @kopf.on.event(GROUP, VERSION, "snapshots", registry=registry)
-    async def snapshot(event: kopf.RawEvent, namespace: str | None, name: str, body: kopf.Body, **_: Any) -> None:
+def _wire_requests(
+    registry: kopf.OperatorRegistry, wiring: Wiring, plural: str, report_orphan: Callable[..., Awaitable[None]]
+) -> None:
+    @kopf.on.event(GROUP, VERSION, plural, id=plural, registry=registry)
+    async def request(event: kopf.RawEvent, namespace: str | None, name: str, body: kopf.Body, **_: Any) -> None:
         cluster = str(section(body, "spec").get("clusterName", ""))
         wiring.wakeups.wake(ClusterKey(namespace=namespace or "", name=cluster))
         if event["type"] == "DELETED":
             return
         executor, raw = wiring.reconciler.executor, dict(body)
-        await retry_report(f"Snapshot {name}", lambda: report_orphaned_snapshot(executor, raw, now=time.time()))
+        await retry_report(f"{plural}/{name}", lambda: report_orphan(executor, raw, now=time.time()))

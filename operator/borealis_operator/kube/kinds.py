@@ -39,6 +39,7 @@ _KINDS = (
     _own("DBCluster", "dbclusters", "get", "list", "patch", "watch"),
     _own("DBInstance", "dbinstances", "create", "delete", "list", "patch", "watch"),
     _own("Snapshot", "snapshots", "get", "list", "watch"),
+    _own("Backtrack", "backtracks", "list", "watch"),
     Kind(kind="Pod", plural="pods", verbs=("create", "delete", "list", "patch", "watch")),
     Kind(kind="PersistentVolumeClaim", plural="persistentvolumeclaims", verbs=("create", "delete", "list", "patch")),
     Kind(kind="Service", plural="services", verbs=("create", "list", "patch", "watch")),

@@ -8,7 +8,9 @@ from typing import Final
 
 from borealis_engine.contract.volume import VolumeConfig
 
+from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.catalogue import Catalogue
+from borealis_operator.api.clone import read_clones
 from borealis_operator.api.cluster import Cluster, ClusterKey
 from borealis_operator.api.errors import AgentError, KubeDown, KubeError, NameTaken, NotFound
 from borealis_operator.api.fields import Object, section
@@ -27,6 +29,7 @@ from borealis_operator.observe.objects import (
     read_volume,
 )
 from borealis_operator.observe.port import Agents, Credentials
+from borealis_operator.observe.source import find_source_volume
 from borealis_operator.plan.facts import Facts, Memory, Node, Pod
 from borealis_operator.render.autoscaling import AUTOSCALER
 from borealis_operator.render.policies import POLICY
@@ -52,9 +55,11 @@ async def observe_cluster(
     """
     objects = await list_objects(kube, cluster.key)  # before the Snapshots: see `plan.storage.pins`
     _refuse_leftovers(objects, cluster.uid)
-    raw_instances, snapshots, user_secrets, (nodes, growing_classes) = await asyncio.gather(
+    raw_instances, snapshots, backtracks, clusters, user_secrets, (nodes, growing_classes) = await asyncio.gather(
         kube.list("DBInstance", cluster.key.namespace),
         kube.list("Snapshot", cluster.key.namespace),
+        kube.list("Backtrack", cluster.key.namespace),
+        kube.list("DBCluster", cluster.key.namespace),
         _read_user_secrets(kube, cluster),
         _observe_surroundings(kube),
     )
@@ -76,6 +81,9 @@ async def observe_cluster(
         objects=objects,
         user_secrets=user_secrets,
         snapshots=read_snapshots(snapshots, cluster.name),
+        backtracks=tuple(each for each in map(parse_backtrack, backtracks) if each.cluster == cluster.name),
+        clones=read_clones(clusters),
+        source_volume=await find_source_volume(kube, cluster, volume),
         faults=(*faults, *instance_faults),
         classes=catalogue.classes,
         growing_classes=growing_classes,

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 import aiohttp
-from borealis_engine.contract.names import CLAIM, DATABASE, PROMOTE, SETTINGS, STATUS, VOLUME
+from borealis_engine.contract.names import BACKTRACK, CLAIM, DATABASE, PROMOTE, SETTINGS, STATUS, VOLUME
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import Claim, DatabaseSpec, InstanceStatus, StorageStatus
+from borealis_engine.contract.status import BacktrackRequest, Claim, DatabaseSpec, InstanceStatus, StorageStatus
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -93,6 +93,10 @@ class AgentLinks:
     async def promote(self, uid: str) -> None:
         """Ask an instance to become the writer."""
         await self._command("POST", uid, PROMOTE, "{}", COMMAND_S)
+
+    async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
+        """Ask the writer for a backtrack; its status answers."""
+        await self._command("POST", uid, BACKTRACK, request.to_json(), COMMAND_S)
 
     async def set_database(self, uid: str, database: DatabaseSpec) -> None:
         """Have the writer set up roles, password, first database and extensions."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import Claim, DatabaseSpec, InstanceStatus, StorageStatus
+from borealis_engine.contract.status import BacktrackRequest, Claim, DatabaseSpec, InstanceStatus, StorageStatus
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -64,6 +64,10 @@ class Agents(Protocol):
 
     async def promote(self, uid: str) -> None:
         """Ask an instance to become the writer."""
+        ...
+
+    async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
+        """Ask the writer for a backtrack; its status answers."""
         ...
 
     async def set_database(self, uid: str, database: DatabaseSpec) -> None:

@@ -1,16 +1,22 @@
 """Find what a new cluster begins with: the volume or the backup of another cluster, and the point in its log."""
 
+import contextlib
 from dataclasses import replace
+
+from borealis_engine.contract.names import ROLE_GUEST
+from borealis_engine.contract.volume import OriginVolume
 
 from borealis_operator.api.backup import Backup
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.cluster import DEFAULT_MASTER, Cluster
 from borealis_operator.api.errors import ConfigInvalid, NotFound, SourceMissing
 from borealis_operator.api.fields import Object, Raw, section, timestamp
-from borealis_operator.api.names import VOLUME_KEY, volume_name
+from borealis_operator.api.names import tls_name, volume_name
 from borealis_operator.api.snapshot import parse_snapshot
 from borealis_operator.api.source import Origin, Source
 from borealis_operator.kube.port import Kube
+from borealis_operator.observe.objects import read_volume
+from borealis_operator.plan.facts import Volume
 
 
 async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catalogue) -> Cluster:
@@ -40,10 +46,21 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
     created = live["metadata"]["creationTimestamp"]
     if source.time and source.time.timestamp() < timestamp(created):
         raise ConfigInvalid("spec.source.time", f"the source was created at {created}", "name a later time")
-    volume = await _find(kube, "ConfigMap", cluster, volume_name(name), "spec.source.cluster")
-    origin = Origin(cluster=name, point=point, volume=str(section(volume, "data").get(VOLUME_KEY, "")))
+    for kind, part in (("ConfigMap", volume_name(name)), ("Secret", tls_name(name, ROLE_GUEST))):
+        await _find(kube, kind, cluster, part, "spec.source.cluster")
+    origin = Origin(cluster=name, point=point)
     spec = replace(cluster.spec, origin=origin, engine_version=version, image=catalogue.image(version))
     return replace(cluster, spec=spec)
+
+
+async def find_source_volume(kube: Kube, cluster: Cluster, own: Volume | None) -> OriginVolume | None:
+    """Return the present configuration of the volume that a clone reads; None if there is none, or it is lost."""
+    origin, known = cluster.spec.origin, own.config.origins if own else ()
+    name = known[0].cluster if known else origin.cluster if origin and origin.backup is None else ""
+    with contextlib.suppress(NotFound):
+        if name and (found := read_volume(await kube.get("ConfigMap", cluster.key.namespace, volume_name(name)))):
+            return OriginVolume(cluster=name, config=found.config)
+    return None
 
 
 async def _with_backup(kube: Kube, cluster: Cluster, source: Source, backup: Backup) -> Cluster:

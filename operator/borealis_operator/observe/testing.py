@@ -13,6 +13,9 @@ from borealis_engine.contract import names
 from borealis_engine.contract.extensions import extension_place
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import (
+    BacktrackRequest,
+    BacktrackStage,
+    BacktrackStatus,
     Claim,
     DatabaseSpec,
     InstanceStatus,
@@ -48,6 +51,7 @@ class FakeWorld:
     epoch: int = 1
     lsn: int = 0x1000000
     asked: list[str] = field(default_factory=list)  # pods that were asked to promote
+    backtracks: list[BacktrackRequest] = field(default_factory=list)  # that writers were asked for
     deaf: set[str] = field(default_factory=set)  # pods that do not obey
     outdated: set[str] = field(default_factory=set)  # pods that know of no settings
     unknown: dict[str, str] = field(default_factory=dict)  # parameters that PostgreSQL refuses, and why
@@ -151,6 +155,14 @@ class FakeWorld:
         self.epoch += 1
         self.statuses[uid] = replace(status, role=Role.PROMOTING, ready=False, epoch=self.epoch)
 
+    async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
+        """Ask the writer for a backtrack; its status answers."""
+        status = self._hear(uid)
+        assert isinstance(status, InstanceStatus)
+        self.backtracks.append(request)
+        begun = BacktrackStatus(name=request.name, stage=BacktrackStage.RESTORING, message="replaying")
+        self.statuses[uid] = replace(status, backtrack=begun)
+
     async def set_database(self, uid: str, database: DatabaseSpec) -> None:
         """Set up roles and first database, unless `no_access` says why PostgreSQL refuses."""
         status = self._hear(uid)
@@ -197,7 +209,14 @@ class FakeWorld:
         if not storage:
             makes_images = pod["metadata"]["labels"][LABEL_COMPONENT] == MATERIALIZER
             role = Role.MATERIALIZER if makes_images else Role.STARTING
-            fresh = InstanceStatus(name=name, role=role, ready=makes_images, generation=generation, revision=revision)
+            fresh = InstanceStatus(
+                name=name,
+                role=role,
+                ready=makes_images,
+                generation=generation,
+                revision=revision,
+                protocol=names.PROTOCOL,
+            )
             settings = Settings.from_json(env.get(names.ENV_SETTINGS, "{}"))
             self._started[uid] = settings
             self.statuses[uid] = self._configured(fresh, settings, settings)
@@ -213,6 +232,7 @@ class FakeWorld:
             generation=generation,
             revision=revision,
             pages_revision=revision,
+            protocol=names.PROTOCOL,
         )
 
     def _mount(self, pod: Object, member: str, *, may_format: bool) -> StorageState:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import DatabaseSpec
+from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import Cluster
@@ -106,6 +106,14 @@ class AskPromotion:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AskBacktrack:
+    """Ask the writer to take the database back to an earlier point."""
+
+    pod: Pod
+    request: BacktrackRequest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SetDatabase:
     """Have the writer set up roles, password, first database and extensions."""
 
@@ -143,6 +151,7 @@ Action: TypeAlias = (
     | PushVolume
     | SetClaim
     | AskPromotion
+    | AskBacktrack
     | SetDatabase
     | SetSettings
     | InOrder

@@ -8,11 +8,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
-from borealis_engine.contract.volume import MemberId, VolumeConfig
+from borealis_engine.contract.volume import MemberId, OriginVolume, VolumeConfig
 
+from borealis_operator.api.backtrack import Backtrack
 from borealis_operator.api.claim import CLAIM, Claim, read_claim
 from borealis_operator.api.classes import DEFAULT_CLASSES
 from borealis_operator.api.clients import Peer
+from borealis_operator.api.clone import Clone
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Manifest
@@ -155,6 +157,9 @@ class Facts:
     objects: Mapping[tuple[str, str], Manifest]  # live objects by (kind, name)
     user_secrets: Mapping[str, Manifest] = field(default_factory=dict)  # by name: those of the spec that exist
     snapshots: tuple[Snapshot, ...] = ()
+    backtracks: tuple[Backtrack, ...] = ()
+    clones: tuple[Clone, ...] = ()  # of the whole namespace
+    source_volume: OriginVolume | None = None  # that this cluster reads as a clone
     stripped: tuple[Stripped, ...] = ()
     remembered: Mapping[str, VolumeConfig] = field(default_factory=dict)  # by member, while there is no `volume`
     faults: tuple[ConfigInvalid, ...] = ()  # fields that are wrong
@@ -194,6 +199,11 @@ class Facts:
     def materializer_pods(self) -> tuple[Pod, ...]:
         """Pods that make images of the volume. They are no instances: clients and promotions never reach them."""
         return tuple(p for p in self.pods if p.component == MATERIALIZER)
+
+    @property
+    def own_clones(self) -> tuple[Clone, ...]:
+        """The clusters that read this one's volume."""
+        return tuple(clone for clone in self.clones if clone.source == self.cluster.name)
 
     @property
     def sealed(self) -> bool:

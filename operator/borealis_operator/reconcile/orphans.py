@@ -1,4 +1,4 @@
-"""Report on DBInstances and Snapshots without a cluster. No pass sees them, so their own events call these functions.
+"""Report on objects without a cluster. No pass sees them, so their own events call these functions.
 
 Once the cluster exists, its passes write their statuses. An event comes only once, so `retry_report` repeats a report
 that the API did not take.
@@ -9,12 +9,14 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.cluster import ClusterKey, ClusterReference
 from borealis_operator.api.errors import KubeError, NotFound
 from borealis_operator.api.fields import Raw, section
 from borealis_operator.api.snapshot import parse_snapshot
 from borealis_operator.execute.executor import Executor
 from borealis_operator.plan.actions import Action
+from borealis_operator.plan.cluster.backtracks import orphan_backtrack_steps
 from borealis_operator.plan.cluster.deletion import removal_begun
 from borealis_operator.plan.cluster.snapshots import due_snapshots, orphan_steps
 from borealis_operator.plan.instances.orphan import orphan_instance_steps
@@ -67,6 +69,18 @@ async def report_orphaned_snapshot(executor: Executor, raw: Raw, *, now: float) 
         return
     if removed:
         await _execute(executor, key, [*orphan_steps(snapshot, removed=True, now=now)], now)
+
+
+async def report_orphaned_backtrack(executor: Executor, raw: Raw, *, now: float) -> None:
+    """Write into a Backtrack that its cluster does not exist, if that is so. KubeError passes through."""
+    backtrack = parse_backtrack(raw)
+    key = ClusterKey(namespace=raw["metadata"]["namespace"], name=backtrack.cluster)
+    if not backtrack.is_open:
+        return
+    try:
+        await executor.kube.get("DBCluster", key.namespace, key.name)
+    except NotFound:
+        await _execute(executor, key, [*orphan_backtrack_steps(backtrack, now=now)], now)
 
 
 async def _execute(executor: Executor, key: ClusterKey, actions: Sequence[Action], now: float) -> None:

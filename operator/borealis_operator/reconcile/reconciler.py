@@ -21,7 +21,7 @@ from borealis_operator.observe.port import Agents
 from borealis_operator.observe.source import with_origin
 from borealis_operator.plan.actions import Action, AskPromotion
 from borealis_operator.plan.cluster.assessment import assess
-from borealis_operator.plan.cluster.deletion import holding_snapshots, removal_begun
+from borealis_operator.plan.cluster.deletion import holding_clones, holding_snapshots, removal_begun
 from borealis_operator.plan.cluster.failure import failure_steps
 from borealis_operator.plan.cluster.measures import measure_cluster
 from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
@@ -122,7 +122,8 @@ class Reconciler:
                     raise
                 gone = error  # an instance has begun to copy it, and may still succeed; none could begin anew
         facts = await self._observe(cluster, faults)
-        if cluster.deleting and not holding_snapshots(facts.snapshots, cluster.status.raw):
+        cloned = holding_clones(facts.clones, cluster.name, cluster.status.raw)
+        if cluster.deleting and not cloned and not holding_snapshots(facts.snapshots, cluster.status.raw):
             return FAILED_S  # the handler of the deletion removes it
         assessment = assess(facts)
         self._memories.keep_waits(key, assessment.storage.waited, now=self.clock())

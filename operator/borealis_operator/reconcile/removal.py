@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from borealis_operator.api.clone import read_clones
 from borealis_operator.api.cluster import ClusterKey, ClusterReference, read_reference
 from borealis_operator.api.errors import NotFound
 from borealis_operator.api.fields import Object, section
@@ -14,7 +15,7 @@ from borealis_operator.observe.cluster import list_objects
 from borealis_operator.observe.objects import read_node, read_snapshots
 from borealis_operator.observe.port import Agents
 from borealis_operator.plan.actions import Action, Patch
-from borealis_operator.plan.cluster.deletion import begin_removal, holding_snapshots
+from borealis_operator.plan.cluster.deletion import begin_removal, holding_clones, holding_snapshots
 from borealis_operator.plan.cluster.removal import plan_removal, report_removal
 
 
@@ -27,10 +28,14 @@ class Remover:
     wall: Callable[[], float] = time.time  # seconds since 1970
 
     async def held(self, key: ClusterKey) -> bool:
-        """Whether Snapshots hold the cluster, so that nothing of it may be deleted yet. KubeError passes through."""
+        """Whether Snapshots or clones hold the cluster, so that nothing may be deleted. KubeError passes through."""
         live = await self._read(key)
         if live is None:
             return False
+        if holding_clones(
+            read_clones(await self.kube.list("DBCluster", key.namespace)), key.name, section(live, "status")
+        ):
+            return True
         snapshots = read_snapshots(await self.kube.list("Snapshot", key.namespace), key.name)
         return bool(holding_snapshots(snapshots, section(live, "status")))
 

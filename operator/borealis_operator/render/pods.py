@@ -23,10 +23,10 @@ from borealis_operator.api.names import (
     LABEL_COMPONENT,
     LABEL_HOSTNAME,
     LABEL_INSTANCE,
-    LABEL_SOURCE,
     LABEL_ZONE,
     MATERIALIZER,
     STORAGE,
+    origin_label,
     tls_name,
 )
 from borealis_operator.api.resources import ANNOTATION_RESOURCES, DEFAULT_CPU, Resources, describe_resources
@@ -35,7 +35,7 @@ from borealis_operator.api.source import Origin
 from borealis_operator.render.metadata import render_metadata
 
 USER: Final = 10001
-SOURCE_TLS_PATH: Final = "/etc/borealis/source-tls"
+GUEST_TLS_PATH: Final = "/etc/borealis/guest-{}-tls"
 BACKUP_PATH: Final = "/etc/borealis/backup"  # the Secret with settings of the object store
 TLS_PATH: Final = "/etc/borealis/tls"
 DATA_PATH: Final = "/var/lib/borealis"
@@ -129,7 +129,8 @@ def render_instance_pod(
     if origin is not None and origin.backup is not None:
         _let_restore(pod, cluster, origin, origin.backup)
     elif origin is not None:
-        _let_read(pod, origin)
+        container["env"].append({"name": names.ENV_SOURCE_POINT, "value": origin.point})
+    _let_read(pod, config)
     return pod
 
 
@@ -154,19 +155,16 @@ def _open_store(pod: Object, env: Mapping[str, str], backup: Backup) -> None:
     container["env"] += [{"name": key, "value": value} for key, value in env.items()]
 
 
-def _let_read(pod: Object, origin: Origin) -> None:
-    """Let an instance read the volume of another cluster, whose content its own volume is to begin with."""
+def _let_read(pod: Object, config: VolumeConfig) -> None:
+    """Let a pod read the origins of its volume. It may outlive them, and must still start then."""
     (container,) = pod["spec"]["containers"]
-    env = {
-        names.ENV_SOURCE_POINT: origin.point,
-        names.ENV_SOURCE_VOLUME: origin.volume,
-        names.ENV_SOURCE_TLS_DIR: SOURCE_TLS_PATH,
-    }
-    container["env"] += [{"name": key, "value": value} for key, value in env.items()]
-    container["volumeMounts"].append({"name": "source-tls", "mountPath": SOURCE_TLS_PATH, "readOnly": True})
-    secret = {"secretName": tls_name(origin.cluster, names.ROLE_INSTANCE), "defaultMode": 0o440}
-    pod["spec"]["volumes"].append({"name": "source-tls", "secret": secret})
-    pod["metadata"]["labels"][LABEL_SOURCE] = origin.cluster
+    for number, origin in enumerate(config.origins):
+        name, path = f"guest-{number}", GUEST_TLS_PATH.format(number)
+        container["env"].append({"name": names.ENV_GUEST_TLS_DIR.format(number), "value": path})
+        container["volumeMounts"].append({"name": name, "mountPath": path, "readOnly": True})
+        secret = {"secretName": tls_name(origin.cluster, names.ROLE_GUEST), "defaultMode": 0o440, "optional": True}
+        pod["spec"]["volumes"].append({"name": name, "secret": secret})
+        pod["metadata"]["labels"][origin_label(origin.cluster)] = "true"
 
 
 def render_materializer_pod(
@@ -186,6 +184,7 @@ def render_materializer_pod(
     container, volumes = _database_container(cluster, MATERIALIZER, "borealis-materializer", config, zone, resources)
     pod = _pod(cluster, name, MATERIALIZER, container, volumes, zone=zone, pinned=pinned, grace=10)
     pod["spec"]["affinity"] = render_affinity(cluster, INSTANCE, zone=zone, pinned=pinned, avoid=avoid)
+    _let_read(pod, config)
     if (backup := cluster.spec.backup) is not None:
         place = BackupPlace(
             url=backup.url,

@@ -12,7 +12,7 @@ from borealis_engine.contract.names import CONTROL_PORT, LOG_PORT, POSTGRES_PORT
 from borealis_operator.api.clients import Peer
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.fields import Object
-from borealis_operator.api.names import LABEL_CLUSTER, LABEL_SOURCE
+from borealis_operator.api.names import LABEL_CLUSTER, origin_label
 from borealis_operator.render.metadata import render_metadata
 
 POLICY: Final = "NetworkPolicy"
@@ -30,7 +30,7 @@ def render_policy(cluster: Cluster, operator: Mapping[str, Any], clients: Sequen
     unknown namespace. Neither can change anything there.
     """
     own = {"podSelector": {"matchLabels": {LABEL_CLUSTER: cluster.name}}}
-    copying = {"podSelector": {"matchLabels": {LABEL_SOURCE: cluster.name}}}
+    copying = {"podSelector": {"matchLabels": {origin_label(cluster.name): "true"}}}
     rules: list[Object] = [
         {"from": [own, dict(operator)], "ports": [_port(LOG_PORT), _port(CONTROL_PORT)]},
         {"from": [copying], "ports": [_port(LOG_PORT)]},

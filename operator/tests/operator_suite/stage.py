@@ -1,9 +1,11 @@
 """A cluster on a stage: one API server in memory, nodes in three zones, agents that obey."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
+from borealis_engine.contract.status import StorageStatus
+from borealis_engine.contract.volume import VolumeConfig
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.kube.testing import FakeKube
@@ -90,3 +92,16 @@ def pods_of(stage: Stage, instance: str) -> list[dict[str, Any]]:
 
 def change(stage: Stage, **spec: Any) -> None:
     stage.kube.objects["DBCluster", KEY.namespace, KEY.name]["spec"].update(spec)
+
+
+def volume_of(stage: Stage) -> VolumeConfig:
+    return VolumeConfig.from_json(
+        stage.kube.objects["ConfigMap", KEY.namespace, f"{KEY.name}-volume"]["data"]["volume"]
+    )
+
+
+def report_storage(stage: Stage, **changes: Any) -> None:
+    """Change what all storage nodes say of themselves."""
+    for uid, status in stage.world.statuses.items():
+        if isinstance(status, StorageStatus):
+            stage.world.statuses[uid] = replace(status, **changes)

@@ -79,6 +79,7 @@ class SimulatedAgent:
                 scan=wal.scan,
                 now=self.clock.now,
                 window=WINDOW,
+                backtrack=m.BacktrackMark(name=self.owner, at=0.0) if self._life % 3 == 0 else None,
             )
             self._effects = Drain(self.proposer.effects, partial(_each, partial(self._do, self.proposer)))
             self._match_config()

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol
 
 from borealis_engine.contract.volume import WRITE_QUORUM, MemberId, VolumeConfig
+from borealis_engine.core.history import backtracks
 from borealis_engine.core.journal import DurableState
 from borealis_engine.core.messages import History
 from borealis_engine.core.testing import wal
@@ -63,6 +64,7 @@ class Oracle:
         self._written: dict[int, tuple[int, bytearray]] = {}  # epoch: (start, bytes)
         self._images: dict[str, bytes] = {}
         self._histories: dict[int, History] = {}
+        self._backtracks: History = ()  # that the newest established leader has found
         self._highest: dict[str, tuple[int, int]] = {}  # highest (epoch, D) that each leader announced
 
     @property
@@ -175,6 +177,11 @@ class Oracle:
         require(history[0].image == self.image, "a volume has one image", history[0].image, self.image)
         if epoch == max(self._histories):
             require(end >= self.end, "a new leadership starts above all that was acknowledged", end, self.end)
+            found = backtracks(history)
+            require(found[: len(self._backtracks)] == self._backtracks, "a backtrack that has happened stays", found)
+            self._backtracks = found
+        begun = tuple(self._histories[entry.epoch][-1] for entry in history[1:])
+        require(history[1:] == begun, "an epoch is a backtrack in every history, or in none", history)
 
     def durable(self, owner: str, epoch: int, lsn: int, config: VolumeConfig) -> None:
         """Judge a D that a leader reports: four disks must hold the log below it.

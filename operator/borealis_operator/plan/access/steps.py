@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 
+from borealis_engine.contract.names import ROLE_GUEST
+
 from borealis_operator.api.names import (
     SERVER,
     TLS_ROLES,
@@ -52,6 +54,13 @@ def client_tls_steps(a: AccessAssessment) -> Iterator[Action]:
         yield _make_certificates(a.facts, (SERVER,))
     if a.authority:
         yield from ensure_object(a.facts, render_server_ca(a.facts.cluster, a.authority))
+
+
+def guest_steps(facts: Facts) -> Iterator[Action]:
+    """Make the certificate by which clones read the volume. Nothing of this cluster waits for it."""
+    name = facts.cluster.name
+    if facts.live("Secret", ca_name(name)) and not facts.live("Secret", tls_name(name, ROLE_GUEST)):
+        yield _make_certificates(facts, (ROLE_GUEST,))
 
 
 def database_steps(a: AccessAssessment) -> Iterator[Action]:

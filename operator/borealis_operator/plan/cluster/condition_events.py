@@ -14,6 +14,7 @@ GOOD: Final[Mapping[str, str]] = {
     READY: "True",
     "CertificateAuthority": "True",
     "SnapshotsExist": "False",
+    "ClonesExist": "False",
 }  # type of condition to its good status; other conditions have events of their own, or none
 WELL_AGAIN: Final[Mapping[str, str]] = {
     "PodsRunning": "PodsRunning",
@@ -45,4 +46,4 @@ def _event_reason(kind: str, reason: str) -> str:
     """Return the reason of the event for a condition that is bad for `reason`."""
     if kind == "CertificateAuthority":
         return f"{kind}{reason}"
-    return f"Storage{reason}" if kind == "StorageSpace" else "DeletionWaits" if kind == "SnapshotsExist" else reason
+    return f"Storage{reason}" if kind == "StorageSpace" else "DeletionWaits" if kind.endswith("Exist") else reason

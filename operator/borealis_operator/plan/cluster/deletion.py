@@ -1,4 +1,4 @@
-"""Deletion of a DBCluster waits for its Snapshots: they pin the volume, and the database is served until they are gone.
+"""Deletion of a DBCluster waits for its Snapshots and clones: they need the volume, and the database is served so long.
 
 The wait ends for good with the first deletion of a part. A Snapshot that is made after that comes too late, and no pass
 makes anything again.
@@ -7,6 +7,7 @@ makes anything again.
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from borealis_operator.api.clone import Clone
 from borealis_operator.api.fields import Raw
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.cluster.phase import DELETING
@@ -15,6 +16,7 @@ from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 
 WAITS: Final = "SnapshotsExist"
+CLONES: Final = "ClonesExist"
 SHOWN: Final = 10  # names in a message
 
 
@@ -36,6 +38,22 @@ def holding_snapshots(snapshots: Sequence[Snapshot], status: Raw) -> tuple[str, 
     return tuple(sorted(s.name for s in held))
 
 
+def holding_clones(clones: Sequence[Clone], cluster: str, status: Raw) -> tuple[str, ...]:
+    """Return the names of the clones for which the deletion of `cluster` waits; none once a removal has begun."""
+    return () if removal_begun(status) else tuple(clone.name for clone in clones if clone.source == cluster)
+
+
+def clone_conditions(facts: Facts) -> Iterator[Condition]:
+    """Say for which clones the deletion waits; nothing unless one does."""
+    cluster = facts.cluster
+    if cluster.deleting and (names := holding_clones(facts.clones, cluster.name, cluster.status.raw)):
+        message = (
+            f"the deletion waits for clones that read its pages: {', '.join(names[:SHOWN])}; it goes on once "
+            "they have copied them (spec.source.mode: copy), or are deleted"
+        )
+        yield condition(CLONES, True, CLONES, message)
+
+
 def deletion_conditions(facts: Facts) -> Iterator[Condition]:
     """Say for which Snapshots the deletion waits; nothing unless one does."""
     cluster = facts.cluster
@@ -53,10 +71,10 @@ def deletion_conditions(facts: Facts) -> Iterator[Condition]:
 
 def begin_removal(status: Raw) -> dict[str, object]:
     """Return what the status must say before the first part is deleted."""
-    rest = [c for c in status.get("conditions") or () if c["type"] != WAITS]
+    rest = [c for c in status.get("conditions") or () if c["type"] not in (WAITS, CLONES)]
     return {"status": DELETING, "conditions": rest} if _waits(status) else {"status": DELETING}
 
 
 def _waits(status: Raw) -> bool:
     conditions = status.get("conditions") or ()
-    return any(c["type"] == WAITS and c["status"] == "True" for c in conditions)
+    return any(c["type"] in (WAITS, CLONES) and c["status"] == "True" for c in conditions)

@@ -10,9 +10,10 @@ from typing import Final
 
 from borealis_operator.api.errors import OperatorError, StateBroken
 from borealis_operator.plan.access.endpoints import endpoint_steps
-from borealis_operator.plan.access.steps import access_steps, client_tls_steps, database_steps
+from borealis_operator.plan.access.steps import access_steps, client_tls_steps, database_steps, guest_steps
 from borealis_operator.plan.actions import Action, Announce, AskPromotion, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.condition_events import condition_events
 from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, FAILING_OVER, begin_failover, failover_events
 from borealis_operator.plan.cluster.status import render_status, status_patch
@@ -51,6 +52,7 @@ def plan_pass(a: Assessment) -> PassPlan:
         *instance_steps(a.instances),
         *materializer_steps(a.instances),
         *client_tls_steps(a.access),
+        *guest_steps(a.facts),
         *autoscaler_steps(a.facts),
     )
     return PassPlan(actions=actions, delay=_decide_delay(a, acted=bool(actions or [*database_steps(a.access)])))
@@ -73,6 +75,7 @@ def plan_report(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action
         *instance_statuses(a.instances),
         *push_settings(a.facts, a.instances.settings),
         *database_steps(a.access),
+        *backtrack_steps(a.facts),
     )
 
 
@@ -97,6 +100,8 @@ def _decide_delay(a: Assessment, *, acted: bool) -> float:
     facts = a.facts
     if facts.writer is None and facts.cluster.status.phase in (AVAILABLE, FAILING_OVER, DELETING):
         return URGENT_S
+    if any(backtrack.is_open for backtrack in facts.backtracks):
+        return BUSY_S
     if a.storage.joining or any(health.fate is Fate.AILING for health in a.storage.members):
         return BUSY_S
     quiet = facts.writer is not None and not any(p.agent.suspect or p.agent.status is None for p in facts.pods)

@@ -12,13 +12,14 @@ from borealis_operator.api.fields import timestamp
 from borealis_operator.api.names import master_name, reader_service, readers_selector, writer_service
 from borealis_operator.plan.access.report import access_conditions
 from borealis_operator.plan.cluster.assessment import Assessment
-from borealis_operator.plan.cluster.deletion import deletion_conditions
+from borealis_operator.plan.cluster.deletion import clone_conditions, deletion_conditions
 from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, FAILING_OVER, decide_phase
 from borealis_operator.plan.cluster.running import pods_condition
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.backup import EARLIEST, LATEST, READY, render_restorable_times
 from borealis_operator.plan.instances.report import WRITER_AVAILABLE, instance_conditions
+from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
 from borealis_operator.plan.storage.report import render_storage_nodes, storage_conditions
 from borealis_operator.render.objects import rfc3339
@@ -41,6 +42,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "AutoscalingActive",
     "StorageReplacement",
     "SnapshotsExist",
+    "ClonesExist",
     "Reconciled",
 )
 
@@ -70,6 +72,8 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         "lsnTime": rfc3339(facts.now),
         "volume": render_volume_status(facts, a.storage.pages),
         **render_restorable_times(a.instances.backup),
+        "source": render_source_status(facts),
+        "clones": [clone.name for clone in facts.own_clones] or None,
         "storageNodes": render_storage_nodes(a.storage),
         "conditions": stamp_conditions(
             sorted(_conditions(a, trouble), key=lambda c: ORDER.index(c["type"])),
@@ -89,6 +93,7 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
     yield from access_conditions(a.access)
     yield pods_condition(a.facts)
     yield from deletion_conditions(a.facts)
+    yield from clone_conditions(a.facts)
     yield reconciled_condition(trouble)
 
 

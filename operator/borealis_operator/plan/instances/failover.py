@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from borealis_engine.contract.status import Role
+from borealis_engine.contract.status import BacktrackStage, Role
 
 from borealis_operator.plan.facts import Asked, Facts, Pod
 
@@ -54,7 +54,7 @@ def decide_promotion(
     to be restarted soon, so they come after the others.
     """
     alive = [p for p in pods if p.instance_status and not p.terminating and p.instance in tiers]
-    under_way = [p for p in alive if p.plays(Role.PROMOTING)]
+    under_way = [p for p in alive if p.plays(Role.PROMOTING) or _switches(p)]
     if any(p.agent.role_for <= PROMOTION_S for p in under_way):
         return Hold(reason=f"{under_way[0].name} is being promoted")
     candidates = _candidates(alive)
@@ -66,6 +66,12 @@ def decide_promotion(
     vain = asked.pod if asked and ASKED_S <= asked.ago < VAIN_S else ""
     chosen = waiting or min(candidates, key=lambda p: (p.name == vain, p.name in due, *_rank(p, tiers)))
     return Promote(pod=chosen, reason=f"promotion tier {tiers[chosen.instance]}, replayed {_replayed(chosen)}")
+
+
+def _switches(pod: Pod) -> bool:
+    """Whether the writer has stopped for a backtrack. Another election would make it begin again."""
+    backtrack = pod.instance_status.backtrack if pod.instance_status else None
+    return backtrack is not None and backtrack.stage is BacktrackStage.SWITCHING
 
 
 def _candidates(alive: Sequence[Pod]) -> list[Pod]:

@@ -65,7 +65,7 @@ def assess_storage(facts: Facts) -> StorageAssessment:
         heard=heard,
         waited=waited,
         decision=decision,
-        configuration=plan_configuration(facts, decision, page_nodes, space.growth),
+        configuration=plan_configuration(facts, decision, page_nodes, space),
         space=space,
         pages=judge_pages(facts),
     )

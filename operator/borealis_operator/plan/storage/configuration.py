@@ -17,8 +17,10 @@ from borealis_engine.contract.volume import (
     REPLAY_TARGET_S,
     WRITE_QUORUM,
     Generation,
+    LentImage,
     Member,
     MemberId,
+    OriginVolume,
     Pin,
     VolumeConfig,
 )
@@ -32,10 +34,13 @@ FORMATTED: Final = (StorageState.EMPTY, StorageState.CATCHING_UP, StorageState.C
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeSettings:
-    """What spec and Snapshots say of the volume's pages and log."""
+    """What spec, Snapshots and clones say of the volume's pages and log."""
 
     replay_target_s: float = REPLAY_TARGET_S
     pins: tuple[Pin, ...] = ()
+    loans: tuple[LentImage, ...] = ()
+    origins: tuple[OriginVolume, ...] = ()
+    copy_on_write: bool = False
 
 
 def make_config(
@@ -77,8 +82,8 @@ def _essence(config: VolumeConfig) -> VolumeConfig:
     """Return a configuration without what moves within a generation: addresses, weights, and all about pages."""
     members = tuple(replace(m, address="", weight=1) for m in config.members)
     joining = config.joining and replace(config.joining, member=replace(config.joining.member, address="", weight=1))
-    bare = replace(config, revision=0, members=members, joining=joining, page_nodes=())
-    return replace(bare, page_copies=PAGE_COPIES, pins=None, replay_target=REPLAY_TARGET_S)
+    bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), loans=(), origins=())
+    return replace(bare, page_copies=PAGE_COPIES, pins=None, replay_target=REPLAY_TARGET_S, copy_on_write=False)
 
 
 def member_id(entropy: str, index: int) -> MemberId:
@@ -92,6 +97,7 @@ def advance_config(config: VolumeConfig, pods: Sequence[Pod], settings: VolumeSe
     A later generation that some pods know, and that decided nothing, is passed over by a higher number.
     """
     book = replace(_with_addresses(config, pods), replay_target=settings.replay_target_s, pins=settings.pins)
+    book = replace(book, loans=settings.loans, origins=settings.origins, copy_on_write=settings.copy_on_write)
     if not config.sealed:
         if not _formatted(config, pods):
             return config

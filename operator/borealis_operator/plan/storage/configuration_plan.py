@@ -12,12 +12,14 @@ from borealis_operator.api.quantities import parse_bytes
 from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Replace
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
-from borealis_operator.plan.storage.growth import Growth
+from borealis_operator.plan.storage.loans import wanted_loans, wanted_origins
 from borealis_operator.plan.storage.member_health import MemberHealth
 from borealis_operator.plan.storage.membership import plan_change
 from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_claim
 from borealis_operator.plan.storage.pins import wanted_pins
 from borealis_operator.plan.storage.replacement import MembershipDecision
+from borealis_operator.plan.storage.space import NEARLY_FULL, Space
+from borealis_operator.plan.storage.window import window_pins
 from borealis_operator.render.objects import render_volume
 
 
@@ -31,22 +33,20 @@ class ConfigurationPlan:
 
 
 def plan_configuration(
-    facts: Facts, decision: MembershipDecision, page_nodes: Sequence[MemberHealth], growth: Growth
+    facts: Facts, decision: MembershipDecision, page_nodes: Sequence[MemberHealth], space: Space
 ) -> ConfigurationPlan:
     """Plan the next configuration: the first one, a rebuilt one, the next membership, or the next revision."""
     if facts.volume is None:
         return _make_volume(facts)
-    return _advance_volume(facts, facts.volume, decision, page_nodes, growth)
+    return _advance_volume(facts, facts.volume, decision, page_nodes, space)
 
 
 def _advance_volume(
-    facts: Facts, volume: Volume, decision: MembershipDecision, page_nodes: Sequence[MemberHealth], growth: Growth
+    facts: Facts, volume: Volume, decision: MembershipDecision, page_nodes: Sequence[MemberHealth], space: Space
 ) -> ConfigurationPlan:
-    settings = VolumeSettings(
-        replay_target_s=facts.cluster.spec.storage.replay_target_s, pins=wanted_pins(facts.snapshots, volume.config)
-    )
+    settings = _find_settings(facts, volume.config, space)
     cluster, config = facts.cluster, advance_config(volume.config, facts.storage_pods, settings)
-    if config.sealed and (grown := advance_page_nodes(facts, config, page_nodes, growth)) != config:
+    if config.sealed and (grown := advance_page_nodes(facts, config, page_nodes, space.growth)) != config:
         config = replace(grown, revision=max(config.revision, volume.config.revision + 1))
     if change := plan_change(facts, config, decision):
         write = Replace(manifest=render_volume(cluster, change.config, resource_version=volume.resource_version))
@@ -57,6 +57,18 @@ def _advance_volume(
         return ConfigurationPlan(config=config)
     write = Replace(manifest=render_volume(cluster, config, resource_version=volume.resource_version))
     return ConfigurationPlan(config=config, writes=(write,))
+
+
+def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSettings:
+    spec, origins = facts.cluster.spec, wanted_origins(facts, config)
+    window = window_pins(facts, config, nearly_full=(space.used or 0.0) >= NEARLY_FULL)
+    return VolumeSettings(
+        replay_target_s=spec.storage.replay_target_s,
+        pins=(*wanted_pins(facts.snapshots, config), *window),
+        loans=wanted_loans(facts, config),
+        origins=origins,
+        copy_on_write=bool(origins and spec.source and spec.source.copy_on_write),
+    )
 
 
 def _make_volume(facts: Facts) -> ConfigurationPlan:

@@ -25,6 +25,7 @@ class KeptPages:
     images: tuple[ImageStatus, ...]  # that count, oldest first
     stored: int = 0  # on all storage nodes together
     copy: int = 0  # one copy of all pages
+    borrowed: int = 0  # one copy of the pages that lie on a clone's origins alone
     missing: int = 0  # blobs that belong on some node and are not there yet
     room: int = 0  # that the smallest member may use in all
     late: tuple[str, ...] = ()  # names of the members whose log begins before that of others
@@ -73,6 +74,7 @@ def judge_pages(facts: Facts) -> KeptPages:
         images=tuple(sorted(counting, key=lambda image: image.redo_lsn)),
         stored=sum(status.bytes_used for status in heard),
         copy=sum(status.page_bytes for status in heard) // copies,
+        borrowed=sum(status.bytes_borrowed for status in heard) // copies,
         missing=sum(status.pages_missing for status in heard),
         room=min(map(_room, members.values()), default=0),
         late=tuple(sorted(name for name, start in starts.items() if start < max(starts.values()))),

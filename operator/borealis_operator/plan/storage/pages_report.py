@@ -5,10 +5,12 @@ from typing import Any, Final
 from borealis_engine.contract.status import ImageStatus
 from borealis_engine.contract.volume import MEMBERS, WRITE_QUORUM
 
+from borealis_operator.api.cluster import WINDOW
 from borealis_operator.api.quantities import format_bytes
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.pages import KeptPages
+from borealis_operator.plan.storage.window import find_earliest
 from borealis_operator.render.objects import rfc3339
 
 TRIMMED: Final = "LogTrimmed"
@@ -37,6 +39,18 @@ def render_volume_status(facts: Facts, pages: KeptPages) -> dict[str, Any]:
         "pageNodes": len(facts.volume.config.page_nodes) if facts.volume else 0,
         **(sizes if pages.heard_all else {name: before.get(name, value) for name, value in sizes.items()}),
         **({"imageTime": rfc3339(newest.made_at)} if newest else {}),
+        # None removes a field
+        **{name: value or None for name, value in _describe_past(facts, pages).items() if value or name in before},
+    }
+
+
+def _describe_past(facts: Facts, pages: KeptPages) -> dict[str, str]:
+    """Say how far back the volume reaches, and what it shares with other clusters; empty where there is nothing."""
+    earliest = find_earliest(facts) if facts.cluster.spec.window_s else None
+    return {
+        "earliestRestorableTime": rfc3339(earliest) if earliest else "",
+        "latestRestorableTime": rfc3339(facts.now) if earliest else "",
+        "borrowed": format_size(pages.borrowed) if pages.borrowed else "",
     }
 
 
@@ -47,7 +61,8 @@ def log_condition(facts: Facts, pages: KeptPages) -> Condition:
     """
     newest, replay_target = pages.newest, facts.cluster.spec.storage.replay_target_s
     long_ago = newest is not None and facts.now - pages.images[0].made_at > LONG_S
-    if pages.held * MUCH > pages.room > 0 or (long_ago and pages.held * LITTLE > pages.room > 0):
+    much = pages.held * MUCH > pages.room > 0 or (long_ago and pages.held * LITTLE > pages.room > 0)
+    if much and _find_holder(facts, pages) != WINDOW:  # that is asked for, and gives way by itself
         message = (
             f"{_find_holder(facts, pages) or 'something'} holds log that the newest image does not need, so the volume "
             "grows; delete the Snapshots that you no longer need, and see that all storage nodes are current"

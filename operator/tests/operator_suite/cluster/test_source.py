@@ -6,12 +6,16 @@ from typing import Any
 import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
-from borealis_engine.contract.status import InstanceStatus, Role
+from borealis_engine.contract.status import ImageStatus, InstanceStatus, Role
+from borealis_engine.contract.volume import OriginVolume, VolumeConfig
+from borealis_operator.plan.storage.configuration import make_config
+from borealis_operator.reconcile.removal import Remover
 
 from ..schemas import admit, manifest
-from ..stage import KEY, Stage, told
+from ..stage import KEY, Stage, report_storage, told, volume_of
 
 LSN, TIME = "0/5000000", "2026-05-04T03:02:01Z"
+MAIN = make_config("main", "its-uid", (), entropy="e")
 
 
 def put(stage: Stage, kind: str, name: str, **parts: Any) -> None:
@@ -22,7 +26,8 @@ def put(stage: Stage, kind: str, name: str, **parts: Any) -> None:
 def stocked(stage: Stage) -> Stage:
     """There is a cluster `main` with a volume, and a Snapshot of it."""
     put(stage, "DBCluster", "main", spec={}, status={"epoch": 2, "engineVersion": "15"})
-    put(stage, "ConfigMap", "main-volume", data={"volume": "{its volume}"})
+    put(stage, "ConfigMap", "main-volume", data={"volume": MAIN.to_json()})
+    put(stage, "Secret", "main-tls-guest", data={})
     put(
         stage, "Snapshot", "before", spec={"clusterName": "main"}, status={"status": "available", "lsn": LSN}
     )  # fmt: skip
@@ -49,11 +54,12 @@ async def test_the_first_instance_reads_the_source(stocked: Stage, source: dict[
     stocked.declare({"readers": 0, "source": source})
     await stocked.settle()
     found = environment(stocked)
-    assert (found[names.ENV_SOURCE_POINT], found[names.ENV_SOURCE_VOLUME]) == (point, "{its volume}")
+    assert found[names.ENV_SOURCE_POINT] == point
+    assert VolumeConfig.from_json(found[names.ENV_VOLUME]).origins == (OriginVolume(cluster="main", config=MAIN),)
     assert (found[names.ENV_ENGINE_VERSION], stocked.status["engineVersion"]) == ("15", "15")
     (pod,) = (stocked.pod(name) for name in stocked.named("Pod") if "-instance-" in name)
-    assert pod["metadata"]["labels"]["borealis.dev/source"] == "main"
-    assert {"secretName": "main-tls-instance", "defaultMode": 0o440} in [
+    assert pod["metadata"]["labels"]["origin.borealis.dev/main"] == "true"
+    assert {"secretName": "main-tls-guest", "defaultMode": 0o440, "optional": True} in [
         v.get("secret") for v in pod["spec"]["volumes"]
     ]
 
@@ -71,7 +77,7 @@ async def test_the_first_instance_reads_a_backup(stage: Stage) -> None:
         url="s3://bucket/shop", cluster=KEY.name, master_username="chief"
     )
     assert found[names.ENV_SOURCE_POINT] == TIME
-    assert names.ENV_SOURCE_VOLUME not in found
+    assert not VolumeConfig.from_json(found[names.ENV_VOLUME]).origins
     (pod,) = (stage.pod(name) for name in stage.named("Pod") if "-instance-" in name)
     (mount,) = (m for m in pod["spec"]["containers"][0]["volumeMounts"] if m["name"] == "backup")
     assert mount["mountPath"] == found[names.ENV_BACKUP_SECRET_DIR]
@@ -180,3 +186,40 @@ async def test_what_is_missing_is_told_and_nothing_begins(stocked: Stage, spec: 
 )
 def test_impossible_sources_are_refused(source: dict[str, str], words: str) -> None:
     assert any(words in cause for cause in admit(manifest({"source": source})))
+
+
+async def test_a_clone_reads_its_source_until_every_storage_node_has_its_blobs(stocked: Stage) -> None:
+    stocked.declare({"readers": 0, "source": {"cluster": "main"}})
+    await stocked.settle()
+    first = ImageStatus(name="own", redo_lsn=1, end_lsn=2, made_at=1.0, size=9, complete=True, borrows="theirs")
+    report_storage(stocked, images=(first,), bytes_borrowed=9)
+    moved = replace(MAIN, revision=5, members=tuple(replace(m, address="10.9.9.9:7400") for m in MAIN.members))
+    stocked.kube.objects["ConfigMap", KEY.namespace, "main-volume"]["data"]["volume"] = moved.to_json()
+    await stocked.settle()
+    assert stocked.status["source"] == {"cluster": "main", "state": "copying", "images": ["theirs"]}
+    assert volume_of(stocked).origins[0].config == moved
+    report_storage(stocked, bytes_borrowed=0)
+    stocked.world.unplug(stocked.pod("orders-storage-1")["metadata"]["uid"], silent_for=2)
+    await stocked.settle()
+    assert stocked.status["source"]["state"] == "copying", "a silent node may lack some"
+    stocked.world.unplugged.clear()
+    await stocked.settle()
+    assert (stocked.status["source"]["state"], volume_of(stocked).origins) == ("independent", ())
+
+
+async def test_a_source_keeps_image_and_volume_until_its_clone_is_independent(running: Stage) -> None:
+    needy, remover = {"cluster": KEY.name, "images": ["lent"]}, Remover(kube=running.kube, agents=running.world)
+    put(running, "DBCluster", "test", spec={"source": {"snapshot": "gone"}}, status={"source": needy})
+    clone = running.kube.objects["DBCluster", KEY.namespace, "test"]
+    await running.settle()
+    assert (volume_of(running).lent, running.status["clones"]) == ({"lent"}, ["test"])
+    clone["status"] = {}
+    await running.settle()
+    assert volume_of(running).lent == {"lent"}, "a status that was lost ends no loan"
+    clone["status"] = {"source": needy}
+    running.kube.objects["DBCluster", KEY.namespace, KEY.name]["metadata"]["deletionTimestamp"] = TIME
+    await running.settle()
+    assert await remover.held(KEY)
+    assert "waits for clones that read its pages: test" in told(running)["ClonesExist"]["message"]
+    clone["status"] = {"source": {**needy, "state": "independent"}}
+    assert not await remover.held(KEY)

@@ -1,0 +1,133 @@
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: backtracks.borealis.dev
+spec:
+  group: borealis.dev
+  scope: Namespaced
+  names:
+    kind: Backtrack
+    listKind: BacktrackList
+    plural: backtracks
+    singular: backtrack
+    categories: [borealis]
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - {name: Cluster, type: string, jsonPath: .spec.clusterName}
+        - {name: Status, type: string, jsonPath: .status.status}
+        - {name: Point, type: string, jsonPath: .status.point}
+        - {name: Message, type: string, jsonPath: '.status.conditions[?(@.type=="Complete")].message', priority: 1}
+        - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+      schema:
+        openAPIV3Schema:
+          description: >-
+            Takes a running DBCluster back to an earlier point, in place. Clients see a failover. It happens once, also if the
+            object is deleted and applied again, and another Backtrack can undo it within the cluster's spec.backtrackWindow.
+          type: object
+          required: [spec]
+          properties:
+            apiVersion:
+              description: Version of this schema.
+              type: string
+            kind:
+              description: Always Backtrack.
+              type: string
+            metadata:
+              type: object
+            spec:
+              description: The cluster, and the point.
+              type: object
+              required: [clusterName]
+              x-kubernetes-validations:
+                - rule: "self == oldSelf"
+                  message: "spec: cannot change; make another Backtrack"
+                - rule: "[has(self.time), has(self.lsn), has(self.snapshot), has(self.undo)].exists_one(given, given)"
+                  message: "spec: must name one of time, lsn, snapshot and undo; leave out the others"
+              properties:
+                clusterName:
+                  description: Name of the DBCluster, in the same namespace.
+                  type: string
+                  maxLength: 45
+                  pattern: "^[a-z]([-a-z0-9]*[a-z0-9])?$"
+                time:
+                  description: >-
+                    The last commit at or before this time is the last one that stays. RFC 3339, or a span before the creation
+                    of this Backtrack, such as -5m.
+                  type: string
+                  maxLength: 40
+                  pattern: "^(-[1-9][0-9]{0,4}[smh]|[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[-+][0-9]{2}:[0-9]{2}))$"
+                lsn:
+                  description: Position in the cluster's log, such as 0/16B3748.
+                  type: string
+                  maxLength: 17
+                  pattern: "^[0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8}$"
+                snapshot:
+                  description: Name of a Snapshot of the cluster.
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+                undo:
+                  description: Name of a completed Backtrack. The database becomes what it was just before that one.
+                  type: string
+                  minLength: 1
+                  maxLength: 253
+            status:
+              description: State of the Backtrack.
+              type: object
+              properties:
+                status:
+                  description: pending, applying, completed, or failed. One that has failed has changed nothing.
+                  type: string
+                point:
+                  description: The time or position that the spec names.
+                  type: string
+                epoch:
+                  description: Epoch of the first writer that was asked.
+                  type: integer
+                  format: int64
+                leftLsn:
+                  description: End of the log that was left behind. A Backtrack or a clone can name it.
+                  type: string
+                leftTime:
+                  description: When it was left.
+                  type: string
+                  format: date-time
+                conditions:
+                  description: Complete. Its message says how far it is, or why it has failed.
+                  type: array
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [type]
+                  items:
+                    description: One condition.
+                    type: object
+                    required: [type, status, reason, message, lastTransitionTime]
+                    properties:
+                      type:
+                        description: Name of the condition.
+                        type: string
+                        maxLength: 316
+                      status:
+                        description: "True, False or Unknown."
+                        type: string
+                        enum: ["True", "False", "Unknown"]
+                      reason:
+                        description: Why, in one word for programs.
+                        type: string
+                        maxLength: 1024
+                      message:
+                        description: Why, in words for people.
+                        type: string
+                        maxLength: 32768
+                      observedGeneration:
+                        description: Generation of the spec that the condition describes.
+                        type: integer
+                        format: int64
+                      lastTransitionTime:
+                        description: When the status last changed.
+                        type: string
+                        format: date-time

@@ -1,0 +1,181 @@
+"""Takes a volume back to an earlier point, in place (decision 044).
+
+The log is never cut. The writer restores the point beside its own PostgreSQL, which serves meanwhile. Then it resigns,
+and is elected for an epoch that is marked as a backtrack. That epoch writes one record: the checkpoint of an image
+with the restored files. Every instance attaches anew from that image.
+
+Invariants:
+- The image counts before its record is written. The backtrack has happened if the next election finds the record.
+  Otherwise the epoch wrote nothing and leaves the history, and the database is as before.
+- The epoch follows directly on that of the writer which was asked, and the history keeps the backtrack's name. So a
+  backtrack happens once at most, and never after another writer has served.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from contextlib import AsyncExitStack, aclosing, suppress
+from dataclasses import dataclass, replace
+from typing import Final
+
+from borealis_engine.client.errors import Cause, ImageNotMade, ImageVoid, LeadershipEnded
+from borealis_engine.client.images import ImageClient
+from borealis_engine.client.leadership import Leadership
+from borealis_engine.client.members import Members
+from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus
+from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
+from borealis_engine.core.journal import NOBODY
+from borealis_engine.core.messages import BacktrackMark
+from borealis_engine.core.placement import largest_blob
+from borealis_engine.postgres.attached import Site
+from borealis_engine.postgres.capture import Captured
+from borealis_engine.postgres.lives import InstanceIdentity
+from borealis_engine.postgres.origin import Point, VolumeOrigin
+from borealis_engine.postgres.restoration import FAILURES, Restored, restore_point
+from borealis_engine.postgres.sql import session
+from borealis_engine.postgres.takeover import campaign, unless_ended
+from borealis_engine.proto.image import Image
+
+log = logging.getLogger(__name__)
+ATTEMPTS: Final = 3  # writers that may try one backtrack: each attempt can cost clients a failover
+SWITCH_S: Final = 30.0  # seconds without a writer, after which the attempt is given up
+UPLOAD_S: Final = 600.0  # seconds for the storage nodes to take the restored pages
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Prepared:
+    """A backtrack whose pages are on the storage nodes."""
+
+    name: str
+    restored: Restored
+    epoch: Epoch  # of the writer that was asked
+
+
+class Backtracker:
+    """The backtracks of one instance, one at a time. Each spans the end of one life and the start of the next."""
+
+    def __init__(
+        self, site: Site, identity: InstanceIdentity, members: Members, images: ImageClient,
+        on_change: Callable[[], None],
+    ) -> None:  # fmt: skip
+        self.status: BacktrackStatus | None = None  # answers the last request; `abandon` resets it
+        self._site, self._identity, self._members, self._images = site, identity, members, images
+        self._on_change = on_change
+        self._preparing: asyncio.Task[None] | None = None
+        self._prepared: _Prepared | None = None  # from the end of the leadership until `switch`
+        self._stack = AsyncExitStack()  # deletes the restored directory, and lets go of its image
+
+    @property
+    def is_prepared(self) -> bool:
+        """Return whether `switch` is due."""
+        return self._prepared is not None
+
+    def request(self, request: BacktrackRequest, leadership: Leadership) -> None:
+        """Begin a backtrack on the writer, unless one is under way, or this one has ended. ValueError: no point."""
+        point, history = Point.parse(request.point), leadership.elected.result().history
+        if self.is_prepared or (self._preparing is not None and not self._preparing.done()):
+            return
+        for entry in history:
+            if entry.backtrack is not None and entry.backtrack.name == request.name:
+                done = BacktrackStatus(name=request.name, stage=BacktrackStage.DONE)
+                self._report(replace(done, left_lsn=entry.start, at=entry.backtrack.at))
+                return
+        if sum(entry.epoch > request.epoch for entry in history) >= ATTEMPTS:
+            self._tell(request.name, BacktrackStage.FAILED, f"{ATTEMPTS} writers ended meanwhile: see their logs")
+        elif self.status is None or self.status.name != request.name:
+            self._tell(request.name, BacktrackStage.RESTORING, "choosing an image")
+            self._preparing = asyncio.create_task(self._prepare(request.name, point, leadership), name="backtrack")
+
+    async def switch(self) -> None:
+        """Write the prepared backtrack into the log. The next election shows whether that has worked."""
+        prepared, self._prepared = self._prepared, None
+        assert prepared is not None
+        mark = BacktrackMark(name=prepared.name, at=time.time())  # after the last commit: PostgreSQL has stopped
+        leadership = Leadership(
+            config=self._members.config, tls=self._identity.tls, lease=self._identity.lease, known=prepared.epoch,
+            segment_size=prepared.restored.image.segment_size, make_image=_refuse_creation, backtrack=mark,
+        )  # fmt: skip
+        try:
+            async with asyncio.timeout(SWITCH_S):
+                await campaign(leadership, lease=self._identity.lease)
+                await unless_ended(leadership, self._write(prepared, leadership, mark))
+        except FAILURES as error:
+            log.warning("backtrack %s is interrupted: %s", mark.name, str(error) or "the storage nodes are too slow")
+        finally:
+            await leadership.aclose(resign=True)
+
+    async def abandon(self) -> None:
+        """Stop whatever is under way, and delete what it has left."""
+        preparing, self._preparing = self._preparing, None
+        if preparing is not None:
+            preparing.cancel()
+            await asyncio.gather(preparing, return_exceptions=True)
+        self._prepared = None
+        self._report(None)
+        await self._stack.pop_all().aclose()
+
+    async def _prepare(self, name: str, point: Point, leadership: Leadership) -> None:
+        """Restore the point, and then end the leadership. Clients notice no failure before that."""
+
+        def tell(step: str) -> None:
+            self._tell(name, BacktrackStage.RESTORING, step)
+
+        try:
+            origin = VolumeOrigin(point, self._members, zone=self._identity.zone)
+            await self._stack.enter_async_context(aclosing(origin))
+            restored = await self._stack.enter_async_context(restore_point(origin, self._site, tell=tell))
+            tell("bringing the restored pages to the storage nodes")
+            await self._upload(restored, leadership)
+        except Exception as error:
+            log.warning("backtrack %s has failed: %s", name, error, exc_info=not isinstance(error, FAILURES))
+            await self._stack.pop_all().aclose()
+            self._tell(name, BacktrackStage.FAILED, str(error) or type(error).__name__)
+            return
+        self._prepared = _Prepared(name=name, restored=restored, epoch=leadership.epoch)
+        self._tell(name, BacktrackStage.SWITCHING, "the instances start anew")
+        leadership.end(f"backtrack {name} to {format_lsn(restored.reached)}", Cause.BACKTRACK)
+
+    async def _upload(self, restored: Restored, leadership: Leadership) -> None:
+        """Do all that takes time, or needs room, while clients are still served."""
+        try:
+            async with asyncio.timeout(UPLOAD_S):
+                if (gap := restored.lowest - leadership.durable) > 0:  # the restoration has written some log of its own
+                    async with session(self._site.sql_address) as connection:
+                        await connection.execute("select pg_logical_emit_message(true, 'borealis', %s)", (" " * gap,))
+                draft, _ = await self._make_image(restored, Lsn(leadership.durable & ~7), NOBODY, time.time())
+                with suppress(ImageVoid):  # a newer image has come; the final one brings what is missing
+                    await self._images.upload(draft.manifest, draft.blobs)
+        except TimeoutError as error:
+            raise ImageNotMade("the storage nodes do not take the restored pages: see spec.storage.size") from error
+
+    async def _write(self, prepared: _Prepared, leadership: Leadership, mark: BacktrackMark) -> None:
+        elected = leadership.elected.result()
+        if elected.history[-2].epoch != prepared.epoch:
+            raise LeadershipEnded("another instance has been the writer meanwhile")
+        image, record = await self._make_image(prepared.restored, elected.end, elected.epoch, mark.at)
+        await self._images.publish(image.manifest, image.blobs)
+        log.info("published the image of backtrack %s", mark.name)
+        advanced = asyncio.Event()
+        leadership.on_durable = lambda _: advanced.set()
+        leadership.append_wal(elected.end, record)
+        while leadership.durable < elected.end + len(record):
+            await advanced.wait()
+            advanced.clear()
+        log.info("wrote backtrack %s", mark.name, extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)})
+
+    async def _make_image(self, restored: Restored, start: Lsn, epoch: Epoch, at: float) -> tuple[Captured, bytes]:
+        identifier, largest = restored.image.system_identifier, largest_blob(self._members.config)
+        return await restored.make_image(start, epoch, system_identifier=identifier, made_at=at, largest_blob=largest)
+
+    def _tell(self, name: str, stage: BacktrackStage, message: str) -> None:
+        self._report(BacktrackStatus(name=name, stage=stage, message=message))
+
+    def _report(self, status: BacktrackStatus | None) -> None:
+        if status != self.status:
+            self.status = status
+            self._on_change()
+
+
+async def _refuse_creation() -> Image:
+    raise ImageNotMade("a backtrack makes no new volume")

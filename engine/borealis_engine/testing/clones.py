@@ -1,0 +1,74 @@
+"""The storage nodes of a clone, with the operator's part in the loan of an image."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+
+from borealis_engine.contract import names
+from borealis_engine.contract.volume import LentImage, OriginVolume
+from borealis_engine.testing.agents import POLL_S, Agent
+from borealis_engine.testing.nodes import StorageNodes
+
+
+class CloneNodes(StorageNodes):
+    """A volume that begins with the content of `source` at a point, and copies on write. `agents` are its instances."""
+
+    def __init__(self, directory: Path, source: StorageNodes, point: str, *, cluster: str = "copy") -> None:
+        super().__init__(directory, cluster=cluster)
+        self.sources: list[StorageNodes] = [source, *(source.sources if isinstance(source, CloneNodes) else ())]
+        self.config = replace(self.config, origins=self._describe_origins(), copy_on_write=True, replay_target=0.2)
+        self.agents = [Agent(self, directory, number) for number in range(3)]
+        self._point = point
+
+    def environment(self, role: str, *, pod: str, ip: str, zone: str, data: Path) -> dict[str, str]:
+        """Return the environment of a pod, with the point and the certificates for all origins."""
+        guests = {
+            names.ENV_GUEST_TLS_DIR.format(number): str(source.certificates[names.ROLE_GUEST])
+            for number, source in enumerate(self.sources)
+        }
+        own = super().environment(role, pod=pod, ip=ip, zone=zone, data=data)
+        return {**own, **guests, names.ENV_SOURCE_POINT: self._point}
+
+    async def lend(self) -> None:
+        """Have the source keep the images that this volume borrows, and tell the instances."""
+        source, images = self.sources[0], {image.borrows for image in (await self.status(0)).images} - {""}
+        if new := {LentImage(clone=self.cluster_uid, image=image) for image in images} - {*source.config.loans}:
+            await revise(source, loans=(*source.config.loans, *new))
+            await revise(self, *self.agents, origins=self._describe_origins())
+
+    def _describe_origins(self) -> tuple[OriginVolume, ...]:
+        return tuple(OriginVolume(cluster=s.cluster, config=replace(s.config, origins=())) for s in self.sources)
+
+
+async def revise(nodes: StorageNodes, *agents: Agent, **changes: Any) -> None:
+    """Send the next revision of a configuration to the nodes, and to those of `agents` that run."""
+    await nodes.push(replace(nodes.config, revision=nodes.config.revision + 1, **changes), *nodes.processes)
+    for agent in agents:
+        with suppress(aiohttp.ClientConnectorError):
+            await agent.put(names.VOLUME, nodes.config.to_json())
+
+
+@asynccontextmanager
+async def cloning(nodes: CloneNodes, *, lends: bool = True) -> AsyncIterator[list[Agent]]:
+    """Run the nodes during the block, which gets their instances, not started yet."""
+
+    async def keep_lending() -> None:
+        while lends:
+            await nodes.lend()
+            await asyncio.sleep(4 * POLL_S)
+
+    async with nodes:
+        lending = asyncio.create_task(keep_lending())
+        try:
+            yield nodes.agents
+        finally:
+            for agent in nodes.agents:
+                await agent.kill()
+            lending.cancel()
+            with suppress(asyncio.CancelledError):
+                await lending

@@ -1,0 +1,152 @@
+"""A volume goes back to an earlier point in place: exactly, once, and so that it can be undone."""
+
+import asyncio
+import signal
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from borealis_engine.contract import names
+from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, DatabaseSpec, Role
+from borealis_engine.contract.volume import Lsn, Pin, format_lsn
+from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
+
+pytestmark = pytest.mark.postgres
+SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
+LARGE = "create table large as select i, repeat(md5(i::text), 20) as s from generate_series(1, 40000) i"
+SUM = "select count(*), sum(hashtext(s)) from large"
+
+
+@pytest.fixture
+async def pods(folder: Path) -> AsyncIterator[list[Agent]]:
+    """Return a writer with a table, its reader, and a materializer that is not started. All log is kept."""
+    nodes = StorageNodes(folder, lease_s=3.0)
+    nodes.config = replace(nodes.config, replay_target=0.2, pins=(Pin(name="window", lsn=Lsn(0)),))
+    async with nodes:
+        made = [Agent(nodes, folder, 0), Agent(nodes, folder, 1), Agent(nodes, folder, 2, program="materializer")]
+        try:
+            await made[0].start()
+            await made[0].lead(SPEC)
+            await made[1].start()
+            await ask(made[0], SPEC, "create table t(i int primary key)", "select 1")
+            await made[1].ready(Role.READER)
+            yield made
+        finally:
+            for agent in made:
+                await agent.kill()
+
+
+async def insert(writer: Agent, number: int) -> str:
+    """Commit a row, and return a time at which it is the last one."""
+    await ask(writer, SPEC, f"insert into t values ({number}) returning i")
+    return await read_clock(writer, SPEC)
+
+
+async def rows(agent: Agent) -> list[object]:
+    return [row[0] for row in await ask(agent, SPEC, "select i from t order by i")]
+
+
+async def follows(reader: Agent, writer: Agent) -> None:
+    end = (await writer.status()).durable_lsn
+    await reader.until(lambda status: status.ready and status.replay_lsn >= end)
+
+
+async def test_every_time_keeps_its_content_across_backtracks(pods: list[Agent]) -> None:
+    writer, reader, _ = pods
+    await ask(
+        writer, SPEC, "create database other", "begin; insert into t values (9); prepare transaction 'p'", "select"
+    )
+    one = await insert(writer, 1)
+    await ask(writer, SPEC, "drop database other", "rollback prepared 'p'", "select")
+    await insert(writer, 2)
+    first = await writer.backtrack("first", one)
+    assert (first.stage, await rows(writer)) == (BacktrackStage.DONE, [1])
+    assert await ask(writer, replace(SPEC, database_name="other"), "select 1") == [(1,)]
+    await ask(writer, SPEC, "commit prepared 'p'", "select")
+    three = await insert(writer, 3)
+    await follows(reader, writer)
+    assert await rows(reader) == [1, 3, 9]
+
+    await writer.backtrack("undo", format_lsn(first.left_lsn))
+    assert await rows(writer) == [1, 2]
+    assert (await writer.backtrack("first", one), await rows(writer)) == (first, [1, 2]), "it happens once"
+    await writer.backtrack("onto the branch that was left", three)
+    await writer.backtrack("to now", await read_clock(writer, SPEC))
+    assert await rows(writer) == [1, 3, 9]
+
+
+async def test_images_go_on_from_that_of_a_backtrack_and_survive_a_restart(pods: list[Agent]) -> None:
+    writer, reader, maker = pods
+    await maker.start({names.ENV_HASTY_IMAGES: "true", names.ENV_COMPARE_IMAGES: "true"})
+    await ask(writer, SPEC, LARGE, "select")
+    await maker.make_image(writer, SPEC)
+    await maker.kill()
+    before = await ask(writer, SPEC, "update large set s = 'changed' where i % 1000 = 0", SUM)
+    point = await insert(writer, 1)
+    await ask(writer, SPEC, "drop table large", "select")
+    await maker.start({names.ENV_HASTY_IMAGES: "true", names.ENV_COMPARE_IMAGES: "true"})
+    done = await writer.backtrack("back", point)
+    assert await ask(writer, SPEC, SUM) == before
+    await maker.make_image(writer, SPEC)
+    await reader.kill()
+    await writer.nodes.kill(*range(6))
+    await writer.nodes.start(*range(6), format_disk=False)
+    await writer.kill()
+    await reader.start()
+    await reader.ready(Role.READER)
+    await reader.take_over()
+    assert await ask(reader, SPEC, SUM) == before
+    assert await reader.backtrack("back", point) == done
+    assert "differs" not in maker.log()
+
+
+async def test_a_point_that_cannot_be_reached_disturbs_no_client(pods: list[Agent]) -> None:
+    async with await pods[0].connect(SPEC) as client:
+        for point, words in (("FFFFFF/0", "its log ends at"), ("2999-01-01T00:00:00Z", "lies in the future")):
+            answer = await pods[0].backtrack(point, point)
+            assert (answer.stage, words in answer.message) == (BacktrackStage.FAILED, True)
+        await client.execute("insert into t values (1)")
+    assert await pods[1].post(names.BACKTRACK, BacktrackRequest(name="n", point="0/1", epoch=2).to_json()) == 409
+
+
+async def freeze_at(writer: Agent, name: str, point: str, words: str) -> None:
+    """Ask for a backtrack, and freeze the agent once it has logged `words`."""
+    known, request = len(writer.log()), BacktrackRequest(name=name, point=point, epoch=(await writer.status()).epoch)
+    assert await writer.post(names.BACKTRACK, request.to_json()) == 202
+    async with asyncio.timeout(DEADLINE_S):
+        while words not in writer.log()[known:]:  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+    assert writer.process is not None
+    await writer.process.freeze()
+
+
+async def test_a_reader_takes_over_when_the_writer_dies_with_the_backtrack_written(pods: list[Agent]) -> None:
+    """Only its own election tells the reader that its pages are of no use any more."""
+    writer, reader, _ = pods
+    one = await insert(writer, 1)
+    await insert(writer, 2)
+    await freeze_at(writer, "back", one, "wrote backtrack")
+    await writer.kill()
+    await reader.take_over()
+    assert await rows(reader) == [1]
+    await insert(reader, 3)
+    assert ((await reader.backtrack("back", one)).stage, await rows(reader)) == (BacktrackStage.DONE, [1, 3])
+
+
+async def test_a_backtrack_never_happens_after_another_writer_has_served(pods: list[Agent]) -> None:
+    writer, reader, _ = pods
+    one = await insert(writer, 1)
+    await insert(writer, 2)
+    await freeze_at(writer, "back", one, "ends: backtrack")
+    await reader.take_over()
+    await insert(reader, 3)
+    served = await rows(reader)
+    assert await reader.post(names.RESIGN) == 202
+    await reader.ready(Role.READER)
+    assert writer.process is not None
+    writer.process.send_signal(signal.SIGCONT)
+    await writer.until(lambda status: status.backtrack is None)
+    await writer.take_over()
+    assert await rows(writer) == served

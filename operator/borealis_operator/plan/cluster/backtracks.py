@@ -1,0 +1,139 @@
+"""Carry out Backtracks, one at a time and the oldest first: fix the point, ask the writer, and report its answer.
+
+The operator asks whichever instance is the writer, until one says that it is done or has failed. The volume remembers
+each backtrack, so a request that is repeated changes nothing (docs/decisions/044).
+"""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+from borealis_engine.contract.names import PROTOCOL
+from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus, Role
+from borealis_engine.contract.volume import format_lsn
+
+from borealis_operator.api.backtrack import APPLYING, COMPLETED, FAILED, PENDING, TARGETS, Backtrack
+from borealis_operator.api.cluster import WINDOW
+from borealis_operator.api.errors import ConfigInvalid
+from borealis_operator.api.source import parse_lsn_field, parse_time_field
+from borealis_operator.plan.actions import Action, Announce, AskBacktrack, Patch
+from borealis_operator.plan.cluster.snapshots import AVAILABLE
+from borealis_operator.plan.conditions import condition, stamp_conditions
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.pins import pin_name
+from borealis_operator.plan.storage.window import find_earliest
+from borealis_operator.render.objects import rfc3339
+
+
+def backtrack_steps(facts: Facts) -> Iterator[Action]:
+    """Take the next step of the Backtrack whose turn it is, and tell the others that they wait."""
+    due = sorted((b for b in facts.backtracks if b.is_open), key=lambda b: (b.phase != APPLYING, b.created, b.name))
+    for backtrack in due[:1]:
+        yield from _apply(backtrack, facts) if backtrack.phase == APPLYING else _begin(backtrack, facts)
+    for backtrack in due[1:]:
+        yield from _write(backtrack, backtrack.phase, f"it waits for Backtrack {due[0].name}", now=facts.now)
+
+
+def orphan_backtrack_steps(backtrack: Backtrack, *, now: float) -> Iterator[Action]:
+    """Write that a Backtrack has failed, because its cluster does not exist."""
+    message = f"spec.clusterName: there is no DBCluster {backtrack.cluster!r} in this namespace; name another one"
+    yield from _write(backtrack, FAILED, message, now=now)
+
+
+def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
+    try:
+        _require_possible(backtrack, facts)
+        point = _find_point(backtrack, facts)
+    except ConfigInvalid as fault:
+        yield from _fail(backtrack, str(fault), facts)
+        return
+    if facts.writer is None or facts.writer.instance_status is None:
+        yield from _write(backtrack, PENDING, "it begins once the cluster has a writer", now=facts.now)
+        return
+    epoch = facts.writer.instance_status.epoch
+    yield from _write(backtrack, APPLYING, "asking the writer", now=facts.now, point=point, epoch=epoch)
+    yield Announce(reason="BacktrackStarted", message=f"Backtrack {backtrack.name} takes the database to {point}")
+
+
+def _require_possible(backtrack: Backtrack, facts: Facts) -> None:
+    if backtrack.created < facts.cluster.created:
+        raise ConfigInvalid("spec.clusterName", "names a DBCluster that was made later", "make another Backtrack")
+    if not facts.cluster.spec.window_s:
+        remedy = "set it to a number of hours, and make another Backtrack"
+        raise ConfigInvalid(f"{WINDOW} of the DBCluster", "is 0, so a backtrack could not be undone", remedy)
+    if old := [p.name for p in facts.pods if p.agent.status and p.agent.status.protocol < PROTOCOL]:
+        remedy = "delete these pods one after the other, and make another Backtrack"
+        raise ConfigInvalid("spec.clusterName", f"{', '.join(old)} are of a release without backtrack", remedy)
+
+
+def _find_point(backtrack: Backtrack, facts: Facts) -> str:
+    """Return the LSN or the time that a Backtrack names; ConfigInvalid if there is no such point."""
+    target = backtrack.target
+    if len(target) != 1:
+        raise ConfigInvalid("spec", "names not exactly one point", f"give one of {', '.join(TARGETS)}")
+    if name := target.get("snapshot"):
+        return _find_snapshot(str(name), facts)
+    if name := target.get("undo"):
+        left = next((b.status.get("leftLsn") for b in facts.backtracks if b.name == name), None)
+        if not left:
+            raise ConfigInvalid("spec.undo", f"{name!r} is no completed Backtrack of this cluster", "name one")
+        return str(left)
+    time = parse_time_field(target, "spec.time", now=backtrack.created)
+    if time is None:
+        return parse_lsn_field(target, "spec.lsn")
+    earliest = find_earliest(facts) or facts.cluster.created
+    if not earliest <= time.timestamp() <= facts.now:
+        remedy = f"name a time from {rfc3339(earliest)} to {rfc3339(facts.now)}, or restore the backup"
+        raise ConfigInvalid("spec.time", f"the volume does not reach {target['time']}", remedy)
+    return time.isoformat()
+
+
+def _find_snapshot(name: str, facts: Facts) -> str:
+    pins = {pin.name: pin.lsn for pin in (facts.volume.config.pins if facts.volume else None) or ()}
+    available = any(s.name == name and s.status.get("status") == AVAILABLE for s in facts.snapshots)
+    if not available or pin_name(name) not in pins:
+        remedy = "name one, or restore it into a new cluster by spec.source.snapshot"
+        raise ConfigInvalid("spec.snapshot", f"{name!r} is no available Snapshot on this cluster's volume", remedy)
+    return format_lsn(pins[pin_name(name)])
+
+
+def _apply(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
+    writer, known = facts.writer, backtrack.status
+    if writer is None or writer.instance_status is None or not writer.serves(Role.WRITER):
+        yield from _write(backtrack, APPLYING, "the instances start anew", now=facts.now)
+        return
+    answer = writer.instance_status.backtrack
+    if answer is None or answer.name != backtrack.identity:
+        point, epoch = str(known.get("point")), int(known.get("epoch") or 0)
+        yield AskBacktrack(pod=writer, request=BacktrackRequest(name=backtrack.identity, point=point, epoch=epoch))
+    elif answer.stage is BacktrackStage.FAILED:
+        yield from _fail(backtrack, answer.message, facts)
+    elif answer.stage is BacktrackStage.DONE:
+        yield from _complete(backtrack, answer, facts, repeated=writer.instance_status.epoch == known.get("epoch"))
+    else:
+        yield from _write(backtrack, APPLYING, answer.message, now=facts.now)
+
+
+def _complete(backtrack: Backtrack, answer: BacktrackStatus, facts: Facts, *, repeated: bool) -> Iterator[Action]:
+    message = f"the database is as it was at {backtrack.status.get('point')}"
+    at = f"{datetime.fromtimestamp(answer.at, UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
+    if repeated:
+        message = f"a Backtrack of this name and target was done at {at}, and is not repeated; use another name"
+    yield from _write(backtrack, COMPLETED, message, now=facts.now, leftLsn=format_lsn(answer.left_lsn), leftTime=at)
+    yield Announce(reason="BacktrackCompleted", message=f"Backtrack {backtrack.name}: {message}")
+
+
+def _fail(backtrack: Backtrack, message: str, facts: Facts) -> Iterator[Action]:
+    yield from _write(backtrack, FAILED, message, now=facts.now)
+    yield Announce(reason="BacktrackFailed", message=f"Backtrack {backtrack.name}: {message}", warning=True)
+
+
+def _write(backtrack: Backtrack, phase: str, message: str, *, now: float, **more: Any) -> Iterator[Patch]:
+    """Write a status that differs from the live one, unless another client wrote since it was read."""
+    fresh = [condition("Complete", phase == COMPLETED, phase.capitalize(), message[:2000])]
+    before = backtrack.status.get("conditions") or ()
+    conditions = stamp_conditions(fresh, before, generation=backtrack.generation, now=rfc3339(now))
+    status = {"status": phase, "conditions": conditions, **more}
+    if {key: backtrack.status.get(key) for key in status} != status:
+        body = {"metadata": {"resourceVersion": backtrack.version}, "status": status}
+        yield Patch(kind="Backtrack", name=backtrack.name, body=body, status=True, optional=True)

@@ -1,0 +1,64 @@
+"""Both sides of a clone: the origins that it reads, and the images that its source keeps for it (decision 045).
+
+Invariant: silence ends no loan. A clone gives up its origins once every one of its storage nodes says that it lacks no
+borrowed blob. The source lets go once the clone's status says so, or the clone is gone.
+"""
+
+from dataclasses import replace
+from typing import Any
+
+from borealis_engine.contract.names import PROTOCOL
+from borealis_engine.contract.volume import LentImage, OriginVolume, VolumeConfig
+
+from borealis_operator.api.clone import COPYING, INDEPENDENT, RESTORING, SHARING
+from borealis_operator.api.fields import section
+from borealis_operator.plan.facts import Facts
+
+
+def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
+    """Return the images that this volume keeps for clones. A storage node of an older release would drop them."""
+    needy = {clone.uid for clone in facts.clones}
+    loans = {loan for loan in config.loans if loan.clone in needy}
+    if all(status.protocol >= PROTOCOL for pod in facts.storage_pods if (status := pod.storage_status)):
+        loans |= {LentImage(clone=clone.uid, image=image) for clone in facts.own_clones for image in clone.images}
+    return tuple(sorted(loans))
+
+
+def wanted_origins(facts: Facts, config: VolumeConfig) -> tuple[OriginVolume, ...]:
+    """Return the volumes from which this one reads, with their present addresses."""
+    source = facts.source_volume
+    if _is_whole(facts, config):
+        return ()
+    if source is None or (config.origins and config.origins[0].config.cluster_uid != source.config.cluster_uid):
+        return config.origins
+    own = tuple(loan for loan in source.config.loans if loan.clone == config.cluster_uid)
+    nearest = replace(source, config=replace(source.config, pins=(), origins=(), loans=own))
+    # The source's pins come and go. They are no reason for a new revision here.
+    if config.origins and replace(config.origins[0].config, revision=source.config.revision) == nearest.config:
+        nearest = config.origins[0]
+    return (nearest, *source.config.origins)
+
+
+def _is_whole(facts: Facts, config: VolumeConfig) -> bool:
+    """Whether all storage nodes have their borrowed blobs. The loan has raised the revision after the first image."""
+    told = {pod.name: pod.storage_status for pod in facts.storage_pods}
+    statuses = [told.get(node.name) for node in config.storage_nodes]
+    whole = all(s and s.images and s.pages_revision == config.revision and not s.bytes_borrowed for s in statuses)
+    return whole and facts.cluster.status.epoch > 0
+
+
+def render_source_status(facts: Facts) -> dict[str, Any] | None:
+    """Return `status.source`, by the configuration as it was read; None for a cluster that never had an origin."""
+    before, config = dict(section(facts.cluster.status.raw, "source")), facts.volume.config if facts.volume else None
+    begun = facts.cluster.status.epoch > 0
+    if config is None or not (config.origins or (begun and before)):
+        return before or None
+    if not config.origins:
+        return {**before, "state": INDEPENDENT, "images": []}
+    statuses = [status for pod in facts.storage_pods if (status := pod.storage_status)]
+    images = {image.borrows for status in statuses for image in status.images if image.borrows}
+    return {
+        "cluster": config.origins[0].cluster,
+        "state": (SHARING if config.copy_on_write else COPYING) if begun else RESTORING,
+        "images": sorted(images.union(before.get("images") or ())),
+    }

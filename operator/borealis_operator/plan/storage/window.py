@@ -1,0 +1,62 @@
+"""Keep what `spec.backtrackWindow` needs: pins on images, from the newest one before the window on.
+
+The oldest pin holds the log. The others only make a restore fast, so there are fewer of them the older they are. While
+no operator runs, the pins stay and the window grows. Commits come first: on nearly full disks the window shrinks.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import Final
+
+from borealis_engine.contract.status import ImageStatus
+from borealis_engine.contract.volume import WRITE_QUORUM, Lsn, Pin, VolumeConfig
+
+from borealis_operator.api.cluster import WINDOW
+from borealis_operator.plan.facts import Facts
+
+BEGINNING: Final = Pin(name=WINDOW, lsn=Lsn(0))  # holds all log, for the time before the first image
+DENSITY: Final = 4  # images that stay each time that their age doubles
+
+
+def window_pins(facts: Facts, config: VolumeConfig, *, nearly_full: bool) -> tuple[Pin, ...]:
+    """Return the pins of the window. They stay as they are while too little is known."""
+    present, window = tuple(pin for pin in config.pins or () if pin.name == WINDOW), facts.cluster.spec.window_s
+    if not window:
+        return present if any(fault.field == WINDOW for fault in facts.faults) else ()
+    images = _find_images(facts)
+    if images is None:
+        return present
+    older = [image for image in images if image.made_at <= facts.now - window]
+    kept = [*older[-1:], *thin_out(images[len(older) :], now=facts.now)]
+    pins = [Pin(name=WINDOW, lsn=Lsn(image.end_lsn)) for image in kept]
+    if nearly_full:
+        return tuple(pins[1:])
+    return (BEGINNING, *pins) if not images or (BEGINNING in present and not older) else tuple(pins)
+
+
+def thin_out(images: Sequence[ImageStatus], *, now: float) -> list[ImageStatus]:
+    """Return the first image of each span of time. Spans are powers of two, and merge as they age."""
+    spans = dict[tuple[int, float], ImageStatus]()
+    for image in images:
+        length = 1 << int(math.log2(max(1.0, (now - image.made_at) / DENSITY)))
+        spans.setdefault((length, image.made_at // length), image)
+    return list(spans.values())
+
+
+def find_earliest(facts: Facts) -> float | None:
+    """Return from when on the volume can be restored, in seconds since 1970; None if that is not known."""
+    images, pins = _find_images(facts), (facts.volume.config.pins if facts.volume else None) or ()
+    if images is None:
+        return None
+    from_nothing = facts.cluster.spec.source is None and (BEGINNING in pins or not images)
+    return facts.cluster.created if from_nothing else next((math.ceil(image.made_at) for image in images), None)
+
+
+def _find_images(facts: Facts) -> list[ImageStatus] | None:
+    """Return the complete images whose log is there, the oldest first; None unless four members with log answer."""
+    heard = [status for pod in facts.member_pods if (status := pod.storage_status) and status.log_start]
+    if len(heard) < WRITE_QUORUM:
+        return None
+    floor = max(status.log_start for status in heard)
+    found = {image.name: image for s in heard for image in s.images if image.complete and image.redo_lsn >= floor}
+    return sorted(found.values(), key=lambda image: image.redo_lsn)
