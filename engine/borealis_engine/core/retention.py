@@ -92,10 +92,7 @@ def plan_retention(
         named += [_Demand(images=(each,), met=True) for each in candidates if each.name and each.name == previous]
     demands = [latest, *pinned, *named]
     lowest = min(demands, key=lambda demand: demand.floor)
-    names = {image.name for demand in demands for image in demand.images}
-    # Log after a backtrack is of no use without the image that it begins with
-    names |= {image.name for image in candidates if image.begins_branch and image.log_start >= lowest.floor}
-    kept = [image for image in candidates if image.name and image.name in names]
+    kept = _choose_kept(candidates, demands, lowest.floor)
     return Retention(
         revision=config.revision,
         floor=max(before.floor, lowest.floor),
@@ -106,6 +103,13 @@ def plan_retention(
         previous=previous,
         since=since,
     )
+
+
+def _choose_kept(candidates: Sequence[_Candidate], demands: Sequence[_Demand], floor: Lsn) -> list[_Candidate]:
+    names = {image.name for demand in demands for image in demand.images}
+    # Log after a backtrack is of no use without the image that it begins with
+    names |= {image.name for image in candidates if image.begins_branch and image.log_start >= floor}
+    return [image for image in candidates if image.name and image.name in names]
 
 
 def _may_be_old(config: VolumeConfig, lists: Mapping[MemberId, ImageList]) -> bool:

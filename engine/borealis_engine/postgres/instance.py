@@ -38,6 +38,7 @@ from borealis_engine.postgres.first_image import make_first_image
 from borealis_engine.postgres.hot_pages import keep_hot_pages, parse_hot_pages
 from borealis_engine.postgres.image import SEGMENT_MIB, ImageMaker
 from borealis_engine.postgres.lives import CLOSED, InstanceIdentity, Lives
+from borealis_engine.postgres.logwriter import LogWriter
 from borealis_engine.postgres.missing_pages import is_available
 from borealis_engine.postgres.origin import OpenOrigin
 from borealis_engine.postgres.page_eviction import PageEviction
@@ -249,16 +250,17 @@ class Instance(Lives):
 
     async def _serve_as_reader(self, attached: Attached) -> None:
         """Serve until a promotion is wanted. Raise ServerDied or AttachFailed if PostgreSQL ends or does not follow."""
-        self._following.begin(attached.feed)
-        await persist(self._site.sql_address, lambda connection: self._observe(attached, connection))
 
-    async def _observe(self, attached: Attached, connection: Session) -> None:
-        while not self._wanted.is_set():
-            await self._observe_replay(attached, connection)
-            if not self._ready and (self._role is Role.READER or self._following.caught_up):
-                self._become(Role.READER, self._message if self._role is Role.READER else "", ready=True)
-            await self._pause(self._wanted)
-            attached.require_following()
+        async def observe(connection: Session) -> None:
+            while not self._wanted.is_set():
+                await self._observe_replay(attached, connection)
+                if not self._ready and (self._role is Role.READER or self._following.caught_up):
+                    self._become(Role.READER, self._message if self._role is Role.READER else "", ready=True)
+                await self._pause(self._wanted)
+                attached.require_following()
+
+        self._following.begin(attached.feed)
+        await persist(self._site.sql_address, observe)
 
     async def _leave(self, life: asyncio.Task[None]) -> None:
         """Serve until no new clients come, then end the sessions.
@@ -331,7 +333,23 @@ class Instance(Lives):
         )  # fmt: skip
         log.info("writer after %.2f s", time.monotonic() - began, extra=where)
         self._wanted.clear()
-        keeper = RoomKeeper(self._site.sql_address, leadership, elected.end, self._hold_writing)
+        self._start_keepers(attached, leadership, writer)
+        self.counters.promotions += 1
+        self._become(Role.WRITER, "", ready=True)
+        return True
+
+    def _start_keepers(self, attached: Attached, leadership: Leadership, writer: LogWriter) -> None:
+        """Start all that a writer does beside its commits."""
+        elected = leadership.elected.result()
+
+        async def hold_writing(full: str) -> None:
+            """Make the database read-only for the reason `full`, or writable if that is empty."""
+            if self._tuning.in_force is not None:
+                await self._tuning.restrict(attached, bool(full))
+                self._full = full
+                self._on_change()
+
+        keeper = RoomKeeper(self._site.sql_address, leadership, elected.end, hold_writing)
         self._accompany(keeper.run())
         self._accompany(keep_hot_pages(self._site.sql_address, self._members))
         self._accompany(heed_feedback(writer, attached, self._members))
@@ -345,16 +363,6 @@ class Instance(Lives):
             attached, leadership, self._retention, lambda: self._members.config, self._tuning.limit_log
         )  # fmt: skip
         leadership.tasks.spawn(checkpoints.run())
-        self.counters.promotions += 1
-        self._become(Role.WRITER, "", ready=True)
-        return True
-
-    async def _hold_writing(self, full: str) -> None:
-        """Make the database read-only for the reason `full`, or writable if that is empty."""
-        if self._attached is not None and self._tuning.in_force is not None:
-            await self._tuning.restrict(self._attached, bool(full))
-            self._full = full
-            self._on_change()
 
     async def _restore(self) -> None:
         """Make the first image from another volume. The operator asks no other instance while this one attaches."""

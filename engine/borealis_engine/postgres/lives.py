@@ -231,7 +231,7 @@ class Lives:
             image = await self._choice.choose(history, unreadable)
 
             async def start(configuration: ServerConfiguration, image: StartingImage = image) -> Attached:
-                return await self._start(image, history, durable, self._adapt(configuration))
+                return await self._start(image, history, durable, configuration)
 
             try:
                 attached = await self._tuning.start(start)
@@ -253,10 +253,6 @@ class Lives:
     async def _initial_image(self, digest: str) -> Image:
         """Return image 0."""
         return open_image(await self._source.image(digest), digest)
-
-    def _adapt(self, configuration: ServerConfiguration) -> ServerConfiguration:
-        """Return the configuration with what the instance's work needs."""
-        return configuration
 
     async def _prepare(self, attached: Attached) -> None:
         """Do what has to be done between the writing of the directory and PostgreSQL's start."""

@@ -99,16 +99,13 @@ class Materializer(Lives):
         self, image: StartingImage, history: History, durable: Lsn, configuration: ServerConfiguration
     ) -> Attached:
         self._database = image.manifest.point.size if isinstance(image, LaterImage) else 0
-        return await super()._start(image, history, durable, configuration)
+        return await super()._start(image, history, durable, replace(configuration, makes_images=True))
 
     async def _live(self) -> None:
         history, durable = await self._find_volume()
         attached = await self._attach(history, durable)
         self._following.begin(attached.feed)
         await persist(self._site.sql_address, lambda connection: self._work(attached, connection))
-
-    def _adapt(self, configuration: ServerConfiguration) -> ServerConfiguration:
-        return replace(configuration, makes_images=True)
 
     async def _prepare(self, attached: Attached) -> None:
         """Have PostgreSQL note what it writes, from its start on."""

@@ -76,7 +76,7 @@ class TravelSoak(Soak):
         self.report.epochs = int(self._local.status()["epoch"])
 
     def finish(self) -> None:
-        """Give up window and Snapshots, and wait until the volume keeps no more than one cluster needs."""
+        """Remove window and Snapshots, and wait until the volume keeps no more than one cluster needs."""
         self._local.patch({"backtrackWindow": 0})
         for name in self._snapshots:
             self._client.request("DELETE", f"{SNAPSHOTS}/{name}")

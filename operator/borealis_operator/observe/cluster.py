@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Final
 
 from borealis_engine.contract.volume import VolumeConfig
@@ -34,6 +34,7 @@ from borealis_operator.plan.facts import Facts, Memory, Node, Pod
 from borealis_operator.render.autoscaling import AUTOSCALER
 from borealis_operator.render.policies import POLICY
 
+USERS_KINDS: Final = ("DBInstance", "Snapshot", "Backtrack", "DBCluster")
 OWN_KINDS: Final = (
     "Pod",
     "PersistentVolumeClaim",
@@ -49,17 +50,10 @@ OWN_KINDS: Final = (
 async def observe_cluster(
     kube: Kube, agents: Agents, cluster: Cluster, faults: Faults, *, catalogue: Catalogue, memory: Memory, now: float
 ) -> Facts:
-    """Return everything on which a pass of `cluster` may base a decision.
-
-    `faults` are the wrong fields of its spec, `now` is seconds since 1970. Errors of the Kubernetes API pass through.
-    """
-    objects = await list_objects(kube, cluster.key)  # before the Snapshots: see `plan.storage.pins`
-    _refuse_leftovers(objects, cluster.uid)
-    raw_instances, snapshots, backtracks, clusters, user_secrets, (nodes, growing_classes) = await asyncio.gather(
-        kube.list("DBInstance", cluster.key.namespace),
-        kube.list("Snapshot", cluster.key.namespace),
-        kube.list("Backtrack", cluster.key.namespace),
-        kube.list("DBCluster", cluster.key.namespace),
+    """Return everything on which a pass of `cluster` may base a decision. `faults` are the wrong fields of its spec."""
+    objects = await _list_own(kube, cluster)  # before Snapshots and clones: see `plan.storage.pins`
+    (raw_instances, snapshots, backtracks, clusters), user_secrets, (nodes, growing_classes) = await asyncio.gather(
+        asyncio.gather(*(kube.list(kind, cluster.key.namespace) for kind in USERS_KINDS)),
         _read_user_secrets(kube, cluster),
         _observe_surroundings(kube),
     )
@@ -104,12 +98,14 @@ async def list_objects(kube: Kube, key: ClusterKey) -> Objects:
     }
 
 
-def _refuse_leftovers(objects: Mapping[tuple[str, str], Object], uid: str) -> None:
-    """Raise NameTaken while objects of an earlier cluster of the same name exist: its volume is not this cluster's."""
+async def _list_own(kube: Kube, cluster: Cluster) -> Objects:
+    """Return the cluster's objects. NameTaken while an earlier cluster of the same name has left some."""
+    objects = await list_objects(kube, cluster.key)
     for (kind, name), live in objects.items():
         owners = live["metadata"].get("ownerReferences") or ()
-        if any(o.get("kind") == "DBCluster" and o.get("uid") != uid for o in owners):
+        if any(o.get("kind") == "DBCluster" and o.get("uid") != cluster.uid for o in owners):
             raise NameTaken(kind, name)
+    return objects
 
 
 async def _observe_pods(agents: Agents, cluster: Cluster, objects: Objects) -> tuple[Pod, ...]:

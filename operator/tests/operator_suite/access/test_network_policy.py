@@ -55,7 +55,7 @@ async def guarded(stage: Stage) -> Stage:
 
 async def test_each_port_is_for_whom_it_is(guarded: Stage) -> None:
     among = [OWN, OPERATOR]
-    copying = {"podSelector": {"matchLabels": {"borealis.dev/source": "orders"}}}
+    copying = {"podSelector": {"matchLabels": {"origin.borealis.dev/orders": "true"}}}
     assert admitted(guarded) == {7400: [*among, copying], 7401: among, 7402: None, 5432: None}
     live = policy(guarded)
     assert live["spec"]["podSelector"] == OWN["podSelector"]
