@@ -78,6 +78,7 @@ class BackupStatus(JsonValue):
 class BacktrackRequest(JsonValue):
     """Asks the writer to take the database back to an earlier point."""
 
+    uid: str  # the answer repeats it; after a failure, another one makes a new attempt
     name: str  # a volume carries out each name once
     point: str  # an LSN, or a time (RFC 3339)
     epoch: int  # of the first writer that was asked
@@ -96,7 +97,7 @@ class BacktrackStage(StrEnum):
 class BacktrackStatus(JsonValue):
     """The answer to a BacktrackRequest."""
 
-    name: str
+    uid: str
     stage: BacktrackStage
     message: str = ""
     left_lsn: int = 0  # once done: the end of the branch that was left; a backtrack to there undoes this one

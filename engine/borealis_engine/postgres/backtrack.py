@@ -14,12 +14,13 @@ Invariants:
 import asyncio
 import logging
 import time
-from collections.abc import Callable
-from contextlib import AsyncExitStack, aclosing, suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Final
 
-from borealis_engine.client.errors import Cause, ImageNotMade, ImageVoid, LeadershipEnded
+from borealis_engine.client.errors import Cause, ImageNotMade, LeadershipEnded
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.leadership import Leadership
 from borealis_engine.client.members import Members
@@ -30,6 +31,7 @@ from borealis_engine.core.messages import BacktrackMark
 from borealis_engine.core.placement import largest_blob
 from borealis_engine.postgres.attached import Site
 from borealis_engine.postgres.capture import Captured
+from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.postgres.lives import InstanceIdentity
 from borealis_engine.postgres.origin import Point, VolumeOrigin
 from borealis_engine.postgres.restoration import FAILURES, Restored, restore_point
@@ -40,6 +42,8 @@ from borealis_engine.proto.image import Image
 log = logging.getLogger(__name__)
 ATTEMPTS: Final = 3  # writers that may try one backtrack: each attempt can cost clients a failover
 SWITCH_S: Final = 30.0  # seconds without a writer, after which the attempt is given up
+LOOK_S: Final = 0.1  # seconds between two looks at the disk
+DRAFT: Final = Lsn(1 << 62)  # of the unfinished image that names the uploaded blobs: no other image outdates it
 UPLOAD_S: Final = 600.0  # seconds for the storage nodes to take the restored pages
 
 
@@ -78,14 +82,14 @@ class Backtracker:
             return
         for entry in history:
             if entry.backtrack is not None and entry.backtrack.name == request.name:
-                done = BacktrackStatus(name=request.name, stage=BacktrackStage.DONE)
+                done = BacktrackStatus(uid=request.uid, stage=BacktrackStage.DONE)
                 self._report(replace(done, left_lsn=entry.start, at=entry.backtrack.at))
                 return
         if sum(entry.epoch > request.epoch for entry in history) >= ATTEMPTS:
-            self._tell(request.name, BacktrackStage.FAILED, f"{ATTEMPTS} writers ended meanwhile: see their logs")
-        elif self.status is None or self.status.name != request.name:
-            self._tell(request.name, BacktrackStage.RESTORING, "choosing an image")
-            self._preparing = asyncio.create_task(self._prepare(request.name, point, leadership), name="backtrack")
+            self._tell(request.uid, BacktrackStage.FAILED, f"{ATTEMPTS} writers ended meanwhile: see their logs")
+        elif self.status is None or self.status.uid != request.uid:
+            self._tell(request.uid, BacktrackStage.RESTORING, "choosing an image")
+            self._preparing = asyncio.create_task(self._prepare(request, point, leadership), name="backtrack")
 
     async def switch(self) -> None:
         """Write the prepared backtrack into the log. The next election shows whether that has worked."""
@@ -104,6 +108,7 @@ class Backtracker:
             log.warning("backtrack %s is interrupted: %s", mark.name, str(error) or "the storage nodes are too slow")
         finally:
             await leadership.aclose(resign=True)
+            await self._stack.pop_all().aclose()
 
     async def abandon(self) -> None:
         """Stop whatever is under way, and delete what it has left."""
@@ -115,25 +120,27 @@ class Backtracker:
         self._report(None)
         await self._stack.pop_all().aclose()
 
-    async def _prepare(self, name: str, point: Point, leadership: Leadership) -> None:
+    async def _prepare(self, request: BacktrackRequest, point: Point, leadership: Leadership) -> None:
         """Restore the point, and then end the leadership. Clients notice no failure before that."""
+        name = request.name
 
         def tell(step: str) -> None:
-            self._tell(name, BacktrackStage.RESTORING, step)
+            self._tell(request.uid, BacktrackStage.RESTORING, step)
 
         try:
             origin = VolumeOrigin(point, self._members, zone=self._identity.zone)
             await self._stack.enter_async_context(aclosing(origin))
-            restored = await self._stack.enter_async_context(restore_point(origin, self._site, tell=tell))
-            tell("bringing the restored pages to the storage nodes")
-            await self._upload(restored, leadership)
+            async with sparing_disk(self._site.data):
+                restored = await self._stack.enter_async_context(restore_point(origin, self._site, tell=tell))
+                tell("bringing the restored pages to the storage nodes")
+                await self._upload(restored, leadership)
         except Exception as error:
             log.warning("backtrack %s has failed: %s", name, error, exc_info=not isinstance(error, FAILURES))
             await self._stack.pop_all().aclose()
-            self._tell(name, BacktrackStage.FAILED, str(error) or type(error).__name__)
+            self._tell(request.uid, BacktrackStage.FAILED, str(error) or type(error).__name__)
             return
         self._prepared = _Prepared(name=name, restored=restored, epoch=leadership.epoch)
-        self._tell(name, BacktrackStage.SWITCHING, "the instances start anew")
+        self._tell(request.uid, BacktrackStage.SWITCHING, "the instances start anew")
         leadership.end(f"backtrack {name} to {format_lsn(restored.reached)}", Cause.BACKTRACK)
 
     async def _upload(self, restored: Restored, leadership: Leadership) -> None:
@@ -143,9 +150,8 @@ class Backtracker:
                 if (gap := restored.lowest - leadership.durable) > 0:  # the restoration has written some log of its own
                     async with session(self._site.sql_address) as connection:
                         await connection.execute("select pg_logical_emit_message(true, 'borealis', %s)", (" " * gap,))
-                draft, _ = await self._make_image(restored, Lsn(leadership.durable & ~7), NOBODY, time.time())
-                with suppress(ImageVoid):  # a newer image has come; the final one brings what is missing
-                    await self._images.upload(draft.manifest, draft.blobs)
+                draft, _ = await self._make_image(restored, DRAFT, NOBODY, time.time())
+                await self._images.upload(draft.manifest, draft.blobs)
         except TimeoutError as error:
             raise ImageNotMade("the storage nodes do not take the restored pages: see spec.storage.size") from error
 
@@ -168,13 +174,36 @@ class Backtracker:
         identifier, largest = restored.image.system_identifier, largest_blob(self._members.config)
         return await restored.make_image(start, epoch, system_identifier=identifier, made_at=at, largest_blob=largest)
 
-    def _tell(self, name: str, stage: BacktrackStage, message: str) -> None:
-        self._report(BacktrackStatus(name=name, stage=stage, message=message))
+    def _tell(self, uid: str, stage: BacktrackStage, message: str) -> None:
+        self._report(BacktrackStatus(uid=uid, stage=stage, message=message))
 
     def _report(self, status: BacktrackStatus | None) -> None:
         if status != self.status:
             self.status = status
             self._on_change()
+
+
+@asynccontextmanager
+async def sparing_disk(folder: Path) -> AsyncIterator[None]:
+    """End the block with ImageNotMade once half of a disk's free room is gone. The writer dies if it is full."""
+    least = DiskRoom.of(folder).free // 2
+
+    async def watch() -> None:
+        while DiskRoom.of(folder).free >= least:  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_S)
+        limit.reschedule(0)
+
+    watching = asyncio.create_task(watch())
+    try:
+        async with asyncio.timeout(None) as limit:
+            yield
+    except TimeoutError as error:
+        if not limit.expired():
+            raise
+        remedy = "enlarge spec.instance.scratch, or clone the point instead"
+        raise ImageNotMade(f"it needs more than {least >> 20} MiB of the writer's disk: {remedy}") from error
+    finally:
+        watching.cancel()
 
 
 async def _refuse_creation() -> Image:

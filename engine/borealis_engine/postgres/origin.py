@@ -97,7 +97,9 @@ class VolumeOrigin:
             async with asyncio.timeout(ANSWER_S):
                 history, durable = await find_committed_end(connections, self._log)
         except TimeoutError as error:
-            raise ImageNotMade("the source has no writer, or fewer than three storage nodes answer") from error
+            raise ImageNotMade(
+                "the source has no writer, or fewer than three storage nodes of this release answer"
+            ) from error
         finally:
             connections.close()
         end = self.point.lsn or durable

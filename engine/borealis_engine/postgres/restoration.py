@@ -47,8 +47,10 @@ REPLAY_S: Final = 60.0  # seconds without progress of PostgreSQL, which has log 
 SOURCE_S: Final = 600.0  # seconds for which the source may be away
 LOOK_S: Final = 0.05
 CONTROL: Final = "global/pg_control"
+STEP: Final = 16 * MIB  # of log between two messages: each one wakes the operator
 BUFFERS: Final = 32 * MIB  # it may run beside a writer, within that one's memory
-QUIET: Final = {"autovacuum": "off", "max_logical_replication_workers": "0"}
+# Without the last one, a promotion would delete the times of commits that the source has kept
+QUIET: Final = {"autovacuum": "off", "max_logical_replication_workers": "0", "track_commit_timestamp": "on"}
 # Why a restoration may fail
 FAILURES: Final = (PostgresError, VolumeError, ManifestMalformed, ControlMalformed, OSError, psycopg.Error)
 Tell = Callable[[str], None]
@@ -95,7 +97,7 @@ async def restore_point(origin: Origin, site: Site, *, tell: Tell) -> AsyncItera
     attached = Attached(
         replace(site, run=run, server_tls=None, place=place), image, source, history=source.history,
         durable=source.end, configuration=ServerConfiguration(place=place, parameters=QUIET),
-        on_progress=lambda done, size: tell(f"reading the source: {done >> 20} of {size >> 20} MiB"),
+        on_progress=lambda done, size: tell(f"reading the source: {done // STEP * STEP // MIB} of {size // MIB} MiB"),
     )  # fmt: skip
     try:
         for folder in (run, scratch):
@@ -211,7 +213,8 @@ async def _replay(attached: Attached, end: Lsn, tell: Tell, connection: Session)
                 f"replay stands at {format_lsn(reached)}: the source has given log up to {format_lsn(feed.whole)},"
                 f" and the disk has {DiskRoom.of(attached.data).free >> 20} MiB left"
             )
-        tell(f"replaying the log: {(end - reached) >> 24 << 4} MiB are left")  # each new text wakes the operator
+        left = ((end - reached) // STEP + 1) * STEP
+        tell(f"replaying the log: less than {left // MIB} MiB are left")
         await asyncio.sleep(LOOK_S)
     return feed.whole
 

@@ -75,14 +75,14 @@ class Agent:
 
     async def backtrack(self, name: str, point: str) -> BacktrackStatus:
         """Ask the writer for a backtrack until it is done or has failed, and return the answer."""
-        request = BacktrackRequest(name=name, point=point, epoch=(await self.status()).epoch)
+        request = BacktrackRequest(uid=name, name=name, point=point, epoch=(await self.status()).epoch)
         ended = (BacktrackStage.DONE, BacktrackStage.FAILED)
         while True:
             await self.post(names.BACKTRACK, request.to_json())
             status = await self.until(
                 lambda s: s.role is Role.WRITER and (not s.backtrack or s.backtrack.stage in ended)
             )
-            if status.backtrack is not None and status.backtrack.name == name:
+            if status.backtrack is not None and status.backtrack.uid == name:
                 return status.backtrack
 
     async def make_image(self, writer: "Agent", spec: DatabaseSpec) -> None:

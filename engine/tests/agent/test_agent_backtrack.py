@@ -4,12 +4,18 @@ import asyncio
 import signal
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from datetime import datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from borealis_engine.client.errors import ImageNotMade
 from borealis_engine.contract import names
+from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, DatabaseSpec, Role
 from borealis_engine.contract.volume import Lsn, Pin, format_lsn
+from borealis_engine.postgres.backtrack import sparing_disk
+from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
 
@@ -27,7 +33,7 @@ async def pods(folder: Path) -> AsyncIterator[list[Agent]]:
     async with nodes:
         made = [Agent(nodes, folder, 0), Agent(nodes, folder, 1), Agent(nodes, folder, 2, program="materializer")]
         try:
-            await made[0].start()
+            await made[0].start({names.ENV_SETTINGS: Settings(parameters={"track_commit_timestamp": "on"}).to_json()})
             await made[0].lead(SPEC)
             await made[1].start()
             await ask(made[0], SPEC, "create table t(i int primary key)", "select 1")
@@ -77,6 +83,18 @@ async def test_every_time_keeps_its_content_across_backtracks(pods: list[Agent])
     assert await rows(writer) == [1, 3, 9]
 
 
+async def test_it_stops_exactly_at_the_microsecond_of_a_commit(pods: list[Agent]) -> None:
+    writer, query = pods[0], "select pg_xact_commit_timestamp(xmin) from t where i = 2"
+    for number in (1, 2, 3):
+        await insert(writer, number)
+    [(at,)] = await ask(writer, SPEC, query)
+    assert isinstance(at, datetime)
+    await writer.backtrack("at", at.isoformat())
+    assert (await rows(writer), await ask(writer, SPEC, query)) == ([1, 2], [(at,)])
+    await writer.backtrack("before", (at - timedelta(microseconds=1)).isoformat())
+    assert await rows(writer) == [1]
+
+
 async def test_images_go_on_from_that_of_a_backtrack_and_survive_a_restart(pods: list[Agent]) -> None:
     writer, reader, maker = pods
     await maker.start({names.ENV_HASTY_IMAGES: "true", names.ENV_COMPARE_IMAGES: "true"})
@@ -108,12 +126,17 @@ async def test_a_point_that_cannot_be_reached_disturbs_no_client(pods: list[Agen
             answer = await pods[0].backtrack(point, point)
             assert (answer.stage, words in answer.message) == (BacktrackStage.FAILED, True)
         await client.execute("insert into t values (1)")
-    assert await pods[1].post(names.BACKTRACK, BacktrackRequest(name="n", point="0/1", epoch=2).to_json()) == 409
+    assert (
+        await pods[1].post(names.BACKTRACK, BacktrackRequest(uid="u", name="n", point="0/1", epoch=2).to_json()) == 409
+    )
 
 
 async def freeze_at(writer: Agent, name: str, point: str, words: str) -> None:
     """Ask for a backtrack, and freeze the agent once it has logged `words`."""
-    known, request = len(writer.log()), BacktrackRequest(name=name, point=point, epoch=(await writer.status()).epoch)
+    known, request = (
+        len(writer.log()),
+        BacktrackRequest(uid=name, name=name, point=point, epoch=(await writer.status()).epoch),
+    )
     assert await writer.post(names.BACKTRACK, request.to_json()) == 202
     async with asyncio.timeout(DEADLINE_S):
         while words not in writer.log()[known:]:  # noqa: ASYNC110
@@ -150,3 +173,11 @@ async def test_a_backtrack_never_happens_after_another_writer_has_served(pods: l
     await writer.until(lambda status: status.backtrack is None)
     await writer.take_over()
     assert await rows(writer) == served
+
+
+async def test_a_restoration_leaves_the_writer_half_of_its_room(monkeypatch: pytest.MonkeyPatch) -> None:
+    free = iter((100 << 20, 60 << 20, 40 << 20))
+    monkeypatch.setattr(DiskRoom, "of", lambda _: SimpleNamespace(free=next(free)))
+    with pytest.raises(ImageNotMade, match=r"more than 50 MiB .* enlarge spec\.instance\.scratch"):
+        async with asyncio.timeout(DEADLINE_S), sparing_disk(Path()):
+            await asyncio.Event().wait()

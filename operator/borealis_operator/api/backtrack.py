@@ -19,6 +19,7 @@ class Backtrack:
     cluster: str
     target: Raw  # those of TARGETS that the spec has
     status: Raw
+    uid: str = ""
     version: str = ""  # resourceVersion
     generation: int = 1
     created: float = 0.0  # seconds since 1970
@@ -48,6 +49,7 @@ def parse_backtrack(raw: Raw) -> Backtrack:
         cluster=str(spec.get("clusterName", "")),
         target={key: spec[key] for key in TARGETS if spec.get(key)},
         status=section(raw, "status"),
+        uid=str(meta.get("uid", "")),
         version=str(meta.get("resourceVersion", "")),
         generation=int(meta.get("generation", 1)),
         created=timestamp(meta.get("creationTimestamp")),

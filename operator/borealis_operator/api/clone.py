@@ -14,7 +14,7 @@ class Clone:
 
     name: str
     uid: str
-    source: str  # name of the cluster whose volume it reads; empty while its status does not say
+    source: str  # name of the cluster whose volume it reads, or is going to read; empty if that is not known
     images: tuple[str, ...]  # that it borrows there
 
 
@@ -24,10 +24,16 @@ def read_clones(clusters: Iterable[Raw]) -> tuple[Clone, ...]:
         Clone(
             name=raw["metadata"]["name"],
             uid=raw["metadata"]["uid"],
-            source=str(status.get("cluster", "")),
+            source=str(status.get("cluster") or _find_wanted(raw)),
             images=tuple(map(str, status.get("images") or ())),
         )
         for raw in clusters
         if section(raw, "spec", "source") and (status := section(raw, "status", "source")).get("state") != INDEPENDENT
     ]
     return tuple(sorted(found, key=lambda clone: clone.name))
+
+
+def _find_wanted(raw: Raw) -> str:
+    """Return the cluster that a DBCluster without a volume names. A Snapshot holds its cluster by itself."""
+    named = str(section(raw, "spec", "source").get("cluster", ""))
+    return "" if section(raw, "status").get("epoch") or named == raw["metadata"]["name"] else named

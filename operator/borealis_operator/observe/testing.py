@@ -160,7 +160,7 @@ class FakeWorld:
         status = self._hear(uid)
         assert isinstance(status, InstanceStatus)
         self.backtracks.append(request)
-        begun = BacktrackStatus(name=request.name, stage=BacktrackStage.RESTORING, message="replaying")
+        begun = BacktrackStatus(uid=request.uid, stage=BacktrackStage.RESTORING, message="replaying")
         self.statuses[uid] = replace(status, backtrack=begun)
 
     async def set_database(self, uid: str, database: DatabaseSpec) -> None:

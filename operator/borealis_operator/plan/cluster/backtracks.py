@@ -103,9 +103,10 @@ def _apply(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
         yield from _write(backtrack, APPLYING, "the instances start anew", now=facts.now)
         return
     answer = writer.instance_status.backtrack
-    if answer is None or answer.name != backtrack.identity:
+    if answer is None or answer.uid != backtrack.uid:
         point, epoch = str(known.get("point")), int(known.get("epoch") or 0)
-        yield AskBacktrack(pod=writer, request=BacktrackRequest(name=backtrack.identity, point=point, epoch=epoch))
+        request = BacktrackRequest(uid=backtrack.uid, name=backtrack.identity, point=point, epoch=epoch)
+        yield AskBacktrack(pod=writer, request=request)
     elif answer.stage is BacktrackStage.FAILED:
         yield from _fail(backtrack, answer.message, facts)
     elif answer.stage is BacktrackStage.DONE:

@@ -18,8 +18,8 @@ from borealis_operator.plan.storage.membership import plan_change
 from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_claim
 from borealis_operator.plan.storage.pins import wanted_pins
 from borealis_operator.plan.storage.replacement import MembershipDecision
-from borealis_operator.plan.storage.space import NEARLY_FULL, Space
-from borealis_operator.plan.storage.window import window_pins
+from borealis_operator.plan.storage.space import Space
+from borealis_operator.plan.storage.window import undo_pins, window_pins
 from borealis_operator.render.objects import render_volume
 
 
@@ -61,10 +61,9 @@ def _advance_volume(
 
 def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSettings:
     spec, origins = facts.cluster.spec, wanted_origins(facts, config)
-    window = window_pins(facts, config, nearly_full=(space.used or 0.0) >= NEARLY_FULL)
     return VolumeSettings(
         replay_target_s=spec.storage.replay_target_s,
-        pins=(*wanted_pins(facts.snapshots, config), *window),
+        pins=(*wanted_pins(facts.snapshots, config), *window_pins(facts, config, space), *undo_pins(facts)),
         loans=wanted_loans(facts, config),
         origins=origins,
         copy_on_write=bool(origins and spec.source and spec.source.copy_on_write),

@@ -1,7 +1,8 @@
 """Keep what `spec.backtrackWindow` needs: pins on images, from the newest one before the window on.
 
 The oldest pin holds the log. The others only make a restore fast, so there are fewer of them the older they are. While
-no operator runs, the pins stay and the window grows. Commits come first: on nearly full disks the window shrinks.
+no operator runs, the pins stay and the window grows. Commits come first: before the volume is full, the window
+shrinks. What a Backtrack has left behind stays all the same, for as long as the object does.
 """
 
 import math
@@ -9,16 +10,20 @@ from collections.abc import Sequence
 from typing import Final
 
 from borealis_engine.contract.status import ImageStatus
-from borealis_engine.contract.volume import WRITE_QUORUM, Lsn, Pin, VolumeConfig
+from borealis_engine.contract.volume import MEMBERS, WRITE_QUORUM, Lsn, Pin, VolumeConfig, parse_lsn
 
 from borealis_operator.api.cluster import WINDOW
+from borealis_operator.api.fields import timestamp
+from borealis_operator.api.source import LSN
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.space import Space
 
 BEGINNING: Final = Pin(name=WINDOW, lsn=Lsn(0))  # holds all log, for the time before the first image
+SHORT: Final = 0.9  # of a disk: claims have begun to grow before 80 %, and the volume is read-only from 95 % on
 DENSITY: Final = 4  # images that stay each time that their age doubles
 
 
-def window_pins(facts: Facts, config: VolumeConfig, *, nearly_full: bool) -> tuple[Pin, ...]:
+def window_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin, ...]:
     """Return the pins of the window. They stay as they are while too little is known."""
     present, window = tuple(pin for pin in config.pins or () if pin.name == WINDOW), facts.cluster.spec.window_s
     if not window:
@@ -29,9 +34,28 @@ def window_pins(facts: Facts, config: VolumeConfig, *, nearly_full: bool) -> tup
     older = [image for image in images if image.made_at <= facts.now - window]
     kept = [*older[-1:], *thin_out(images[len(older) :], now=facts.now)]
     pins = [Pin(name=WINDOW, lsn=Lsn(image.end_lsn)) for image in kept]
-    if nearly_full:
+    if any(backtrack.is_open for backtrack in facts.backtracks):
+        return tuple(sorted({*present, *pins}, key=lambda pin: pin.lsn))
+    if _is_short(space):
         return tuple(pins[1:])
     return (BEGINNING, *pins) if not images or (BEGINNING in present and not older) else tuple(pins)
+
+
+def undo_pins(facts: Facts) -> tuple[Pin, ...]:
+    """Return a pin on the oldest branch that a Backtrack of the window has left. It holds the later ones too."""
+    since = facts.now - facts.cluster.spec.window_s
+    left = [
+        Pin(name=f"Backtrack/{each.name}", lsn=parse_lsn(lsn))
+        for each in facts.backtracks
+        if LSN.fullmatch(lsn := str(each.status.get("leftLsn"))) and timestamp(each.status.get("leftTime")) > since
+    ]
+    return tuple(sorted(left, key=lambda pin: pin.lsn)[:1])
+
+
+def _is_short(space: Space) -> bool:
+    """Whether commits or images are about to stop. Two members may be full, and so may the page nodes of one zone."""
+    members, pages = ([node for node in nodes if node.share >= SHORT] for nodes in (space.members, space.page_nodes))
+    return len(members) > MEMBERS - WRITE_QUORUM or len(pages) > 1
 
 
 def thin_out(images: Sequence[ImageStatus], *, now: float) -> list[ImageStatus]:

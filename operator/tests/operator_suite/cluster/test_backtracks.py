@@ -7,7 +7,7 @@ import pytest
 from borealis_engine.contract.status import BacktrackStage, BacktrackStatus, Role
 from borealis_operator.reconcile.orphans import report_orphaned_backtrack
 
-from ..stage import KEY, Stage, change
+from ..stage import KEY, Stage, change, report_storage, volume_of
 
 MADE = "2026-06-01T12:00:00Z"
 
@@ -33,7 +33,9 @@ def outcome(stage: Stage, name: str) -> tuple[str, str]:
 async def answer(stage: Stage, reached: BacktrackStage, **changes: Any) -> None:
     """Have the writer answer the last request."""
     uid = stage.writer_pod()["metadata"]["uid"]
-    told = BacktrackStatus(name=stage.world.backtracks[-1].name, stage=reached, message="why", left_lsn=0x500, at=1.0)
+    told = BacktrackStatus(
+        uid=stage.world.backtracks[-1].uid, stage=reached, message="why", left_lsn=0x500, at=stage.now
+    )
     stage.world.statuses[uid] = replace(stage.world.statuses[uid], backtrack=told, **changes)
     await stage.settle()
 
@@ -65,8 +67,19 @@ async def test_a_manifest_that_is_applied_again_changes_nothing(windowed: Stage)
     await answer(windowed, BacktrackStage.DONE, epoch=9)
     del windowed.kube.objects["Backtrack", KEY.namespace, "oops"]
     await ask(windowed, "oops", "2026-07-01T12:00:00Z", time="-5m")
+    await answer(windowed, BacktrackStage.DONE)
     assert "is not repeated" in outcome(windowed, "oops")[1]
-    assert len(windowed.world.backtracks) == 1
+    assert len({request.name for request in windowed.world.backtracks}) == 1
+
+
+async def test_full_disks_do_not_take_the_undo(windowed: Stage) -> None:
+    await ask(windowed, "oops", lsn="0/100")
+    report_storage(windowed, log_start=10, bytes_used=92, bytes_free=8)
+    await answer(windowed, BacktrackStage.DONE, epoch=9)
+    assert [(pin.name, pin.lsn) for pin in volume_of(windowed).pins or ()] == [("Backtrack/oops", 0x500)]
+    windowed.now += 3600
+    await windowed.settle()
+    assert volume_of(windowed).pins == ()
 
 
 async def test_no_reader_is_promoted_while_the_writer_switches(windowed: Stage) -> None:

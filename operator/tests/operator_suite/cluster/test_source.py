@@ -223,3 +223,5 @@ async def test_a_source_keeps_image_and_volume_until_its_clone_is_independent(ru
     assert "waits for clones that read its pages: test" in told(running)["ClonesExist"]["message"]
     clone["status"] = {"source": {**needy, "state": "independent"}}
     assert not await remover.held(KEY)
+    put(running, "DBCluster", "young", spec={"source": {"cluster": KEY.name}})
+    assert await remover.held(KEY), "a clone holds its source before its first pass"
