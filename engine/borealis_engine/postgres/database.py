@@ -30,6 +30,8 @@ CREATING: Final = "borealis: creation of master user and first database has begu
 CREATED: Final = "borealis: creation of master user and first database is complete"
 LOCK_TIMEOUT: Final = "2s"  # a user's open transaction may hold a lock for hours
 MEMBERSHIPS = ("pg_monitor", "pg_read_all_settings")
+# It exists from PostgreSQL 16 on. Its subscriptions must log in by password, and apply changes as the tables' owners
+SUBSCRIBERS: Final = "pg_create_subscription"
 # Verifying blocks the agent, so verifiers with more iterations count as wrong; Borealis's own have 4096
 ITERATIONS = 100_000
 ATTRIBUTES = sql.SQL("login createdb createrole nosuperuser nobypassrls")
@@ -165,9 +167,9 @@ async def _keep_role(connection: Session, spec: DatabaseSpec, verified: str = ""
 
 
 async def _keep_memberships(connection: Session, spec: DatabaseSpec) -> None:
-    for group in MEMBERSHIPS:
-        held = await _one(connection, "select pg_has_role(%s, %s, 'member')", spec.master_username, group)
-        if held != (True,):
+    query = "select pg_has_role(%s, oid, 'member') from pg_roles where rolname = %s"
+    for group in (*MEMBERSHIPS, SUBSCRIBERS):
+        if await _one(connection, query, spec.master_username, group) == (False,):
             parts = sql.Identifier(group), sql.Identifier(spec.master_username)
             await connection.execute(sql.SQL("grant {} to {}").format(*parts))
 
