@@ -5,6 +5,7 @@ import hashlib
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
+from pathlib import Path
 from typing import Final, TypeAlias
 
 from borealis_engine.backup.contents import Contents, find_backups
@@ -28,7 +29,7 @@ examples:
   borealis-storage backup ls s3://backups/production
   borealis-storage backup verify s3://backups/production shop
 """
-Command: TypeAlias = Callable[[ObjectStore, argparse.Namespace], Awaitable[int]]
+Command: TypeAlias = Callable[[ObjectStore], Awaitable[int]]
 
 
 def add_commands(commands: Commands) -> None:
@@ -37,24 +38,34 @@ def add_commands(commands: Commands) -> None:
     group = add(commands, "backup", "look at backups in an object store").add_subparsers(
         metavar="COMMAND", required=True
     )
-    ls = add(group, "ls", "list the backups, and from when to when each cluster can be restored", partial(_run, _list))
-    verify = add(group, "verify", "read all that a restore needs, and check the digests", partial(_run, _verify))
+    ls = add(group, "ls", "list the backups, and from when to when each cluster can be restored", _list)
+    verify = add(group, "verify", "read all that a restore needs, and check the digests", _verify)
     for parser in (ls, verify):
         parser.add_argument("url", metavar="URL")
     verify.add_argument("cluster", metavar="CLUSTER")
 
 
-async def _run(command: Command, given: argparse.Namespace) -> int:
+async def _list(given: argparse.Namespace) -> int:
+    return await run_on_store(list_backups, given.url, None)
+
+
+async def _verify(given: argparse.Namespace) -> int:
+    return await run_on_store(partial(verify_backup, cluster=given.cluster), given.url, None)
+
+
+async def run_on_store(command: Command, url: str, secret: Path | None) -> int:
+    """Return the exit status of a command; the store's errors are printed."""
     try:
-        return await command(ObjectStore(given.url, None), given)
+        return await command(ObjectStore(url, secret))
     except (StoreFailed, ObjectMalformed) as error:
         complain(str(error))
         return UNREADABLE
 
 
-async def _list(store: ObjectStore, given: argparse.Namespace) -> int:
+async def list_backups(store: ObjectStore, only: str = "") -> int:
+    """Print the backups of all clusters, or of those with the name `only`."""
     rows = []
-    for cluster in await store.list_folders():
+    for cluster in [only] if only else await store.list_folders():
         for contents in await find_backups(store, cluster):
             await contents.read()
             about, found = await contents.about(), contents.find_restorable()
@@ -69,10 +80,11 @@ async def _list(store: ObjectStore, given: argparse.Namespace) -> int:
     return DONE
 
 
-async def _verify(store: ObjectStore, given: argparse.Namespace) -> int:
-    backups = await find_backups(store, given.cluster)
+async def verify_backup(store: ObjectStore, cluster: str) -> int:
+    """Read the backups of a cluster, and print what is damaged."""
+    backups = await find_backups(store, cluster)
     if not backups:
-        raise StoreFailed(f"{store.url} has no backup of a cluster {given.cluster!r}; see borealis-storage backup ls")
+        raise StoreFailed(f"{store.url} has no backup of a cluster {cluster!r}; `backup ls` lists those that it has")
     wrong, count, size, told_at = list[str](), 0, 0, time.monotonic()
     for contents in backups:
         async for name, read, fault in _check(contents):

@@ -14,6 +14,9 @@ from borealis_local.errors import CommandError
 
 GIB: Final = 1 << 30
 SMALLEST_GIB: Final = 10  # the default of spec.storage.size
+SHOWN: Final = ("Ready", "PodsRunning")  # conditions that say what a new cluster waits for
+REFUSALS: Final = ("ConfigInvalid", "NameTaken", "SourceMissing")  # reasons of conditions; the user has to act
+NOT_RESTORED: Final = "cannot be restored"  # in the message of an instance that has failed to read spec.source
 TimeoutOption = Annotated[float, typer.Option(help="Seconds to wait.")]
 
 
@@ -33,18 +36,15 @@ def await_cluster(client: ApiClient, namespace: str, name: str, show: Callable[[
     deadline = time.monotonic() + seconds
     while True:
         cluster = clusters.select_cluster(client, namespace, name)
-        conditions = (cluster.get("status") or {}).get("conditions", ())
-        ready: Object = next((each for each in conditions if each["type"] == "Ready"), {})
-        if ready.get("status") == "True":
+        conditions = {each["type"]: each for each in (cluster.get("status") or {}).get("conditions", ())}
+        if conditions.get("Ready", {}).get("status") == "True":
             return cluster
-        message = ready.get("message") or clusters.progress(cluster)
-        if _is_refused(ready):
-            raise CommandError(f"{name}: {message}")
+        for each in conditions.values():
+            if each.get("reason") in REFUSALS or NOT_RESTORED in each.get("message", ""):
+                raise CommandError(f"{each['message']}\nDBCluster {name} goes on trying until you delete it")
+        unmet = [conditions[kind] for kind in SHOWN if conditions.get(kind, {}).get("status") == "False"]
+        message = "; ".join(each["message"] for each in unmet) or clusters.progress(cluster)
         if time.monotonic() > deadline:
             raise CommandError(f"{name} is not ready after {seconds:.0f} s, and goes on trying: {message}")
         show(f"{name}: {message}")
         time.sleep(POLL_S)
-
-
-def _is_refused(ready: Object) -> bool:
-    return ready.get("reason") == "ConfigInvalid" or "cannot be restored" in ready.get("message", "")

@@ -3,6 +3,7 @@
 import time
 
 import pytest
+from borealis_local.cli.clusters import cluster_path
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.statuses import StatusReader
 
@@ -42,12 +43,23 @@ def test_a_deleted_cluster_comes_back_from_its_backup(healthy: LocalCluster) -> 
     store.mkdir()
     healthy.patch({"backup": {"url": f"file://{store}"}})
     write(healthy, "create table kept as select generate_series(1, 1000) n")
+    assert "quickstart" in healthy.borealis("backup", "ls", "quickstart")
+    assert "all good" in healthy.borealis("backup", "verify", "quickstart")
+    with pytest.raises(AssertionError, match="needs a new name"):
+        healthy.borealis("backup", "restore", "quickstart", "quickstart")
+    with pytest.raises(AssertionError, match=r"borealis: .*the backup does not reach the point. It has"):
+        healthy.borealis("backup", "restore", "quickstart", "early", "--to", "-1d")
+    healthy.borealis("local", "delete", "dbcluster", "early")
     manifest = healthy.scratch / "restored.yaml"
     manifest.write_text(RESTORED.format(url=f"file://{store}"))
     for rounds in range(2):  # the second time from the restored cluster's own backup, in the same place
         healthy.borealis("local", "delete", "dbcluster", "quickstart")
-        healthy.until(lambda: "quickstart" not in healthy.borealis("local", "get", "dbclusters"), "it is not deleted")
-        healthy.borealis("local", "apply", "--file", str(manifest))
+        healthy.until(lambda: not healthy.client().items(cluster_path("default")), "it is not deleted")
+        if rounds:
+            healthy.borealis("backup", "restore", "quickstart", "quickstart", f"--url=file://{store}", "--database=app")
+            healthy.patch({"backup": {"url": f"file://{store}"}})
+        else:
+            healthy.borealis("local", "apply", "--file", str(manifest))
         healthy.until(lambda: healthy.status().get("status") == "available", "the cluster is not restored")
         assert count(healthy) == f"{1000 + rounds}"
         write(healthy, "insert into kept values (0)")
