@@ -2,7 +2,7 @@
 
 import typer
 
-from borealis_local.cli import backup, commands, kill, objects, sql, time_travel
+from borealis_local.cli import backup, commands, imports, kill, objects, sql, time_travel
 from borealis_local.ledger import app as ledger
 
 app = typer.Typer(
@@ -38,6 +38,7 @@ local.add_typer(kill.app, name="kill")
 app.command()(time_travel.backtrack)
 app.command()(time_travel.clone)
 app.add_typer(local, name="local")
+app.add_typer(imports.app, name="import")
 app.add_typer(backup.app, name="backup")
 app.add_typer(ledger, name="ledger")
 

@@ -1,0 +1,192 @@
+"""The logical replication of an import: publication and slot on the source, subscription on the target.
+
+Invariant: the source forgets a change only after the volume has it. By default a subscription confirms what is on the
+writer's own disk, which a failover discards. With `synchronous_commit = on` it waits for the storage nodes first.
+"""
+
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+import psycopg
+from psycopg import sql
+from psycopg.conninfo import make_conninfo
+
+from borealis_local.errors import CommandError
+from borealis_local.importing.record import SCHEMA, ImportPlan
+from borealis_local.importing.servers import Session, column, explain, render
+from borealis_local.importing.survey import RELATIONS, name_some
+
+POLL_S: Final = 0.25
+RELEASE_S: Final = 75.0  # a source notices a lost subscriber after wal_sender_timeout, by default a minute
+RESTART: Final = "run `borealis import abort`, and import into a new cluster"
+_NEEDS: Final = {  # one slot and sender for the changes, and two for the first copy of tables
+    "name the primary in --from, not a standby": "not pg_is_in_recovery()",
+    "set wal_level = logical (RDS: rds.logical_replication = 1)": "current_setting('wal_level') = 'logical'",
+    "raise max_replication_slots so that 3 are free": """
+        current_setting('max_replication_slots')::int - count(*) >= 3 from pg_replication_slots""",
+    "raise max_wal_senders so that 3 are free": """
+        current_setting('max_wal_senders')::int - count(*) >= 3 from pg_stat_replication""",
+    "give the user REPLICATION (RDS: the role rds_replication)": """
+        rolsuper or rolreplication or pg_has_role(to_regrole('rds_replication'), 'member')
+        from pg_roles where rolname = current_user""",
+    "grant the user CREATE on the database": "has_database_privilege(current_database(), 'create')",
+}
+_MAY_SUBSCRIBE: Final = """
+    select current_setting('is_superuser')::bool or pg_has_role(to_regrole('pg_create_subscription'), 'usage')
+"""
+# The server logs a statement that fails, so the password is a parameter, and the handler drops the error's context
+_SUBSCRIBE: Final = """
+    do $$ begin
+        execute format(
+            'create subscription %1$I connection %2$L publication %1$I'
+            ' with (synchronous_commit = on, streaming = off, create_slot = false, enabled = false)',
+            current_setting('borealis_import.name'), current_setting('borealis_import.source'));
+    exception when others or query_canceled then raise exception '%', sqlerrm;
+    end $$
+"""
+_SENDER_OPTIONS: Final = "-c row_security=off -c statement_timeout=0 -c idle_in_transaction_session_timeout=0"
+# ReplicationSlotNameForTablesync, tablesync.c
+_COPY_SLOTS: Final = """
+    select '^pg_' || oid || '_sync_[0-9]+_' || system_identifier || '$'
+    from pg_subscription, pg_control_system() where subname = %s
+"""
+_SLOTS: Final = """
+    select slot_name from pg_replication_slots where database = current_database() and (slot_name = %s
+        or slot_name ~ (select obj_description(oid, 'pg_publication') from pg_publication where pubname = %s))
+"""
+_SLOT: Final = """
+    select active, confirmed_flush_lsn - '0/0', pg_size_pretty(pg_current_wal_lsn() - confirmed_flush_lsn),
+        pg_size_pretty(pg_current_wal_lsn() - restart_lsn)
+    from pg_replication_slots where slot_name = %s and wal_status <> 'lost'
+"""
+_PUBLISHED: Final = """
+    select count(*) from pg_publication_rel join pg_publication p on p.oid = prpubid where pubname = %s
+"""
+_COPIED: Final = """
+    select (select count(*) from pg_subscription_rel where srsubid = subid and srsubstate = 'r'),
+        pg_size_pretty(pg_database_size(current_database())), apply_error_count + sync_error_count
+    from pg_stat_subscription_stats where subname = %s
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplicationState:
+    """How far the target is."""
+
+    copied: bool  # every table has its first copy
+    confirmed: int  # the LSN of the source up to which the target has committed
+    summary: str
+
+
+def require_publisher(source: Session, tables: list[str]) -> None:
+    """Raise CommandError with all that keeps the source from publishing the tables."""
+    if remedies := list(_find_remedies(source, tables)):
+        raise CommandError(
+            f"the source does not allow logical replication: {'; '.join(remedies)}. "
+            "Or add --dump, which copies all rows during the cut-over"
+        )
+
+
+def _find_remedies(source: Session, tables: list[str]) -> Iterator[str]:
+    yield from (remedy for remedy, test in _NEEDS.items() if column(source, f"select {test}") != [True])
+    query = f"select distinct relowner::regrole::text from {RELATIONS} where not pg_has_role(relowner, 'usage')"
+    if owners := column(source, f"{query} and name = any(%s)", tables):
+        yield f"grant the user the roles that own the tables ({name_some(owners)})"
+
+
+def require_subscriber(target: Session) -> None:
+    """Raise CommandError unless the target's user may create a subscription."""
+    if column(target, _MAY_SUBSCRIBE) != [True]:
+        raise CommandError(
+            "only the master user of a cluster with spec.engineVersion 16 or newer can subscribe: import into such a "
+            "cluster, or add --dump, which copies all rows during the cut-over"
+        )
+
+
+def prepare(source: Session, target: Session, plan: ImportPlan, inside: Mapping[str, str]) -> None:
+    """Create what is missing of publication, disabled subscription and slot.
+
+    The slot comes last, so a source that the target cannot reach keeps no log. `inside` replaces parameters of the
+    target's connection to the source.
+    """
+    if not column(source, "select 1 from pg_publication where pubname = %s", plan.name):
+        tables = ", ".join(f"only {table}" for table in plan.replicated)
+        source.execute(render("create publication {} for table ", plan.name) + tables)
+    if not column(target, _COPY_SLOTS, plan.name):
+        _subscribe(source, target, plan.name, inside)
+    # With this the source alone knows all slots of the import
+    (pattern,) = column(target, _COPY_SLOTS, plan.name)
+    source.execute(render("comment on publication {} is ", plan.name) + sql.quote(pattern))
+    if not column(source, _SLOTS, plan.name, plan.name):
+        with source.transaction():
+            source.execute("set local lock_timeout = 0")  # it waits for open transactions, and blocks none
+            source.execute("select pg_create_logical_replication_slot(%s, 'pgoutput')", (plan.name,))
+
+
+def _subscribe(source: Session, target: Session, name: str, inside: Mapping[str, str]) -> None:
+    info = source.info
+    parameters = {key: value for key, value in info.get_parameters().items() if key in ("sslmode", "channel_binding")}
+    parameters |= {"host": info.host, "port": str(info.port), "dbname": info.dbname, "user": info.user}
+    parameters |= {"password": info.password, "options": _SENDER_OPTIONS, **inside}
+    try:
+        with target.transaction():
+            target.execute("set local statement_timeout = '60s'")  # the server ignores connect_timeout
+            for key, value in (("name", name), ("source", make_conninfo("", **parameters))):
+                target.execute("select set_config(%s, %s, true)", (f"borealis_import.{key}", value))
+            target.execute(_SUBSCRIBE)
+    except psycopg.errors.RaiseException as error:
+        source.execute(render("drop publication {}", name))
+        raise CommandError(
+            f"the writer cannot subscribe to {parameters['host']}:{parameters['port']} ({explain(error)}): the source "
+            "must let it in by password; give --from-inside if the source has another address for pods"
+        ) from None
+
+
+def read_state(source: Session, target: Session, plan: ImportPlan) -> ReplicationState:
+    """Return how far the target is. CommandError if it can never catch up."""
+    slot, copy = source.execute(_SLOT, (plan.name,)).fetchone(), target.execute(_COPIED, (plan.name,)).fetchone()
+    if slot is None or copy is None:
+        what = "source has lost the slot" if slot is None else "target has lost the subscription"
+        raise CommandError(f"the {what} {plan.name}, so changes are missing: {RESTART}")
+    if column(source, _PUBLISHED, plan.name) != [len(plan.replicated)]:
+        raise CommandError(f"a replicated table was dropped or replaced on the source: {RESTART}")
+    (active, confirmed, behind, kept), (ready, size, errors) = slot, copy
+    summary = f"tables {ready}/{len(plan.replicated)}, {size}; {behind} behind; the source keeps {kept} of log"
+    summary += "" if active else "; not connected"
+    summary += f"; errors so far: {errors}, see the writer's log" if errors else ""
+    return ReplicationState(copied=ready == len(plan.replicated), confirmed=int(confirmed), summary=summary)
+
+
+def mark_log(source: Session) -> int:
+    """Return an LSN of the source beyond all commits so far. The message flushes asynchronous commits too."""
+    return int(column(source, "select pg_logical_emit_message(true, 'borealis_import', '') - '0/0'")[0])
+
+
+def unsubscribe(target: Session, name: str) -> None:
+    """Drop the subscription if it is there. That needs no source."""
+    if column(target, _COPY_SLOTS, name):
+        target.execute(render("alter subscription {} disable", name))
+        target.execute(render("alter subscription {} set (slot_name = none)", name))
+        target.execute(render("drop subscription {}", name))
+
+
+def unpublish(source: Session, name: str) -> None:
+    """Drop the slots and the publication of an import. CommandError if a subscriber goes on using them."""
+    deadline = time.monotonic() + RELEASE_S
+    while slots := column(source, _SLOTS, name, name):
+        if time.monotonic() > deadline:
+            raise CommandError(f"the slot {slots[0]} is still in use: stop its subscriber, and run this again")
+        with suppress(psycopg.errors.ObjectInUse, psycopg.errors.UndefinedObject):
+            source.execute("select pg_drop_replication_slot(%s)", (slots[0],))
+        time.sleep(POLL_S)
+    source.execute(render("drop publication if exists {}", name))
+
+
+def find_imports(source: Session) -> list[str]:
+    """Return the names of the imports that have a slot or a publication in this database."""
+    slots = "select slot_name from pg_replication_slots where database = current_database()"
+    names = column(source, f"{slots} union select pubname from pg_publication")
+    return sorted(name for name in names if name.startswith(f"{SCHEMA}_"))

@@ -1,0 +1,158 @@
+"""`borealis import` between two stock servers. Their superuser can subscribe on every version of PostgreSQL."""
+
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pytest
+from borealis_engine.postgres.binaries import find_binaries
+from borealis_engine.postgres.errors import BinariesMissing
+from borealis_local.cli.imports import ENV_FROM, ENV_TO
+from borealis_local.errors import CommandError
+from borealis_local.importing import steps
+from borealis_local.importing.servers import Database, parse_uri
+from borealis_local.importing.testing import PASSWORD, SHOP, WRITE, ask, make_database, stock_server, write_load
+from borealis_local.main import app
+from typer.testing import CliRunner
+
+pytestmark = [pytest.mark.postgres, pytest.mark.slow]
+SMALL = """
+    create table t (id serial primary key); create table u (n int); insert into t default values;
+    insert into u values (1); select lo_from_bytea(7, 'a')
+"""
+EXTENSION_WITH_TABLE = """
+    create extension citext; create table jobs as select 1; alter table jobs owner to shop;
+    alter extension citext add table jobs;
+    update pg_extension set extconfig = array['jobs'::regclass], extcondition = array[''] where extname = 'citext'
+"""
+TRACES = """
+    select slot_name from pg_replication_slots where database = current_database()
+    union select pubname from pg_publication
+"""
+
+
+@dataclass(frozen=True)
+class Pair:
+    source: str
+    target: str
+
+    def run(self, *words: str, status: int = 0) -> str:
+        env = {ENV_FROM: self.source, ENV_TO: self.target}
+        done = CliRunner().invoke(app, ["import", *words], env=env, catch_exceptions=False)
+        assert done.exit_code == status, done.output
+        assert PASSWORD not in done.output
+        return done.output
+
+    def cut_over_while(self, step: str, statement: str) -> None:
+        """Cut over, and run a statement on the source when a step begins."""
+
+        def show(text: str) -> None:
+            if text.startswith(step):
+                ask(self.source, statement)
+
+        old, new = (Database(label="", parameters=parse_uri(uri, "")) for uri in (self.source, self.target))
+        steps.cut_over(steps.Import(source=old, target=new, show=show), verify=True, ignore_sessions=True, seconds=60)
+
+
+@pytest.fixture(scope="module")
+def servers() -> Iterator[tuple[str, str]]:
+    try:
+        binaries = find_binaries(os.environ)
+    except BinariesMissing as missing:
+        pytest.skip(str(missing))
+    with stock_server(binaries) as old, stock_server(binaries) as new:
+        yield old, new
+
+
+@pytest.fixture
+def pair(servers: tuple[str, str]) -> Pair:
+    return Pair(make_database(servers[0], SMALL), make_database(servers[1]))
+
+
+def test_a_source_under_load_arrives_whole_and_none_of_its_writes_fails(pair: Pair) -> None:
+    ask(pair.source, SHOP)
+    with write_load(pair.source):
+        said = pair.run()
+        ask(pair.source, WRITE)
+        assert "sessions that may write" in pair.run("cutover", status=1)
+    for note in ("cut-over: public.keyless", "EVENT TRIGGER", "unlogged tables: public.cache"):
+        assert note in said
+    assert "tables 5/5" in pair.run("status")
+    assert ask(pair.target, "select distinct subsynccommit from pg_subscription") == [("on",)]
+    pair.run("cutover")
+    for query in ("table orders order by id", "table keyless", "select nextval('orders_id_seq'), lo_get(4242)"):
+        assert ask(pair.target, query) == ask(pair.source, query)
+    assert ask(pair.target, "table total") == ask(pair.source, "select count(*) from orders")
+    assert ask(pair.source, TRACES) == []
+    assert all("is complete" in said for said in (pair.run(), pair.run("cutover"), pair.run("abort", status=1)))
+
+
+def test_a_cutover_ends_only_with_equal_databases_and_can_be_repeated(pair: Pair) -> None:
+    pair.run("--no-wait")
+    ask(pair.source, "create table forgotten ()")
+    assert "schema has changed" in pair.run("cutover", "--ignore-sessions", status=1)
+    ask(pair.source, "drop table forgotten")
+    ask(pair.target, "insert into t values (99)")
+    assert "public.t differs" in pair.run("cutover", "--ignore-sessions", status=1)
+    ask(pair.target, "delete from t where id = 99")
+    with pytest.raises(CommandError, match=r"still changes \(large objects, public.t_id_seq, public.u\)"):
+        pair.cut_over_while("comparing", "update u set n = 2; select nextval('t_id_seq'), lo_put(7, 0, 'b')")
+    ask(pair.target, "alter sequence t_id_seq rename to away")  # the restore fails after the rows of u
+    assert "psql has failed" in pair.run("cutover", "--ignore-sessions", status=1)
+    ask(pair.target, "alter sequence away rename to t_id_seq")
+    with pytest.raises(CommandError, match=r"changed since .*: public.u\."):
+        pair.cut_over_while("restoring", "update u set n = 3")
+    ask(pair.target, "update u set n = 3")
+    pair.cut_over_while("comparing what", "insert into t values (50)")
+    assert ask(pair.target, "select id, n from t, u order by id") == [(1, 3), (50, 3)]
+
+
+def test_a_source_that_the_target_cannot_reach_stays_clean_and_its_password_unlogged(pair: Pair) -> None:
+    assert "--from-inside" in pair.run("--from-inside", "port=1", status=1)
+    assert ask(pair.source, TRACES) == []
+    assert PASSWORD not in Path(ask(pair.target, "show data_directory")[0][0]).with_name("log").read_text()
+    pair.run("--no-wait")
+    assert "correct --from" in replace(pair, source=pair.target).run("status", status=1)
+    assert "keeps log" in replace(pair, source="host=127.0.0.1 port=1").run("abort", status=1)
+    pair.run("abort")
+    assert ask(pair.source, TRACES) == []
+    assert "was aborted" in pair.run("cutover", status=1)
+
+
+def test_a_replaced_table_or_a_lost_slot_is_never_passed_over(pair: Pair) -> None:
+    pair.run()
+    [(name,)] = ask(pair.source, "select pubname from pg_publication")
+    ask(pair.source, "drop table t; create table t (id serial primary key)")
+    assert "dropped or replaced" in pair.run("cutover", "--no-verify", "--ignore-sessions", status=1)
+    ask(pair.target, f"alter subscription {name} disable")
+    assert name in pair.run("abort", "--slot", "another", status=1)
+    pair.run("abort", "--slot", name)
+    assert "has lost the slot" in pair.run(status=1)
+    assert ask(pair.source, TRACES) == []
+
+
+def test_a_user_who_can_only_read_imports_by_dump(pair: Pair) -> None:
+    reader = replace(pair, source=pair.source.replace("postgres:", "shop:"))
+    assert "cannot read all of" in reader.run(status=1)
+    ask(pair.source, "grant select on t, u, t_id_seq to shop")
+    ask(pair.source, EXTENSION_WITH_TABLE)
+    assert "cannot read all of large object 7" in reader.run(status=1)
+    ask(pair.source, "grant select on large object 7 to shop")
+    assert "give the user REPLICATION" in reader.run(status=1)
+    assert "would lose TABLE public u" in reader.run("--dump", "--leave-out", "TABLE public u", status=1)
+    assert "not imported: EXTENSION - citext" in reader.run("--dump", "--leave-out", "EXTENSION - citext")
+    reader.run("cutover")
+    assert ask(pair.target, "select id, n, to_regtype('citext') from t, u") == [(1, 1, None)]
+
+
+def test_a_target_with_tables_is_refused(pair: Pair) -> None:
+    ask(pair.target, "create table precious ()")
+    assert "not empty (public.precious)" in pair.run(status=1)
+    assert ask(pair.source, TRACES) == []
+
+
+@pytest.mark.parametrize("password", [PASSWORD, f"%zz{PASSWORD}", f"a@{PASSWORD}", f"{PASSWORD}/a"])
+def test_no_command_line_may_have_a_password(password: str) -> None:
+    assert "--from" in Pair("", "port=1").run("--from", f"postgresql://u:{password}@127.0.0.1/d", status=1)
+    assert PASSWORD not in Database(label="source", parameters={"password": password}).conninfo
