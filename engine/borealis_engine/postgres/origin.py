@@ -102,7 +102,7 @@ class VolumeOrigin:
             ) from error
         finally:
             connections.close()
-        end = self.point.lsn or durable
+        end = durable if self.point.lsn is None else self.point.lsn
         if end > durable:
             raise ImageNotMade(f"its log ends at {format_lsn(durable)}, before {format_lsn(end)}")
         if end <= history[0].start:

@@ -223,7 +223,9 @@ async def _shut_down(attached: Attached) -> None:
     """End a PostgreSQL that was promoted, so that its files are complete without log."""
     async with session(attached.site.sql_address) as connection:
         # Their publishers have gone on, and would leave out what they have sent since the point
-        await connection.execute("set synchronous_commit = off; set allow_system_table_mods = on")
+        await connection.execute(
+            "set synchronous_commit = off; set allow_system_table_mods = on; set lock_timeout = '5s'"
+        )
         await connection.execute("update pg_subscription set subenabled = false")
     await attached.server.leave(SHUT_DOWN_S)
     if attached.server.alive or attached.server.died.result():

@@ -27,6 +27,7 @@ from borealis_engine.transport.wire_stream import WireStream
 log = logging.getLogger(__name__)
 
 THREADS: Final = 2 * (PEERS + STRANGERS)  # at most: those of connections, and readers that hang in the disk
+GUESTS: Final = PEERS // 2  # connections of clones; the volume's own instances and members need the rest
 STOP_S: Final = 10.0  # for a thread to end
 
 
@@ -152,9 +153,18 @@ class Port:
         self._threads.add(thread)
         return thread
 
+    def _limit_guests(self) -> None:
+        """Close the oldest connections of guests if there are too many. Most are idle, and a guest dials again."""
+        with self._lock:
+            guests = [line.stream for line in self._lines.values() if line.stream.role == ROLE_GUEST]
+        for stream in guests[:-GUESTS]:
+            stream.close("too many connections of clones")
+
     def _greet(self, line: _AcceptedConnection) -> None:
         """Accept the peer by its certificate, then read."""
         line.stream.handshake()
+        if line.stream.role == ROLE_GUEST:
+            self._limit_guests()
         if not self._door.known(line.stranger):
             raise Disconnected("dropped before its certificate was seen")
         self._handler.opened(line.conn, line.stream)

@@ -122,7 +122,11 @@ async def test_images_go_on_from_that_of_a_backtrack_and_survive_a_restart(pods:
 
 async def test_a_point_that_cannot_be_reached_disturbs_no_client(pods: list[Agent]) -> None:
     async with await pods[0].connect(SPEC) as client:
-        for point, words in (("FFFFFF/0", "its log ends at"), ("2999-01-01T00:00:00Z", "lies in the future")):
+        for point, words in (
+            ("FFFFFF/0", "its log ends at"),
+            ("0/0", "its log begins at"),
+            ("2999-01-01T00:00:00Z", "lies in the future"),
+        ):
             answer = await pods[0].backtrack(point, point)
             assert (answer.stage, words in answer.message) == (BacktrackStage.FAILED, True)
         await client.execute("insert into t values (1)")

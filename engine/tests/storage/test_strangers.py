@@ -318,6 +318,14 @@ async def test_the_certificate_of_a_storage_node_or_a_clone_writes_nothing(site:
             await conversation.receive()
 
 
+async def test_clones_leave_room_for_the_volumes_own(site: InProcessNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("borealis_engine.transport.port.GUESTS", 2)
+    async with AsyncExitStack() as stack:
+        roles = (names.ROLE_INSTANCE, *[names.ROLE_GUEST] * 4)
+        made = [await stack.enter_async_context(converse(site.endpoint(role), site.member)) for role in roles]
+        await until(lambda: [each.open for each in made] == [True, False, False, True, True])
+
+
 def counted(site: InProcessNode, reason: Drop) -> float | None:
     """Return how many connections were dropped for a reason."""
     return site.shell.metrics.registry.get_sample_value(

@@ -40,8 +40,8 @@ def holding_snapshots(snapshots: Sequence[Snapshot], status: Raw) -> tuple[str, 
 
 def holding_clones(clones: Sequence[Clone], cluster: str, status: Raw) -> tuple[str, ...]:
     """Return the names of the clones for which the deletion of `cluster` waits; none once a removal has begun."""
-    holds = status.get("epoch") and not removal_begun(status)
-    return tuple(clone.name for clone in clones if holds and clone.source == cluster)
+    needy = (clone for clone in clones if clone.source == cluster and (status.get("epoch") or clone.images))
+    return () if removal_begun(status) else tuple(clone.name for clone in needy)
 
 
 def clone_conditions(facts: Facts) -> Iterator[Condition]:

@@ -12,6 +12,7 @@ from typing import Final
 from borealis_engine.contract.status import ImageStatus
 from borealis_engine.contract.volume import MEMBERS, WRITE_QUORUM, Lsn, Pin, VolumeConfig, parse_lsn
 
+from borealis_operator.api.backtrack import FAILED
 from borealis_operator.api.cluster import WINDOW
 from borealis_operator.api.fields import timestamp
 from borealis_operator.api.source import LSN
@@ -20,6 +21,7 @@ from borealis_operator.plan.storage.space import Space
 
 BEGINNING: Final = Pin(name=WINDOW, lsn=Lsn(0))  # holds all log, for the time before the first image
 SHORT: Final = 0.9  # of a disk: claims have begun to grow before 80 %, and the volume is read-only from 95 % on
+RETRY_S: Final = 1800.0  # the window stays for a Backtrack that has failed: its own upload may be what fills the disks
 DENSITY: Final = 4  # images that stay each time that their age doubles
 
 
@@ -34,8 +36,8 @@ def window_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin, 
     older = [image for image in images if image.made_at <= facts.now - window]
     kept = [*older[-1:], *thin_out(images[len(older) :], now=facts.now)]
     pins = [Pin(name=WINDOW, lsn=Lsn(image.end_lsn)) for image in kept]
-    if any(backtrack.is_open for backtrack in facts.backtracks):
-        return tuple(sorted({*present, *pins}, key=lambda pin: pin.lsn))
+    if any(each.is_open or (each.phase == FAILED and facts.now - each.created < RETRY_S) for each in facts.backtracks):
+        return tuple(sorted({*present[:1], *pins}, key=lambda pin: pin.lsn))
     if _is_short(space):
         return tuple(pins[1:])
     return (BEGINNING, *pins) if not images or (BEGINNING in present and not older) else tuple(pins)
