@@ -90,6 +90,7 @@ class Contents:
         # The earliest time that can be restored with all that followed up to `end`, in seconds since 1970.
         # 0 if there is none: after a gap or a backtrack, until an image is there
         self.earliest = 0.0
+        self.expiring = asyncio.Lock()  # no Snapshot gets a hold between the plan of an expiry and its end
         self._mark = ""  # the last one that was written
 
     @property

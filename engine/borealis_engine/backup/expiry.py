@@ -1,14 +1,19 @@
 """Removes from a backup what is not needed to restore the cluster as it was at any time of the last days.
 
+A Snapshot keeps one image, and the log from there to its LSN, for as long as it has a hold.
+
 All times are those of the store's clock. A blob's object has the name of the copier that wrote it, and a blob that is
 needed again after its removal gets a new object. So a copier that was frozen and wakes up with an old plan removes
 nothing that another one has written since.
 """
 
+from collections.abc import Iterable, Set
 from typing import Final
 
 from borealis_engine.backup.contents import Contents
-from borealis_engine.proto.backup import BLOBS, IMAGES
+from borealis_engine.backup.holds import find_images, list_holds
+from borealis_engine.contract.volume import Lsn
+from borealis_engine.proto.backup import BLOBS, IMAGES, BackupImage, LogSpan
 
 DAY_S: Final = 86400.0
 ORPHANED_S: Final = 7 * DAY_S  # blobs that no image names stay for so long: one may be on its way
@@ -19,18 +24,41 @@ async def expire(contents: Contents, *, days: int) -> None:
 
     Descriptions of images go first. If that is interrupted, their blobs go once they are ORPHANED_S old.
     """
-    await contents.read()
-    images = await contents.store.list(f"{contents.folder}{IMAGES}")
-    blobs = await contents.store.list(f"{contents.folder}{BLOBS}")
-    now = max((each.written_at for each in (*images, *blobs)), default=0.0)
-    old = [each.name.removeprefix(contents.folder) for each in images if each.written_at <= now - days * DAY_S]
-    expired = [await contents.forget_image(name) for name in old[:-1]]
-    needed = {place for image in contents.images.values() for place in image.places}
-    needless = {place for image in expired for place in image.places}
-    needless |= {each.name.removeprefix(contents.folder) for each in blobs if each.written_at < now - ORPHANED_S}
-    await contents.store.delete([contents.folder + name for name in sorted(needless - needed)])
-    if expired:
-        below = next(iter(contents.images.values())).log_start
-        await contents.delete_log([span for span in contents.spans if span.end <= below])
-        await contents.delete_marks(below)
-        await contents.delete_histories()
+    async with contents.expiring:
+        await contents.read()
+        images, blobs = await _list_times(contents, IMAGES), await _list_times(contents, BLOBS)
+        now = max((*images.values(), *blobs.values()), default=0.0)
+        old = [name for name, at in images.items() if at <= now - days * DAY_S][:-1]
+        held = await _find_held(contents, blobs.keys())
+        spared = {image.object_name for image, _ in held}
+        expired = [await contents.forget_image(name) for name in old if name not in spared]
+        needed = {place for image in contents.images.values() for place in image.places}
+        needless = {place for image in expired for place in image.places}
+        needless |= {name for name, at in blobs.items() if at < now - ORPHANED_S}
+        await contents.store.delete([contents.folder + name for name in sorted(needless - needed)])
+        if old:
+            below = min(image.log_start for name, image in contents.images.items() if name not in old)
+            await contents.delete_log([s for s in contents.spans if s.end <= below and not _is_held(s, held)])
+            await contents.delete_marks(below)
+            await contents.delete_histories()
+
+
+async def _list_times(contents: Contents, folder: str) -> dict[str, float]:
+    """Return when each object of a folder was written, by name."""
+    listed = await contents.store.list(contents.folder + folder)
+    return {each.name.removeprefix(contents.folder): each.written_at for each in listed}
+
+
+async def _find_held(contents: Contents, blobs: Set[str]) -> list[tuple[BackupImage, Lsn]]:
+    """Return the image and the LSN of each Snapshot.
+
+    One that lacks an object keeps all images below it: the bucket's owner may be able to bring the object back.
+    """
+    lsns = {hold.pin.lsn for hold in await list_holds(contents)}
+    whole = find_images(contents, lsns, blobs)
+    damaged = [(image, lsn) for lsn in lsns - whole.keys() for image in contents.images.values() if image.end <= lsn]
+    return [*((image, lsn) for lsn, image in whole.items()), *damaged]
+
+
+def _is_held(span: LogSpan, held: Iterable[tuple[BackupImage, Lsn]]) -> bool:
+    return any(image.log_start < span.end and span.start <= lsn for image, lsn in held)

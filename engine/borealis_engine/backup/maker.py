@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.backup.contents import ABOUT, About, Contents
+from borealis_engine.backup.holds import HoldKeeper
 from borealis_engine.backup.image_copier import LOOK_S, ImageCopier
 from borealis_engine.backup.log_copier import LogCopier
 from borealis_engine.backup.object_store import ObjectMissing, ObjectStore, StoreFailed
+from borealis_engine.backup.verification import Verifier
 from borealis_engine.client.committed_end import find_committed_end
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.errors import LogGone, VolumeError
@@ -29,6 +31,7 @@ from borealis_engine.contract.status import BackupStatus
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.attachable import by_age, find_attachable
 from borealis_engine.core.messages import History
+from borealis_engine.postgres.attached import Site
 from borealis_engine.postgres.errors import PostgresError
 from borealis_engine.postgres.feed import FeedServer, System
 from borealis_engine.postgres.starting_image import StartingImage
@@ -36,6 +39,8 @@ from borealis_engine.proto.backup import BackupImage, ObjectMalformed
 
 log = logging.getLogger(__name__)
 AGAIN_S: Final = 5.0  # seconds after a failure
+WATCH_S: Final = 1.0  # seconds between two looks at the Snapshots, and at the schedule
+COUNT_S: Final = 600.0  # seconds between two listings of all objects
 EXPECTED: Final = (StoreFailed, ObjectMalformed, VolumeError, PostgresError)
 WAITING: Final = 4  # log may wait for the store on a quarter of the smallest storage node's disk
 
@@ -44,10 +49,12 @@ class BackupMaker:
     """The maker in one process. `run` never ends, and `status` says how far the backup reaches."""
 
     def __init__(
-        self, place: BackupPlace, secret: Path | None, members: Members, *, zone: str, on_change: Callable[[], None]
+        self, place: BackupPlace, secret: Path | None, members: Members, site: Site, *, zone: str,
+        on_change: Callable[[], None],
     ) -> None:  # fmt: skip
         self.status = BackupStatus()
         self._place, self._secret, self._members, self._on_change = place, secret, members, on_change
+        self._verifier = Verifier(replace(place, uid=members.config.cluster_uid), secret, site)
         self._source = NearestLogSource(members, zone=zone)
         self._images = ImageClient(members, zone=zone)
         # To find out where the commits end, without an influence on where log is read
@@ -56,11 +63,15 @@ class BackupMaker:
         # Images in the store by the names of their objects. Their descriptions may have 100 MB, so a store that takes
         # nothing is not asked for them every AGAIN_S
         self._known = dict[str, BackupImage]()
-        self._trouble = ""  # why no image could be copied lately
+        self._trouble = ""  # what failed lately beside the log; the next good look at the images clears it
         self._gone = False  # the volume has dropped log that is not in the store; the next attempt begins with an image
 
-    async def run(self) -> None:
-        """Make the backup until cancelled. After a failure, begin again with what is in the store."""
+    async def run(self, is_ready: Callable[[], bool]) -> None:
+        """Make the backup until cancelled. After a failure, begin again with what is in the store.
+
+        A verification begins only while `is_ready`: the materializer has taken what it needs of the disk.
+        """
+        verifying = asyncio.create_task(self._verify(is_ready), name="verifies the backup")
         keeping = asyncio.create_task(self._keep_log(), name="keeps log for the backup")
         try:
             while True:
@@ -71,7 +82,8 @@ class BackupMaker:
                 await asyncio.sleep(AGAIN_S)
         finally:
             keeping.cancel()
-            await asyncio.gather(keeping, return_exceptions=True)
+            verifying.cancel()
+            await asyncio.gather(keeping, verifying, return_exceptions=True)
             await self._images.aclose()
             self._connections.close()
 
@@ -118,6 +130,42 @@ class BackupMaker:
             tasks.create_task(self._log.look_ahead(lambda: self._find_end(feed)))
             tasks.create_task(self._copy_log(self._log, contents))
             tasks.create_task(self._copy_images(copier, lambda: feed.history))
+            tasks.create_task(self._hold_snapshots(HoldKeeper(contents)))
+            tasks.create_task(self._count_bytes(contents))
+
+    async def _hold_snapshots(self, keeper: HoldKeeper) -> None:
+        """Keep the Snapshots of the configuration in the store. A failure does not keep log from there."""
+        while True:
+            try:
+                await keeper.follow_pins(self._members.config)
+            except EXPECTED as error:
+                self._trouble = self._fail(error)
+                await asyncio.sleep(AGAIN_S)
+            self._report(replace(self.status, snapshots=keeper.stored))
+            await asyncio.sleep(WATCH_S)
+
+    async def _count_bytes(self, contents: Contents) -> None:
+        """Report the size of the backup now and then. The copiers report a store that is away."""
+        while True:
+            await asyncio.sleep(AGAIN_S)
+            if contents.earliest:
+                with suppress(StoreFailed):
+                    listed = await contents.store.list(contents.folder)
+                    self._report(replace(self.status, size=sum(each.size for each in listed)))
+                await asyncio.sleep(COUNT_S)
+
+    async def _verify(self, is_ready: Callable[[], bool]) -> None:
+        """Verify the backup whenever that is due, and there is something to restore."""
+        while self._place.verify_schedule:
+            try:
+                if self.status.latest and is_ready():
+                    await self._verifier.verify_if_due()
+            except StoreFailed as error:
+                self._trouble = self._fail(error)
+                await asyncio.sleep(LOOK_S)
+            last = self._verifier.last
+            self._report(replace(self.status, verified_at=last.ended_at, fault=last.fault))
+            await asyncio.sleep(WATCH_S)
 
     async def _find_end(self, feed: FeedServer) -> tuple[History, Lsn]:
         return await find_committed_end(self._connections, self._asked, feed.durable)
@@ -138,7 +186,7 @@ class BackupMaker:
     async def _copy_log(self, copier: LogCopier, contents: Contents) -> None:
         def tell(complete_at: float) -> None:
             latest = complete_at if contents.earliest else 0.0
-            self._report(BackupStatus(earliest=contents.earliest, latest=latest, trouble=self._trouble))
+            self._report(replace(self.status, earliest=contents.earliest, latest=latest, trouble=self._trouble))
 
         try:
             await copier.run(tell)

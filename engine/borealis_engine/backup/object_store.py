@@ -28,7 +28,12 @@ from obstore.store import from_url
 T = TypeVar("T")
 CERTIFICATE: Final = "ca.crt"  # of a store with a CA of its own
 ENDPOINT: Final = "AWS_ENDPOINT_URL"
-REMEDY: Final = "look at spec.backup.url and the keys of its Secret"
+REMEDY: Final = "look at {field}.url and the keys of its Secret"
+REMEDIES: Final = {  # by what a store's error says; the first one counts
+    "RequestTimeTooSkewed": "set the clock of the pod's Kubernetes node, which differs from that of {field}.url",
+    "NoSuchBucket|ContainerNotFound": "make the bucket, or correct {field}.url",
+    "401 Unauthorized|403 Forbidden": "correct the keys in the Secret of {field}.secret, or their rights",
+}
 ANSWER: Final = timedelta(seconds=30)  # for one request, and for all attempts at it
 THREADS: Final = ThreadPoolExecutor(16, "object-store")
 LONGEST: Final = 300  # characters of a store's error
@@ -55,9 +60,12 @@ class ObjectInfo:
 class ObjectStore:
     """The objects below one URL. Every call raises StoreFailed with the store's own words."""
 
-    def __init__(self, url: str, secret: Path | None) -> None:
-        """`secret` is the folder with the settings. Without it, those of the process's environment count."""
-        self.url = url
+    def __init__(self, url: str, secret: Path | None, *, field: str = "spec.backup") -> None:
+        """`secret` is the folder with the settings. Without it, those of the process's environment count.
+
+        Errors name `field` as the place to correct.
+        """
+        self.url, self._field = url, field
         self._folder = Path(unquote(urlsplit(url).path)) if url.startswith("file:") else None
         settings = _read_settings(secret)
         options: dict[str, Any] = {"timeout": ANSWER, "allow_http": _find_endpoint(settings).startswith("http://")}
@@ -71,7 +79,7 @@ class ObjectStore:
                 make: Any = from_url  # its types have a variant for each kind of store
                 self._store = make(url, config=settings, client_options=options, retry_config=retries)
         except (BaseError, ValueError, OSError) as error:
-            raise StoreFailed(f"{url} cannot be used: {_explain(error)}; {REMEDY}") from error
+            raise StoreFailed(f"{url} cannot be used: {_explain(error)}; {REMEDY.format(field=field)}") from error
 
     async def put(self, name: str, data: bytes) -> None:
         """Write an object. One of the same name is replaced."""
@@ -129,10 +137,12 @@ class ObjectStore:
     async def _asking(self, verb: str, what: str) -> AsyncIterator[None]:
         try:
             yield
-        except FileNotFoundError as error:
-            raise ObjectMissing(f"{self.url} has no {what}") from error
         except (BaseError, ValueError, OSError) as error:
-            raise StoreFailed(f"{self.url}: cannot {verb} {what}: {_explain(error)}") from error
+            known = (f"; {remedy}" for words, remedy in REMEDIES.items() if re.search(words, str(error)))
+            remedy = next(known, "").format(field=self._field)
+            if isinstance(error, FileNotFoundError) and not remedy:
+                raise ObjectMissing(f"{self.url} has no {what}") from error
+            raise StoreFailed(f"{self.url}: cannot {verb} {what}: {_explain(error)}{remedy}") from error
 
 
 async def _in_thread(call: Callable[..., T], *arguments: object) -> T:

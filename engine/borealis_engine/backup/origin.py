@@ -31,6 +31,8 @@ from borealis_engine.proto.manifest import Piece, parse_manifest
 AHEAD: Final = 8  # parts of the log that are read before they are needed
 PATIENCE_S: Final = 600.0  # for which a store may be away while an image is read
 AGAIN_S: Final = 2.0
+OUTSIDE: Final = "name a spec.source.time within that (what is older than backupRetentionPeriod has expired)"
+MEND: Final = "put a good version of that object back, or name a spec.source.time that does not need it"
 STORE: Final = Member(id=MemberId("store"), name="the backup", zone="", address="")
 
 
@@ -92,7 +94,7 @@ class BackupLog:
                 try:
                     at, data, _ = parse_log(await read)
                 except ObjectMalformed as error:
-                    raise LogGone(f"{contents.store.url}: {name}: {error}") from error
+                    raise LogGone(f"{contents.store.url}: {name}: {error}; {MEND}") from error
                 reads.popleft()
                 yield at, data
         finally:
@@ -104,6 +106,7 @@ class BackupLog:
 class BackupOrigin:
     """The backup of a cluster, which may be gone."""
 
+    field = "spec.source.backup"  # where the user has named the store
     shares_blobs = False  # nothing keeps a backup from expiring, so all pages are copied
 
     def __init__(self, point: Point, place: BackupPlace, secret: Path | None, *, own: str, zone: str) -> None:
@@ -120,10 +123,7 @@ class BackupOrigin:
             raise ImageNotMade(str(error)) from error
 
     async def _find_log(self) -> LogUntil:
-        store, cluster = ObjectStore(self._place.url, self._secret), self._place.cluster
-        backups = [each for each in await find_backups(store, cluster) if self._own not in each.folder]
-        if not backups:
-            raise ImageNotMade(f"{store.url} has no backup of a cluster {cluster!r}: look at spec.source.backup")
+        backups = await self._find_backups()
         reached, point = list[tuple[Contents, Restorable]](), self.point
         for contents in backups:
             await contents.read()
@@ -138,6 +138,20 @@ class BackupOrigin:
         await self._require_master(contents)
         spans, history = contents.find_log(chosen), await contents.history()
         return LogUntil(BackupLog(contents, spans, history), history, point.lsn or chosen.end)
+
+    async def _find_backups(self) -> list[Contents]:
+        """Return the backup of the cluster with the place's uid; without one, those of all others of the name."""
+        store = ObjectStore(self._place.url, self._secret, field=self.field)
+        cluster, uid = self._place.cluster, self._place.uid
+        backups = {each.folder.split("/")[1]: each for each in await find_backups(store, cluster)}
+        found = [each for its, each in backups.items() if (its == uid if uid else its != self._own)]
+        if not found:
+            which = f"{cluster!r} with uid {uid}" if uid else repr(cluster)
+            raise ImageNotMade(
+                f"{store.url} has no backup of a cluster {which}: look at spec.source.backup;"
+                " borealis-storage backup ls shows what is there"
+            )
+        return found
 
     async def _choose(self, contents: Contents) -> Restorable | None:
         """Return the newest image from which the point can be reached, or None if there is none."""
@@ -164,10 +178,10 @@ class BackupOrigin:
             return "the backup has no whole image yet"
         has = f"It has {' and '.join(ranges)}"
         if several:
-            return f"several clusters of this name have had that LSN: name a time in spec.source. {has}"
+            return f"several clusters of this name have had that LSN: name a time, or spec.source.backup.uid. {has}"
         if self.point.lsn is None and self.point.time is None:
             return f"the last commits in the backup have no whole image yet: name a time in spec.source. {has}"
-        return f"the backup does not reach the point. {has}"
+        return f"the backup does not reach the point. {has}; {OUTSIDE}"
 
     async def _require_master(self, contents: Contents) -> None:
         master = (await contents.about()).master_username
@@ -186,7 +200,7 @@ class BackupOrigin:
             place = contents.folder + image.place(piece.blob)
             data = await _read_patiently(store, place, piece)
             if crc32c(data) != piece.crc:
-                raise BlobUnavailable(f"{store.url}: {place} is damaged")
+                raise BlobUnavailable(f"{store.url}: {place} is damaged; {MEND}")
             return data
 
         place = contents.folder + image.place(image.name)
@@ -195,7 +209,7 @@ class BackupOrigin:
         except StoreFailed as error:
             raise ImageNotMade(str(error)) from error
         if hashlib.sha256(data).hexdigest() != image.name:
-            raise ImageNotMade(f"{store.url}: {place} is damaged")
+            raise ImageNotMade(f"{store.url}: {place} is damaged; {MEND}")
         if image.initial:
             return InitialImage(open_image(data, image.name))
         return LaterImage(image.name, parse_manifest(data), read)

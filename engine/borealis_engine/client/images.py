@@ -128,13 +128,16 @@ class ImageClient:
             return "it is not there" if _is_absence(error) else f"it cannot be read there ({error})"
         return "" if digest.hexdigest() == blob else "its bytes are not those that it is named for"
 
-    async def publish(self, manifest: bytes, blobs: Mapping[str, Path]) -> str:
+    async def publish(
+        self, manifest: bytes, blobs: Mapping[str, Path], *, on_full: Callable[[], None] = lambda: None
+    ) -> str:
         """Bring an image to the storage nodes and return its name, once four members know it complete.
 
         `blobs` has the files of the blobs that are new with it. The call may be killed or repeated at any step. It
         waits for as long as two zones cannot take the image. ImageVoid if the volume will never take it.
+        `on_full` is called whenever a storage node has no room for it.
         """
-        return await Publication(self._connections, manifest, blobs, away=self._away).run()
+        return await Publication(self._connections, manifest, blobs, away=self._away, on_full=on_full).run()
 
     async def upload(self, manifest: bytes, blobs: Mapping[str, Path]) -> None:
         """Do the slow part of `publish`. The image never counts, and its blobs stay for some minutes."""

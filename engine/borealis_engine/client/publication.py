@@ -69,14 +69,22 @@ class Publication:
     """One image on its way."""
 
     def __init__(
-        self, connections: Connections, manifest: bytes, blobs: Mapping[str, Path], *, away: set[MemberId]
+        self,
+        connections: Connections,
+        manifest: bytes,
+        blobs: Mapping[str, Path],
+        *,
+        away: set[MemberId],
+        on_full: Callable[[], None] = lambda: None,
     ) -> None:
         """`blobs` has the files of new blobs. `away` has the nodes that the last publication has not waited for.
 
         This one does not wait for them either, and writes down which nodes are away now.
+        `on_full` is called whenever a node has no room for a blob.
         """
         self.name = hashlib.sha256(manifest).hexdigest()
         self._connections, self._manifest, self._files, self._away = connections, manifest, blobs, away
+        self._on_full = on_full
         parsed = parse_manifest(manifest)
         self._needed = parsed.blobs
         self._borrowed = parsed.loan.blobs if connections.config.origins else frozenset()
@@ -219,6 +227,8 @@ class Publication:
         delivery.missing, delivery.trouble = None, str(error)
         if isinstance(error, RequestRefused) and error.refused.reason is Reason.STALE:
             self._void = f"{delivery.member.name}: {error}"
+        if isinstance(error, RequestRefused) and error.refused.reason is Reason.FULL:
+            self._on_full()
 
     async def _bring(self, delivery: Delivery) -> None:
         """Upload the new blobs that belong on the node, and then the manifest."""

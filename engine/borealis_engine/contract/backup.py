@@ -13,3 +13,5 @@ class BackupPlace(JsonValue):
     cluster: str  # name of the DBCluster
     master_username: str  # of the cluster that is backed up, or that begins with the backup
     retention_days: int = 0  # how far back the backup is to reach; it matters only to who makes the backup
+    verify_schedule: str = ""  # when the maker restores the backup to check it, as for cron; empty: never
+    uid: str = ""  # of the cluster whose backup is read; empty: any cluster that had the name

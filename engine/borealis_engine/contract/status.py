@@ -72,6 +72,13 @@ class BackupStatus(JsonValue):
     earliest: float = 0.0  # the cluster can be restored as it was then
     latest: float = 0.0  # and up to then: all commits of before are in the store
     trouble: str = ""  # why the last attempt to write there failed; empty after a success
+    size: int = 0  # bytes of all its objects, as last counted
+    snapshots: tuple[str, ...] = ()  # names of the configuration's `backup_pins` that can be restored, and are held
+    verified_at: float = 0.0  # when the last verification ended
+    fault: str = ""  # why that one failed; empty if it passed
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "snapshots", tuple(self.snapshots))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,7 +151,7 @@ class InstanceStatus(JsonValue):
     def __post_init__(self) -> None:
         object.__setattr__(self, "role", Role(self.role))
         if isinstance(self.backup, Mapping):  # from JSON
-            object.__setattr__(self, "backup", BackupStatus(**self.backup))
+            object.__setattr__(self, "backup", BackupStatus.from_json(json.dumps(self.backup)))
         if isinstance(self.backtrack, Mapping):
             object.__setattr__(self, "backtrack", BacktrackStatus(**self.backtrack))
         object.__setattr__(self, "pending_restart", tuple(self.pending_restart))

@@ -104,6 +104,8 @@ class VolumeConfig:
     page_copies: int = PAGE_COPIES
     pins: tuple[Pin, ...] | None = ()
     replay_target: float = REPLAY_TARGET_S  # seconds that it may take to replay the log since the newest image
+    # The Snapshots that the backup is to keep. They hold nothing on the volume. None: unknown, so none is released
+    backup_pins: tuple[Pin, ...] | None = None
     loans: tuple[LentImage, ...] = ()
     origins: tuple[OriginVolume, ...] = ()  # of a clone, until it has all blobs: its source, that one's source, ...
     copy_on_write: bool = False  # nobody copies the blobs of the origins
@@ -160,6 +162,8 @@ class VolumeConfig:
             raw["pageCopies"] = self.page_copies
         if self.pins is not None:
             raw["pins"] = [{"name": pin.name, "lsn": pin.lsn} for pin in self.pins]
+        if self.backup_pins is not None:
+            raw["backupPins"] = [{"name": pin.name, "lsn": pin.lsn} for pin in self.backup_pins]
         if self.replay_target != REPLAY_TARGET_S:
             raw["replayTarget"] = self.replay_target
         if self.loans:
@@ -189,6 +193,7 @@ class VolumeConfig:
             page_nodes=tuple(_parse_member(member) for member in raw.get("pageNodes", ())),
             page_copies=int(raw.get("pageCopies", PAGE_COPIES)),
             pins=_parse_pins(raw["pins"]) if "pins" in raw else None,
+            backup_pins=_parse_pins(raw["backupPins"]) if "backupPins" in raw else None,
             replay_target=float(raw.get("replayTarget", REPLAY_TARGET_S)),
             loans=tuple(LentImage(clone=str(each["clone"]), image=str(each["image"])) for each in raw.get("loans", ())),
             origins=tuple(

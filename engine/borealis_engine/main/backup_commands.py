@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from borealis_engine.backup.contents import Contents, find_backups
+from borealis_engine.backup.holds import list_holds
 from borealis_engine.backup.object_store import ObjectStore, StoreFailed
+from borealis_engine.contract.volume import format_lsn
 from borealis_engine.main.printing import align, complain, describe_size, describe_time, print_lines
 from borealis_engine.main.subcommands import Commands, add_command
 from borealis_engine.proto.backup import BLOBS, ObjectMalformed, parse_log
@@ -65,6 +67,7 @@ async def run_on_store(command: Command, url: str, secret: Path | None) -> int:
 async def list_backups(store: ObjectStore, only: str = "") -> int:
     """Print the backups of all clusters, or of those with the name `only`."""
     rows = []
+    snapshots = list[tuple[str, ...]]()
     for cluster in [only] if only else await store.list_folders():
         for contents in await find_backups(store, cluster):
             await contents.read()
@@ -75,8 +78,12 @@ async def list_backups(store: ObjectStore, only: str = "") -> int:
                 since = describe_time(next(each.image.made_at for each in found if each.end == found[-1].end))
             size = sum(each.size for each in await store.list(contents.folder))
             rows.append((cluster, since, until, describe_size(size), about.major, about.master_username, about.uid))
+            pins = dict.fromkeys(hold.pin for hold in await list_holds(contents))
+            snapshots += [(pin.name.partition("_")[0], cluster, format_lsn(pin.lsn), about.uid) for pin in pins]
     heads = ("CLUSTER", "RESTORABLE FROM", "TO", "STORED", "ENGINE", "MASTER USER", "UID")
     print_lines(align(heads, rows) if rows else [f"{store.url} has no backup"])
+    if snapshots:
+        print_lines(["", *align(("SNAPSHOT", "CLUSTER", "LSN", "UID"), snapshots)])
     return DONE
 
 

@@ -36,7 +36,9 @@ def make(configuration: InstanceConfiguration, members: Members, on_change: Call
     backup = None
     if configuration.backup is not None:
         place, secret = configuration.backup
-        backup = BackupMaker(place, secret, members, zone=configuration.identity.zone, on_change=on_change)
+        backup = BackupMaker(
+            place, secret, members, configuration.site, zone=configuration.identity.zone, on_change=on_change
+        )
     return Materializer(
         configuration.site, configuration.identity, members, on_change, configuration.settings,
         scrutiny=EVERYTHING if always else A_PART, rate=ReplayRate(enough=math.inf if hasty else ENOUGH),

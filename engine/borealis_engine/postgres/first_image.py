@@ -32,6 +32,7 @@ from borealis_engine.proto.image import Image, ImageDescription
 from borealis_engine.proto.manifest import Loan, parse_manifest, render_manifest
 
 log = logging.getLogger(__name__)
+TOO_SMALL: Final = "the storage nodes have no room for the source's pages: raise spec.storage.size, and it goes on"
 APART: Final = 1 << 24  # segments of log, of which each attempt skips a random number
 
 
@@ -66,7 +67,7 @@ async def _publish(restored: Restored, members: Members, images: ImageClient, te
     manifest = parse_manifest(captured.manifest)
     borrowed = frozenset(manifest.blobs.keys() - captured.blobs.keys())
     loan = Loan(image=restored.image.name, blobs=borrowed).within(borrowed)
-    await images.publish(render_manifest(replace(manifest, loan=loan)), captured.blobs)
+    await images.publish(render_manifest(replace(manifest, loan=loan)), captured.blobs, on_full=lambda: tell(TOO_SMALL))
     if borrowed:
         tell("waiting until the source keeps its pages for this cluster")
         await await_loan(members, loan.image)

@@ -44,8 +44,8 @@ class Backup(Protocol):
     def status(self) -> BackupStatus:
         """Return how far the backup reaches."""
 
-    async def run(self) -> None:
-        """Make the backup until cancelled."""
+    async def run(self, is_ready: Callable[[], bool]) -> None:
+        """Make the backup until cancelled. `is_ready` says whether the materializer has its copy of the database."""
 
 
 class Materializer(Lives):
@@ -81,7 +81,7 @@ class Materializer(Lives):
         """Make images, and the backup if there is to be one."""
         if self._backup is None:
             return await super().run(stopping)
-        backing_up = asyncio.create_task(self._backup.run(), name="backup")
+        backing_up = asyncio.create_task(self._backup.run(lambda: self._ready), name="backup")
         try:
             return await super().run(stopping)
         finally:

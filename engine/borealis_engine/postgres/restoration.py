@@ -9,7 +9,7 @@ import asyncio
 import logging
 import shutil
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -86,10 +86,13 @@ class Restored:
 
 
 @asynccontextmanager
-async def restore_point(origin: Origin, site: Site, *, tell: Tell) -> AsyncIterator[Restored]:
+async def restore_point(
+    origin: Origin, site: Site, *, tell: Tell, inspect: Callable[[Site], Awaitable[None]] | None = None
+) -> AsyncIterator[Restored]:
     """Restore the origin's point for the time of the block. Raise one of FAILURES if it cannot be reached.
 
     `tell` is called with the present step. The instance may have another PostgreSQL at its `site` meanwhile.
+    `inspect` is called while PostgreSQL runs at the point.
     """
     image, source = await _find(origin, site, tell)
     run, scratch = site.run / "source", site.fresh("restoration")
@@ -105,6 +108,8 @@ async def restore_point(origin: Origin, site: Site, *, tell: Tell) -> AsyncItera
         attached.site.clear_sockets()
         capture = await _lay_out(attached, scratch, shares_blobs=origin.shares_blobs)
         await _reach(attached, source.end, tell)
+        if inspect is not None:
+            await inspect(attached.site)
         await _shut_down(attached)
         control = attached.data / CONTROL
         lowest = find_checkpoint(control.read_bytes())
@@ -119,7 +124,7 @@ async def _find(origin: Origin, site: Site, tell: Tell) -> tuple[StartingImage, 
     source = without_empty_timeline(await origin.find_log())
     image = await origin.choose_image(source)
     if image.major != site.binaries.major:
-        raise ImageNotMade(f"it is of PostgreSQL {image.major}: make a DBCluster with that engineVersion")
+        raise ImageNotMade(f"it is of PostgreSQL {image.major}: make a DBCluster with that spec.engineVersion")
     if not branch_start(source.history) < image.end <= source.end:
         raise ImageNotMade("a backtrack lies between the point and its image: name another time")
     if origin.point.time is not None and image.end < source.end:

@@ -213,6 +213,41 @@ async def test_what_cannot_be_restored_is_told_with_the_remedy(
     assert words in await refused(replace(place, **change), folder / "1", "latest")
 
 
+async def test_a_restore_onto_disks_that_are_too_small_says_so_and_goes_on(
+    pods: list[Agent], place: BackupPlace, folder: Path
+) -> None:
+    await reaches_now(pods[1])
+    (folder / "1").mkdir()
+    async with StorageNodes(folder / "1", cluster="copy") as nodes:
+        agent = Agent(nodes, folder / "1", 0)
+        try:
+            await asyncio.gather(*(nodes.hold(number, 1 << 20) for number in range(6)))
+            await agent.start(from_backup(place, "latest"))
+            await agent.until(lambda status: status.role is Role.STARTING)
+            assert await agent.post(names.PROMOTE) == 202
+            await agent.until(lambda status: "raise spec.storage.size" in status.message)
+            await asyncio.gather(*(nodes.hold(number, 1 << 30) for number in range(6)))
+            await agent.ready(Role.WRITER)
+        finally:
+            await agent.kill()
+
+
+async def test_a_verification_finds_an_index_that_lacks_rows(pods: list[Agent], place: BackupPlace) -> None:
+    writer, maker = pods
+    define = "create or replace function f(i int) returns int immutable language plpgsql as 'begin return {}; end'"
+    table = "create table t as select generate_series(1, 100) i"
+    await ask(writer, SPEC, define.format("i"), table, "create index wrong on t(f(i))", define.format("-i"), "select 1")
+    await reaches_now(maker)
+    found = set[tuple[float, str]]()
+    for _ in range(2):  # the second maker has the outcome from the store
+        await maker.kill()
+        await maker.start({names.ENV_BACKUP: replace(place, verify_schedule="0 0 29 2 *").to_json()})
+        status = maker_status(await maker.until(lambda status: maker_status(status).verified_at > 0))
+        found.add((status.verified_at, status.fault))
+    [(_, fault)] = found
+    assert 'lacks matching index tuple within index "wrong"' in fault
+
+
 class Load:
     """Commits one row after the other, and remembers when each began and when it was acknowledged."""
 

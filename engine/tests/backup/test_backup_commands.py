@@ -31,6 +31,8 @@ async def test_backups_are_listed_and_verified(tmp_path: Path) -> None:
     assert heads[:3] == ["CLUSTER", "RESTORABLE", "FROM"]
     assert (shop[0], shop[-3:]) == ("shop", ["17", "app", "uid"])
     assert shop[1] < shop[2]
+    await backup.contents.store.put("shop/uid/snapshots/0000000000000020-1-7-before-it_its-uid", b"")
+    assert (await run("ls", backup.url))[1].split()[-4:] == ["before-it", "shop", "0/20", "uid"]
     status, text = await run("verify", backup.url, "shop")
     assert (status, "all good; objects: 5" in text) == (0, True)
     folder = tmp_path / "shop" / "uid"

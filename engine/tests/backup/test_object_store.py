@@ -39,10 +39,12 @@ async def server(tmp_path: Path) -> AsyncIterator[S3Server]:
 @pytest.mark.slow
 async def test_an_s3_server(server: S3Server, tmp_path: Path) -> None:
     await use(ObjectStore(server.url, server.secret))
+    with pytest.raises(StoreFailed, match=r"make the bucket, or correct spec.source.backup.url"):
+        await ObjectStore("s3://missing/a", server.secret, field="spec.source.backup").list_folders("shop")
     (server.secret / "AWS_SECRET_ACCESS_KEY").write_text("wrong")
     errors = set[str]()
     for _ in range(3):
-        with pytest.raises(StoreFailed, match="403") as error:
+        with pytest.raises(StoreFailed, match=r"403.*correct the keys in the Secret of spec.backup.secret") as error:
             await ObjectStore(server.url, server.secret).put("a", b"")
         errors.add(str(error.value))
     assert len(errors) == 1, "each new text would write the cluster's status"
@@ -76,3 +78,14 @@ async def test_a_store_that_does_not_answer_leaves_the_threads_to_others(
     finally:
         answered.set()
         await asyncio.gather(*asked)
+
+
+async def test_a_store_that_refuses_the_clock_is_not_blamed_on_the_keys(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def put(*given: object) -> None:
+        raise PermissionError("403 Forbidden: <?xml?>\n<Error><Code>RequestTimeTooSkewed</Code></Error>")
+
+    monkeypatch.setattr(obstore, "put", put)
+    with pytest.raises(StoreFailed, match=r"set the clock of the pod's Kubernetes node.*spec.backup.url"):
+        await ObjectStore(f"file://{tmp_path}", None).put("a", b"")

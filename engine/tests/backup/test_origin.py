@@ -6,17 +6,22 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from borealis_engine.backup import origin as origin_module
 from borealis_engine.backup.contents import Contents
 from borealis_engine.backup.object_store import ObjectInfo, ObjectStore, StoreFailed
 from borealis_engine.backup.origin import BackupOrigin
+from borealis_engine.backup.verification import Verifier
 from borealis_engine.client.errors import BlobUnavailable, ImageNotMade, LogGone
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.messages import EpochStart
+from borealis_engine.postgres.attached import Site
+from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.postgres.origin import Point
+from borealis_engine.postgres.settings import LocalSettings
 from borealis_engine.postgres.starting_image import LaterImage
 from borealis_engine.proto.backup import BLOBS, BackupImage, LogSpan, ObjectMalformed, render_log
 from borealis_engine.proto.manifest import ImagePoint, Manifest, Piece, render_manifest
@@ -58,8 +63,8 @@ async def put_log(contents: Contents, start: int, end: int) -> None:
     await contents.put_log(span, render_log(span.start, bytes(end - start), complete_at=2.0))
 
 
-def open_origin(backup: FakeBackup, point: str = "latest") -> BackupOrigin:
-    place = BackupPlace(url=backup.url, cluster="shop", master_username="app")
+def open_origin(backup: FakeBackup, point: str = "latest", *, uid: str = "") -> BackupOrigin:
+    place = BackupPlace(url=backup.url, cluster="shop", master_username="app", uid=uid)
     return BackupOrigin(Point.parse(point), place, None, own="another", zone="a")
 
 
@@ -78,7 +83,7 @@ async def test_damaged_pages_are_refused(backup: FakeBackup) -> None:
     piece = Piece(blob=digest(BLOB), offset=5, size=len(BLOB) - 5, crc=crc32c(BLOB[5:]))
     assert await image.read(piece) == BLOB[5:]
     damage(backup, digest(BLOB))
-    with pytest.raises(BlobUnavailable, match=digest(BLOB)):
+    with pytest.raises(BlobUnavailable, match=f"{digest(BLOB)} is damaged; put a good version .*spec.source.time"):
         await image.read(piece)
 
 
@@ -169,6 +174,17 @@ async def test_an_lsn_that_two_clusters_had_is_refused(backup: FakeBackup) -> No
         await open_origin(backup, f"0/{SIZE + 1:X}").find_log()
 
 
+async def test_a_uid_chooses_among_the_clusters_of_one_name(backup: FakeBackup) -> None:
+    shutil.copytree(backup.folder / "shop" / "uid", backup.folder / "shop" / "uid2")
+    for uid in ("uid", "uid2"):
+        origin = open_origin(backup, uid=uid)
+        await origin.find_log()
+        assert origin.chosen is not None
+        assert origin.chosen[0].folder == f"shop/{uid}/"
+    with pytest.raises(ImageNotMade, match=r"with uid uid3: look at spec.source.backup; borealis-storage backup ls"):
+        await open_origin(backup, uid="uid3").find_log()
+
+
 async def test_the_log_of_another_volume_is_not_mixed_in(backup: FakeBackup) -> None:
     first = EpochStart(epoch=Epoch(1), start=Lsn(0))
     await backup.contents.require_volume((first, EpochStart(epoch=Epoch(2), start=Lsn(5 * SIZE))))
@@ -214,3 +230,23 @@ async def test_a_long_backup_is_read_quickly(tmp_path: Path) -> None:
     began = time.monotonic()
     assert {each.end for each in contents.find_restorable()} == {80_000 * SIZE}
     assert time.monotonic() - began < 10
+
+
+@pytest.mark.parametrize(
+    ("major", "free", "words"),
+    [
+        (15, 1 << 40, "of PostgreSQL 17: make a DBCluster with that spec.engineVersion"),
+        (17, 1, "raise spec.instance.scratch.size"),
+    ],
+    ids=["major", "disk"],
+)
+async def test_a_restore_that_cannot_work_does_not_begin(
+    backup: FakeBackup, monkeypatch: pytest.MonkeyPatch, major: int, free: int, words: str
+) -> None:
+    monkeypatch.setattr(DiskRoom, "of", lambda data: DiskRoom(size=1 << 40, free=free))
+    local = LocalSettings(name="maker", addresses=(), port=5432, sockets="")
+    site = Site(data=backup.folder, run=backup.folder, place=local, binaries=Mock(major=major), account=None)
+    place = BackupPlace(url=backup.url, cluster="shop", master_username="app", uid="uid", verify_schedule="0 0 * * *")
+    verifier = Verifier(place, None, site)
+    await verifier.verify_if_due()
+    assert words in verifier.last.fault
