@@ -5,7 +5,7 @@ Each part creates what it needs and deletes it; the figures of all parts become 
 
 import asyncio
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -30,6 +30,7 @@ from benchmarks import (
     pages,
     reading,
     repair,
+    rpo,
     settings,
     stages,
     sustained,
@@ -45,7 +46,7 @@ from benchmarks.tpcb import BOREALIS, Say, Target
 FIRST_PORT: Final = 25390  # below the range of ports that systems use for outgoing connections
 PARTS: Final = (
     "tpcb", "copy", "gray", "repair", "stages", "cluster", "sustained", "lag", "pages", "attach", "hydrated",
-    "backup", "travel", "history", "capture",
+    "backup", "travel", "rpo", "history", "capture",
 )  # fmt: skip
 ROOMY: Final[Mapping[str, object]] = {"size": "50Gi"}
 _AGAINST_STOCK: Final = frozenset(("tpcb", "copy"))
@@ -76,6 +77,7 @@ class Size:
     pages_rounds: int  # with and without the materializer
     pages_s: float  # of one of them; long enough for an image
     backup_s: float  # with and without a backup
+    disasters: int  # after which the backup alone is left
     restore_gb: tuple[float, ...]
     attach_gb: tuple[float, ...]
     attach_history_gb: float  # of log before
@@ -90,14 +92,14 @@ class Size:
 FULL: Final = Size(
     scale=50, rounds=5, seconds=3, warm_s=10, copy_mb=1000, gray_s=4, repairs=5, repair_mb=1000, repair_s=8, kills=50,
     probes=500, lag_s=10, commits=3000, long_scale=100, long_rounds=2, long_s=60,
-    pages_rounds=3, pages_s=100, backup_s=20, restore_gb=(0.1, 1),
+    pages_rounds=3, pages_s=100, backup_s=20, restore_gb=(0.1, 1), disasters=20,
     attach_gb=(0.1, 1, 4), attach_history_gb=10, history_gb=20,
     capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8),
 )  # fmt: skip
 QUICK: Final = Size(
     scale=5, rounds=2, seconds=1, warm_s=2, copy_mb=100, gray_s=1, repairs=1, repair_mb=100, repair_s=1, kills=2,
     probes=100, lag_s=3, commits=300, long_scale=5, long_rounds=2, long_s=4, clients=(1, 16, 64),
-    pages_rounds=1, pages_s=10, backup_s=3, restore_gb=(0.1,),
+    pages_rounds=1, pages_s=10, backup_s=3, restore_gb=(0.1,), disasters=1,
     attach_gb=(0.1,), attach_history_gb=0.5, history_gb=1,
     capture_scale=10, capture_mb=(1, 10), capture_s=5, travel_gb=(0.1,),
 )  # fmt: skip
@@ -121,26 +123,14 @@ class Plan:
         if "stages" in parts:
             self.say("following commits through the agent, the members and their disks")
             found |= stages.measure(self.scratch / "stages", commits=self.size.commits)
-        if "cluster" in parts:
-            found |= self._cluster()
-        if "sustained" in parts:
-            found |= self._sustained()
-        if "lag" in parts:
-            found |= self._lag()
-        if "pages" in parts:
-            found |= self._pages()
-        if "attach" in parts:
-            found |= self._attach()
-        if "hydrated" in parts:
-            found |= self._hydrated()
-        if "backup" in parts:
-            found |= self._backup()
-        if "travel" in parts:
-            found |= self._travel()
-        if "history" in parts:
-            found |= self._history()
-        if "capture" in parts:
-            found |= self._capture()
+        alone: dict[str, Callable[[], Mapping[str, str | float]]] = {
+            "cluster": self._cluster, "sustained": self._sustained, "lag": self._lag, "pages": self._pages,
+            "attach": self._attach, "hydrated": self._hydrated, "backup": self._backup, "travel": self._travel,
+            "rpo": self._rpo, "history": self._history, "capture": self._capture,
+        }  # fmt: skip
+        for name, part in alone.items():
+            if name in parts:
+                found |= part()
         return found
 
     def _writing(self, parts: Sequence[str]) -> dict[str, str | float]:
@@ -246,6 +236,10 @@ class Plan:
                 found |= backup.measure_restore(bench, cluster, stock, store, gigabytes=gigabytes, say=self.say)
         shutil.rmtree(store)
         return found
+
+    def _rpo(self) -> dict[str, float]:
+        self.say("what the backup lacks when everything dies at once")
+        return rpo.summarise(asyncio.run(rpo.measure(rounds=self.size.disasters, say=self.say)))
 
     def _attach(self) -> dict[str, float]:
         size, bench = self.size, PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch)
