@@ -223,6 +223,27 @@ spec:
                   type: object
                   required: [url]
                   properties:
+                    snapshotSchedule:
+                      description: >-
+                        When to take a Snapshot, in the five fields of cron and in UTC, such as "0 3 * * *". The first one is
+                        taken at once. These Snapshots are kept in the object store, and hold nothing on the volume.
+                      type: string
+                      maxLength: 100
+                      pattern: "^\\S+( +\\S+){4}$"
+                    snapshotRetention:
+                      description: How many of the scheduled Snapshots are kept, whatever their age; 7 if left out.
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 100
+                    verifySchedule:
+                      description: >-
+                        When to restore the backup into a scratch PostgreSQL and check it with amcheck, in the form of
+                        snapshotSchedule. The materializer's disk needs room for a second copy of the database. Condition
+                        BackupVerified has the outcome.
+                      type: string
+                      maxLength: 100
+                      pattern: "^\\S+( +\\S+){4}$"
                     url:
                       description: >-
                         Folder of the object store: s3://bucket/folder, gs://bucket/folder or az://container/folder. Clusters
@@ -276,6 +297,8 @@ spec:
                       message: "spec.source: cannot change; make another DBCluster"
                     - rule: "!(has(self.backup) && has(self.mode) && self.mode == 'copyOnWrite')"
                       message: "spec.source.mode: a backup is always copied; leave it out"
+                    - rule: "!has(self.snapshotNamespace) || has(self.snapshot)"
+                      message: "spec.source.snapshotNamespace: only a Snapshot can be shared; name one in spec.source.snapshot"
                     - rule: "[has(self.cluster), has(self.snapshot), has(self.backup)].exists_one(given, given)"
                       message: "spec.source: must name one of cluster, snapshot and backup; leave out the others"
                     - rule: "!(has(self.lsn) && has(self.time)) && !(has(self.snapshot) && (has(self.lsn) || has(self.time)))"
@@ -286,6 +309,11 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 45
+                    snapshotNamespace:
+                      description: Namespace of the Snapshot, if it is another one. Its spec.sharedWith must name this one.
+                      type: string
+                      maxLength: 63
+                      pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                     snapshot:
                       description: Name of a Snapshot.
                       type: string
@@ -298,6 +326,11 @@ spec:
                       type: object
                       required: [url, cluster]
                       properties:
+                        uid:
+                          description: Its uid, if several clusters have had that name; borealis-storage backup ls shows it.
+                          type: string
+                          maxLength: 63
+                          pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                         url:
                           description: What spec.backup.url of that cluster was.
                           type: string
@@ -702,6 +735,40 @@ spec:
                 storageUsed:
                   description: How full the fullest storage node is, such as 41%.
                   type: string
+                backup:
+                  description: The backup in the object store; refreshed once a minute.
+                  type: object
+                  properties:
+                    latestRestorableTime:
+                      description: All commits up to this time are in the store.
+                      type: string
+                      format: date-time
+                    lagSeconds:
+                      description: How old that time was when it was read.
+                      type: integer
+                      format: int64
+                    bytes:
+                      description: Size of all its objects, Snapshots included; counted every ten minutes.
+                      type: integer
+                      format: int64
+                    lastScheduledSnapshotTime:
+                      description: When spec.backup.snapshotSchedule last made a Snapshot that reached the store.
+                      type: string
+                      format: date-time
+                    lastVerification:
+                      description: The last restore by spec.backup.verifySchedule.
+                      type: object
+                      properties:
+                        time:
+                          description: When it ended.
+                          type: string
+                          format: date-time
+                        passed:
+                          description: Whether the backup was restored, and amcheck found no damage.
+                          type: boolean
+                        fault:
+                          description: Why it failed; empty if it passed.
+                          type: string
                 earliestRestorableTime:
                   description: From this time on, the cluster can be restored from its backup. Absent without one.
                   type: string
@@ -828,7 +895,8 @@ spec:
                   description: >-
                     Ready, WriterAvailable, StorageHealthy, StorageSpace, LogTrimmed, ThreeZones, PodsRunning, ParametersApplied,
                     InstancesUpToDate, MasterUserSecretReady, Reconciled; AutoscalingActive with spec.readerAutoscaling; SnapshotsExist and ClonesExist while
-                    a deletion waits for Snapshots; ExtensionsReady with spec.extensions; BackupReady with spec.backup; StorageReplacement while a
+                    a deletion waits for Snapshots; ExtensionsReady with spec.extensions; BackupReady with spec.backup;
+                    BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
                     storage node is being replaced.
                   type: array
                   x-kubernetes-list-type: map

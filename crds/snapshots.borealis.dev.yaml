@@ -24,12 +24,14 @@ spec:
         - {name: Time, type: date, jsonPath: .status.time, priority: 1}
         - {name: Log-Bytes, type: integer, jsonPath: .status.logBytes, priority: 1}
         - {name: Restorable, type: boolean, jsonPath: .status.restorable}
+        - {name: Store, type: string, jsonPath: .status.backup.url, priority: 1}
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
       schema:
         openAPIV3Schema:
           description: >-
             A named point of a DBCluster's log. The volume keeps what leads to it, an image of the pages and log, as long as
-            the Snapshot exists. spec.source of a DBCluster restores it.
+            the Snapshot exists. With spec.backup of the DBCluster the object store keeps it too, and it outlives the cluster.
+            spec.source of a DBCluster restores it.
           type: object
           required: [spec]
           properties:
@@ -54,6 +56,24 @@ spec:
                   x-kubernetes-validations:
                     - rule: "self == oldSelf"
                       message: "spec.clusterName: cannot change; make a new Snapshot"
+                deletionPolicy:
+                  description: >-
+                    What the deletion of the DBCluster does to it. Retain: it stays, and the deletion waits unless the Snapshot is
+                    in the object store. Delete: it is deleted with the cluster.
+                  type: string
+                  enum: [Retain, Delete]
+                  default: Retain
+                sharedWith:
+                  description: >-
+                    Namespaces whose DBClusters may begin with it once it is in the object store. Each needs keys of its own
+                    for the store, in a Secret with the name in status.backup.secret.
+                  type: array
+                  maxItems: 100
+                  items:
+                    description: Name of a namespace.
+                    type: string
+                    maxLength: 63
+                    pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
             status:
               description: State of the Snapshot.
               type: object
@@ -77,6 +97,29 @@ spec:
                 engineVersion:
                   description: Major version of the engine that wrote the log.
                   type: string
+                clusterUid:
+                  description: The uid of its DBCluster. A later cluster of that name has nothing to do with it.
+                  type: string
+                backup:
+                  description: Where an object store keeps it. Absent while none does.
+                  type: object
+                  properties:
+                    url:
+                      description: Folder of the object store.
+                      type: string
+                    secret:
+                      description: The Secret with the settings of the store.
+                      type: object
+                      properties:
+                        name:
+                          description: Name of the Secret.
+                          type: string
+                    masterUsername:
+                      description: The user who owns the tables. A cluster that begins with the Snapshot needs the same.
+                      type: string
+                    only:
+                      description: Whether it has let go of the volume, as scheduled Snapshots do.
+                      type: boolean
                 logStart:
                   description: Where the log that it needs begins.
                   type: string
@@ -88,7 +131,7 @@ spec:
                   description: Whether a cluster can be made from it.
                   type: boolean
                 conditions:
-                  description: Ready.
+                  description: Ready; Stored if its DBCluster has spec.backup.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]

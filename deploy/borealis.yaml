@@ -367,6 +367,27 @@ spec:
                   type: object
                   required: [url]
                   properties:
+                    snapshotSchedule:
+                      description: >-
+                        When to take a Snapshot, in the five fields of cron and in UTC, such as "0 3 * * *". The first one is
+                        taken at once. These Snapshots are kept in the object store, and hold nothing on the volume.
+                      type: string
+                      maxLength: 100
+                      pattern: "^\\S+( +\\S+){4}$"
+                    snapshotRetention:
+                      description: How many of the scheduled Snapshots are kept, whatever their age; 7 if left out.
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 100
+                    verifySchedule:
+                      description: >-
+                        When to restore the backup into a scratch PostgreSQL and check it with amcheck, in the form of
+                        snapshotSchedule. The materializer's disk needs room for a second copy of the database. Condition
+                        BackupVerified has the outcome.
+                      type: string
+                      maxLength: 100
+                      pattern: "^\\S+( +\\S+){4}$"
                     url:
                       description: >-
                         Folder of the object store: s3://bucket/folder, gs://bucket/folder or az://container/folder. Clusters
@@ -420,6 +441,8 @@ spec:
                       message: "spec.source: cannot change; make another DBCluster"
                     - rule: "!(has(self.backup) && has(self.mode) && self.mode == 'copyOnWrite')"
                       message: "spec.source.mode: a backup is always copied; leave it out"
+                    - rule: "!has(self.snapshotNamespace) || has(self.snapshot)"
+                      message: "spec.source.snapshotNamespace: only a Snapshot can be shared; name one in spec.source.snapshot"
                     - rule: "[has(self.cluster), has(self.snapshot), has(self.backup)].exists_one(given, given)"
                       message: "spec.source: must name one of cluster, snapshot and backup; leave out the others"
                     - rule: "!(has(self.lsn) && has(self.time)) && !(has(self.snapshot) && (has(self.lsn) || has(self.time)))"
@@ -430,6 +453,11 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 45
+                    snapshotNamespace:
+                      description: Namespace of the Snapshot, if it is another one. Its spec.sharedWith must name this one.
+                      type: string
+                      maxLength: 63
+                      pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                     snapshot:
                       description: Name of a Snapshot.
                       type: string
@@ -442,6 +470,11 @@ spec:
                       type: object
                       required: [url, cluster]
                       properties:
+                        uid:
+                          description: Its uid, if several clusters have had that name; borealis-storage backup ls shows it.
+                          type: string
+                          maxLength: 63
+                          pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                         url:
                           description: What spec.backup.url of that cluster was.
                           type: string
@@ -846,6 +879,40 @@ spec:
                 storageUsed:
                   description: How full the fullest storage node is, such as 41%.
                   type: string
+                backup:
+                  description: The backup in the object store; refreshed once a minute.
+                  type: object
+                  properties:
+                    latestRestorableTime:
+                      description: All commits up to this time are in the store.
+                      type: string
+                      format: date-time
+                    lagSeconds:
+                      description: How old that time was when it was read.
+                      type: integer
+                      format: int64
+                    bytes:
+                      description: Size of all its objects, Snapshots included; counted every ten minutes.
+                      type: integer
+                      format: int64
+                    lastScheduledSnapshotTime:
+                      description: When spec.backup.snapshotSchedule last made a Snapshot that reached the store.
+                      type: string
+                      format: date-time
+                    lastVerification:
+                      description: The last restore by spec.backup.verifySchedule.
+                      type: object
+                      properties:
+                        time:
+                          description: When it ended.
+                          type: string
+                          format: date-time
+                        passed:
+                          description: Whether the backup was restored, and amcheck found no damage.
+                          type: boolean
+                        fault:
+                          description: Why it failed; empty if it passed.
+                          type: string
                 earliestRestorableTime:
                   description: From this time on, the cluster can be restored from its backup. Absent without one.
                   type: string
@@ -972,7 +1039,8 @@ spec:
                   description: >-
                     Ready, WriterAvailable, StorageHealthy, StorageSpace, LogTrimmed, ThreeZones, PodsRunning, ParametersApplied,
                     InstancesUpToDate, MasterUserSecretReady, Reconciled; AutoscalingActive with spec.readerAutoscaling; SnapshotsExist and ClonesExist while
-                    a deletion waits for Snapshots; ExtensionsReady with spec.extensions; BackupReady with spec.backup; StorageReplacement while a
+                    a deletion waits for Snapshots; ExtensionsReady with spec.extensions; BackupReady with spec.backup;
+                    BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
                     storage node is being replaced.
                   type: array
                   x-kubernetes-list-type: map
@@ -1172,12 +1240,14 @@ spec:
         - {name: Time, type: date, jsonPath: .status.time, priority: 1}
         - {name: Log-Bytes, type: integer, jsonPath: .status.logBytes, priority: 1}
         - {name: Restorable, type: boolean, jsonPath: .status.restorable}
+        - {name: Store, type: string, jsonPath: .status.backup.url, priority: 1}
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
       schema:
         openAPIV3Schema:
           description: >-
             A named point of a DBCluster's log. The volume keeps what leads to it, an image of the pages and log, as long as
-            the Snapshot exists. spec.source of a DBCluster restores it.
+            the Snapshot exists. With spec.backup of the DBCluster the object store keeps it too, and it outlives the cluster.
+            spec.source of a DBCluster restores it.
           type: object
           required: [spec]
           properties:
@@ -1202,6 +1272,24 @@ spec:
                   x-kubernetes-validations:
                     - rule: "self == oldSelf"
                       message: "spec.clusterName: cannot change; make a new Snapshot"
+                deletionPolicy:
+                  description: >-
+                    What the deletion of the DBCluster does to it. Retain: it stays, and the deletion waits unless the Snapshot is
+                    in the object store. Delete: it is deleted with the cluster.
+                  type: string
+                  enum: [Retain, Delete]
+                  default: Retain
+                sharedWith:
+                  description: >-
+                    Namespaces whose DBClusters may begin with it once it is in the object store. Each needs keys of its own
+                    for the store, in a Secret with the name in status.backup.secret.
+                  type: array
+                  maxItems: 100
+                  items:
+                    description: Name of a namespace.
+                    type: string
+                    maxLength: 63
+                    pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
             status:
               description: State of the Snapshot.
               type: object
@@ -1225,6 +1313,29 @@ spec:
                 engineVersion:
                   description: Major version of the engine that wrote the log.
                   type: string
+                clusterUid:
+                  description: The uid of its DBCluster. A later cluster of that name has nothing to do with it.
+                  type: string
+                backup:
+                  description: Where an object store keeps it. Absent while none does.
+                  type: object
+                  properties:
+                    url:
+                      description: Folder of the object store.
+                      type: string
+                    secret:
+                      description: The Secret with the settings of the store.
+                      type: object
+                      properties:
+                        name:
+                          description: Name of the Secret.
+                          type: string
+                    masterUsername:
+                      description: The user who owns the tables. A cluster that begins with the Snapshot needs the same.
+                      type: string
+                    only:
+                      description: Whether it has let go of the volume, as scheduled Snapshots do.
+                      type: boolean
                 logStart:
                   description: Where the log that it needs begins.
                   type: string
@@ -1236,7 +1347,7 @@ spec:
                   description: Whether a cluster can be made from it.
                   type: boolean
                 conditions:
-                  description: Ready.
+                  description: Ready; Stored if its DBCluster has spec.backup.
                   type: array
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys: [type]
@@ -1348,7 +1459,7 @@ rules:
     verbs: [create, delete, list, patch, watch]
   - apiGroups: [borealis.dev]
     resources: [snapshots]
-    verbs: [get, list, watch]
+    verbs: [create, delete, get, list, watch]
   - apiGroups: [borealis.dev]
     resources: [backtracks]
     verbs: [list, watch]

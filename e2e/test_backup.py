@@ -18,6 +18,13 @@ from e2e.workload import ClientPod, Ledger
 NAME = "shop"
 KEYS = {"AWS_ACCESS_KEY_ID": "backup", "AWS_SECRET_ACCESS_KEY": "only for this run"}
 URL = "s3://backups/e2e"
+KEPT = "snapshots.borealis.dev/kept"
+SNAPSHOT = {
+    "apiVersion": "borealis.dev/v1alpha1",
+    "kind": "Snapshot",
+    "metadata": {"name": "kept"},
+    "spec": {"clusterName": NAME},
+}
 SERVE = 'cd /tmp && mkdir -p s3 && exec weed mini -dir=/tmp/s3 -ip="$POD_IP" -ip.bind=0.0.0.0 -bucket=backups'
 
 
@@ -40,6 +47,7 @@ def store(cluster: Kind, published: Images) -> Iterator[dict[str, Any]]:
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "store"}, "stringData": keys}
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(secret))
     yield {"url": URL, "secret": {"name": "store"}}
+    cluster.kubectl("delete", KEPT, "--ignore-not-found")
     cluster.kubectl("delete", "pod/s3", "secret/store", "--timeout=60s", timeout=70)
 
 
@@ -56,6 +64,10 @@ def _delete(cluster: Kind, database: Database) -> None:
     wait_until("no pod is left", lambda: not database.pods(), timeout=60)
 
 
+def _wait_for(cluster: Kind, what: str, condition: str) -> None:
+    cluster.kubectl("wait", f"--for=condition={condition}", what, "--timeout=180s", timeout=190)
+
+
 def _restorable_until(database: Database) -> float:
     text = database.status().get("latestRestorableTime", "1970-01-01T00:00:00Z")
     return datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()
@@ -64,21 +76,30 @@ def _restorable_until(database: Database) -> float:
 def test_restore_from_nothing(
     scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, store: dict[str, Any]
 ) -> None:
-    """A database is deleted with all its disks. Bucket and keys alone bring back every commit."""
+    """A database is deleted with its disks. Bucket and keys alone bring back every commit; so does a Snapshot."""
     database = Database(api=quickstart.api, namespace=quickstart.namespace, name=NAME)
-    _apply(cluster, backup=store)
+    _apply(cluster, backup={**store, "verifySchedule": "0 0 1 1 *"})  # the first time is at once
     database.wait_until_whole(0, timeout=300)
     with Ledger(client=client, url=database.url(), name="backup") as ledger:
         ledger.wait_for_commits(2000, timeout=120)
     ended = time.time()
     wait_until("the backup has all", lambda: _restorable_until(database) >= ended, timeout=180)
     assert database.condition("BackupReady")["status"] == "True"
+    _wait_for(cluster, f"dbcluster/{NAME}", "BackupVerified")
+    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(SNAPSHOT))
+    _wait_for(cluster, KEPT, "Stored")
     _delete(cluster, database)
-    start = time.monotonic()
-    _apply(cluster, source={"backup": {**store, "cluster": NAME}})
-    database.wait_until_whole(0, timeout=300)
-    seconds = time.monotonic() - start
-    ledger.url = database.url()
-    ledger.audit(scenario)
-    scenario.seconds = scenario.figures["seconds_to_restore"] = round(seconds, 1)
-    _delete(cluster, database)
+    sources: dict[str, object] = {
+        "seconds_to_restore_snapshot": {"snapshot": "kept"},
+        "seconds_to_restore": {"backup": {**store, "cluster": NAME}},
+    }
+    for figure, source in sources.items():
+        start = time.monotonic()
+        _apply(cluster, source=source)
+        database.wait_until_whole(0, timeout=300)
+        seconds = time.monotonic() - start
+        ledger.url = database.url()
+        scenario.acked = 0  # both audits count the same commits
+        ledger.audit(scenario)
+        scenario.seconds = scenario.figures[figure] = round(seconds, 1)
+        _delete(cluster, database)

@@ -154,6 +154,14 @@ groups:
           summary: "The backup of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is behind"
           description: Recent commits are not in the object store; condition BackupReady says why.
           runbook_url: RUNBOOKS/BorealisBackupLate.md
+      - alert: BorealisBackupUnverified
+        expr: borealis_operator_cluster_condition{condition="BackupVerified",reason="VerificationFailed"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has failed its verification"
+          description: It could not be restored, or amcheck found damage; condition BackupVerified says which.
+          runbook_url: RUNBOOKS/BorealisBackupUnverified.md
       - alert: BorealisMemberLost
         expr: max by (namespace, pod) (borealis_storage_state{state=~"disk-lost|failed"}) == 1
         for: 5m

@@ -8,7 +8,7 @@
   verbs: [create, delete, list, patch, watch]
 - apiGroups: [borealis.dev]
   resources: [snapshots]
-  verbs: [get, list, watch]
+  verbs: [create, delete, get, list, watch]
 - apiGroups: [borealis.dev]
   resources: [backtracks]
   verbs: [list, watch]

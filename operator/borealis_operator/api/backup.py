@@ -1,16 +1,19 @@
 """`spec.backup` and `spec.source.backup`: a folder of an object store that has backups of clusters."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.names import ENV_BACKUP
+from borealis_engine.contract.schedule import last_due
 
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import OBJECT_NAME, Raw, number, section, text
 
 DEFAULT_RETENTION: Final = 7  # days
 MAX_RETENTION: Final = 35
+DEFAULT_SNAPSHOTS: Final = 7
+MAX_SNAPSHOTS: Final = 100  # the volume's configuration names each
 URL: Final = r"((s3|gs|az)://|file:///)[^/\s?#][^\s?#]*"
 URL_REMEDY: Final = "use a form such as s3://bucket/folder, gs://bucket/folder or az://container/folder"
 STORE: Final = "backup"  # name of the volume with the Secret in a pod
@@ -23,6 +26,16 @@ class Backup:
     url: str
     secret: str = ""  # name of a Secret with settings of the store; empty: the pod's own identity counts
     retention_days: int = 0  # 0 for a backup that is only read
+    verify_schedule: str = ""  # as for cron; empty: it is never verified
+    uid: str = ""  # of the cluster whose backup is read; empty: any cluster that had the name
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SnapshotSchedule:
+    """When the operator takes Snapshots, and how many of them it keeps."""
+
+    cron: str
+    retention: int
 
 
 def parse_backup(spec: Raw) -> Backup | None:
@@ -35,10 +48,33 @@ def parse_backup(spec: Raw) -> Backup | None:
         low=1,
         high=MAX_RETENTION,
     )
-    return None if spec.get("backup") is None else parse_place(spec, "spec.backup", retention_days=retention)
+    if spec.get("backup") is None:
+        return None
+    place = parse_place(spec, "spec.backup")
+    return replace(place, retention_days=retention, verify_schedule=_parse_schedule(spec, "verifySchedule"))
 
 
-def parse_place(parent: Raw, field: str, *, retention_days: int = 0) -> Backup:
+def parse_snapshot_schedule(spec: Raw) -> SnapshotSchedule | None:
+    """Return the schedule of Snapshots; None if there is none. ConfigInvalid names a wrong field."""
+    given, field = section(spec, "backup"), "spec.backup.snapshotRetention"
+    retention = number(given, "snapshotRetention", field, default=DEFAULT_SNAPSHOTS, low=1, high=MAX_SNAPSHOTS)
+    cron = _parse_schedule(spec, "snapshotSchedule")
+    return SnapshotSchedule(cron=cron, retention=retention) if cron else None
+
+
+def _parse_schedule(spec: Raw, key: str) -> str:
+    field = f"spec.backup.{key}"
+    cron = text(section(spec, "backup"), key, field)
+    try:
+        if cron:
+            last_due(cron, now=0.0)
+    except ValueError as error:
+        remedy = "give minute, hour, day, month and weekday in UTC, such as '0 3 * * *'"
+        raise ConfigInvalid(field, f"{cron!r} is no schedule: {error}", remedy) from error
+    return cron
+
+
+def parse_place(parent: Raw, field: str) -> Backup:
     """Parse section `backup` of `parent`; `field` is its name in a ConfigInvalid."""
     given = section(parent, "backup")
     url = text(given, "url", f"{field}.url", pattern=URL, remedy=URL_REMEDY)
@@ -46,7 +82,7 @@ def parse_place(parent: Raw, field: str, *, retention_days: int = 0) -> Backup:
         raise ConfigInvalid(f"{field}.url", "is missing", URL_REMEDY)
     remedy = "use the name of a Secret in the namespace of the DBCluster"
     secret = text(section(given, "secret"), "name", f"{field}.secret.name", pattern=OBJECT_NAME, remedy=remedy)
-    return Backup(url=url, secret=secret, retention_days=retention_days)
+    return Backup(url=url, secret=secret)
 
 
 def read_backup(pod: Raw) -> Backup | None:
@@ -59,4 +95,6 @@ def read_backup(pod: Raw) -> Backup | None:
     known = BackupPlace.from_json(place)
     volume: Raw = next((each for each in spec.get("volumes") or () if each.get("name") == STORE), {})
     secret = str(section(volume, "secret").get("secretName") or "")
-    return Backup(url=known.url, secret=secret, retention_days=known.retention_days)
+    return Backup(
+        url=known.url, secret=secret, retention_days=known.retention_days, verify_schedule=known.verify_schedule
+    )

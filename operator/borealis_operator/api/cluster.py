@@ -13,7 +13,7 @@ from borealis_engine.contract.names import REPLICATION, SUPERUSER
 from borealis_engine.contract.volume import MEMBERS, PAGE_COPIES
 
 from borealis_operator.api.autoscaling import MAX_READERS, Autoscaling, parse_autoscaling
-from borealis_operator.api.backup import Backup, parse_backup
+from borealis_operator.api.backup import Backup, SnapshotSchedule, parse_backup, parse_snapshot_schedule
 from borealis_operator.api.catalogue import ENGINES, Catalogue
 from borealis_operator.api.classes import CLASS_NAME
 from borealis_operator.api.clients import Peer, parse_clients
@@ -96,6 +96,7 @@ class ClusterSpec:
     clients: tuple[Peer, ...] | None = None  # that may connect; None: all
     extensions: Extensions = field(default_factory=dict)  # by database; "" for the first one
     backup: Backup | None = None  # that is made of the cluster
+    snapshot_schedule: SnapshotSchedule | None = None
     window_s: float = 0.0  # how far back a backtrack is to reach
     source: Source | None = None  # what the cluster begins with; None: an empty database
     origin: Origin | None = None  # the source as it was found; None also once the cluster has a volume
@@ -210,6 +211,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         clients=parse_clients(spec),
         extensions=parse_extensions(spec),
         backup=parse_backup(spec),
+        snapshot_schedule=parse_snapshot_schedule(spec),
         window_s=3600.0 * number(spec, "backtrackWindow", WINDOW, default=0, low=0, high=MAX_WINDOW),
         source=parse_source(spec, created=created),
     )

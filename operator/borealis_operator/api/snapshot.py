@@ -1,8 +1,11 @@
-"""Parse a Snapshot: a named point of a cluster's log that the volume keeps."""
+"""Parse a Snapshot: a named point of a cluster's log that the volume or the backup keeps."""
 
+import re
 from dataclasses import dataclass
 
+from borealis_operator.api.backup import Backup
 from borealis_operator.api.fields import Raw, section, text, timestamp
+from borealis_operator.api.names import LABEL_SCHEDULED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -18,19 +21,47 @@ class Snapshot:
     version: str = ""  # resourceVersion
     created: float = 0.0  # seconds since 1970
     deleting: bool = False
+    retained: bool = True  # False: it is deleted with its cluster
+    shared_with: tuple[str, ...] = ()  # namespaces
+    scheduled: float = 0.0  # when a schedule made it, in seconds since 1970; 0 if it belongs to none
+
+    @property
+    def cluster_uid(self) -> str:
+        """The uid of its cluster; empty before it has a position, and if an older release took it."""
+        return str(self.status.get("clusterUid") or "")
+
+    @property
+    def backup(self) -> Backup | None:
+        """The backup that keeps it; None if none does."""
+        told = section(self.status, "backup")
+        secret = str(section(told, "secret").get("name") or "")
+        return Backup(url=str(told["url"]), secret=secret, uid=self.cluster_uid) if told.get("url") else None
+
+    @property
+    def released(self) -> bool:
+        """Whether it has let go of the volume. That is for good: the log may be gone."""
+        return bool(section(self.status, "backup").get("only"))
+
+    def belongs_to(self, uid: str) -> bool:
+        """Return whether it is of the cluster with this uid, and not of an earlier one of that name."""
+        return self.cluster_uid in ("", uid)
 
 
 def parse_snapshot(raw: Raw) -> Snapshot:
     """Parse a live Snapshot; ConfigInvalid if it does not name its cluster as text."""
-    meta = section(raw, "metadata")
+    meta, spec = section(raw, "metadata"), section(raw, "spec")
+    scheduled, shared = str(section(meta, "labels").get(LABEL_SCHEDULED, "")), spec.get("sharedWith")
     return Snapshot(
         namespace=meta["namespace"],
         name=meta["name"],
-        cluster=text(section(raw, "spec"), "clusterName", "spec.clusterName"),
+        cluster=text(spec, "clusterName", "spec.clusterName"),
         status=section(raw, "status"),
         uid=str(meta.get("uid", "")),
         generation=int(meta.get("generation", 1)),
         version=str(meta.get("resourceVersion", "")),
         created=timestamp(meta.get("creationTimestamp")),
         deleting=bool(meta.get("deletionTimestamp")),
+        retained=spec.get("deletionPolicy") != "Delete",
+        shared_with=tuple(shared) if isinstance(shared, list) else (),
+        scheduled=float(scheduled) if re.fullmatch("[0-9]{1,10}", scheduled) else 0.0,
     )

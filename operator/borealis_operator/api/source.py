@@ -1,7 +1,7 @@
 """Parse `spec.source`: the DBCluster, Snapshot or backup whose content a new cluster begins with."""
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -15,10 +15,11 @@ LSN: Final = re.compile(r"[0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8}")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Source:
-    """What the user named: a cluster or a Snapshot in the same namespace, or the backup of a cluster."""
+    """What the user named: a cluster in the same namespace, a Snapshot, or the backup of a cluster."""
 
     cluster: str  # empty if a Snapshot is named
     snapshot: str = ""
+    namespace: str = ""  # of the Snapshot; empty: that of the new cluster
     backup: Backup | None = None  # of `cluster`, which need not exist any more
     point: str = LATEST  # or an LSN or time of the cluster's
     time: datetime | None = None  # if the point is one
@@ -42,7 +43,7 @@ def parse_source(spec: Raw, *, created: float = 0.0) -> Source | None:
     remedy = "use the name of one in the namespace of the DBCluster"
     cluster = text(given, "cluster", "spec.source.cluster", pattern=OBJECT_NAME, remedy=remedy)
     snapshot = text(given, "snapshot", "spec.source.snapshot", pattern=OBJECT_NAME, remedy=remedy)
-    backup = None if given.get("backup") is None else parse_place(given, "spec.source.backup")
+    backup = None if given.get("backup") is None else _parse_backup(given)
     lsn, time = parse_lsn_field(given, "spec.source.lsn"), parse_time_field(given, "spec.source.time", now=created)
     if [bool(cluster), bool(snapshot), bool(backup)].count(True) != 1:
         raise ConfigInvalid("spec.source", "names not exactly one source", "give one of cluster, snapshot and backup")
@@ -53,8 +54,28 @@ def parse_source(spec: Raw, *, created: float = 0.0) -> Source | None:
     cluster = _parse_name(given) if backup else cluster
     point = time.isoformat().replace("+00:00", "Z") if time else lsn or LATEST
     return Source(
-        cluster=cluster, snapshot=snapshot, backup=backup, point=point, time=time, copy_on_write=mode == "copyOnWrite"
+        cluster=cluster,
+        snapshot=snapshot,
+        namespace=_parse_namespace(given),
+        backup=backup,
+        point=point,
+        time=time,
+        copy_on_write=mode == "copyOnWrite",
     )
+
+
+def _parse_backup(given: Raw) -> Backup:
+    field, remedy = "spec.source.backup", "use a UID that borealis-storage backup ls shows"
+    uid = text(section(given, "backup"), "uid", f"{field}.uid", pattern=OBJECT_NAME, remedy=remedy)
+    return replace(parse_place(given, field), uid=uid)
+
+
+def _parse_namespace(given: Raw) -> str:
+    field = "spec.source.snapshotNamespace"
+    namespace = text(given, "snapshotNamespace", field, pattern=OBJECT_NAME, remedy="use the name of a namespace")
+    if namespace and not given.get("snapshot"):
+        raise ConfigInvalid(field, "only a Snapshot can be shared", "name one in spec.source.snapshot")
+    return namespace
 
 
 def _parse_name(given: Raw) -> str:

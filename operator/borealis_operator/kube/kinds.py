@@ -38,7 +38,7 @@ def _own(kind: str, plural: str, *verbs: str) -> Kind:
 _KINDS = (
     _own("DBCluster", "dbclusters", "get", "list", "patch", "watch"),
     _own("DBInstance", "dbinstances", "create", "delete", "list", "patch", "watch"),
-    _own("Snapshot", "snapshots", "get", "list", "watch"),
+    _own("Snapshot", "snapshots", "create", "delete", "get", "list", "watch"),
     _own("Backtrack", "backtracks", "list", "watch"),
     Kind(kind="Pod", plural="pods", verbs=("create", "delete", "list", "patch", "watch")),
     Kind(kind="PersistentVolumeClaim", plural="persistentvolumeclaims", verbs=("create", "delete", "list", "patch")),

@@ -74,7 +74,7 @@ async def observe_cluster(
         stripped=stripped,
         objects=objects,
         user_secrets=user_secrets,
-        snapshots=read_snapshots(snapshots, cluster.name),
+        snapshots=read_snapshots(snapshots, cluster.name, cluster.uid),
         backtracks=tuple(each for each in map(parse_backtrack, backtracks) if each.cluster == cluster.name),
         clones=read_clones(clusters),
         source_volume=await find_source_volume(kube, cluster, volume),

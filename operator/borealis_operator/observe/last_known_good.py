@@ -85,7 +85,12 @@ def _backup_values(objects: Objects, pods: Sequence[Pod]) -> Iterator[tuple[str,
     """Yield the backup as a materializer makes it."""
     made = (read_backup(objects.get(("Pod", pod.name)) or {}) for pod in pods if pod.component == MATERIALIZER)
     backup = next(filter(None, made), None)
-    for field in ("spec.backup.url", "spec.backup.secret.name", "spec.backupRetentionPeriod"):
+    for field in (
+        "spec.backup.url",
+        "spec.backup.secret.name",
+        "spec.backup.verifySchedule",
+        "spec.backupRetentionPeriod",
+    ):
         yield field, "backup", backup
 
 

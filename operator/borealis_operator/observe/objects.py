@@ -85,10 +85,10 @@ def read_instances(raw: Iterable[Object], cluster: str) -> tuple[tuple[Instance,
     return tuple(instances), tuple(faults)
 
 
-def read_snapshots(raw: Iterable[Object], cluster: str) -> tuple[Snapshot, ...]:
-    """Return the Snapshots of a cluster, by name."""
+def read_snapshots(raw: Iterable[Object], cluster: str, uid: str) -> tuple[Snapshot, ...]:
+    """Return the Snapshots of a cluster, by name. Those of an earlier cluster of its name are not among them."""
     own = [parse_snapshot(s) for s in raw if section(s, "spec").get("clusterName") == cluster]
-    return tuple(sorted(own, key=lambda s: s.name))
+    return tuple(sorted((s for s in own if s.belongs_to(uid)), key=lambda s: s.name))
 
 
 def read_volume(raw: Object | None) -> Volume | None:

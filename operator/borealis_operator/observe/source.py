@@ -12,7 +12,7 @@ from borealis_operator.api.cluster import DEFAULT_MASTER, Cluster
 from borealis_operator.api.errors import ConfigInvalid, NotFound, SourceMissing
 from borealis_operator.api.fields import Object, Raw, section, timestamp
 from borealis_operator.api.names import tls_name, volume_name
-from borealis_operator.api.snapshot import parse_snapshot
+from borealis_operator.api.snapshot import Snapshot, parse_snapshot
 from borealis_operator.api.source import Origin, Source
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.objects import read_volume
@@ -29,20 +29,19 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
         return cluster
     if source.backup is not None:
         return await _with_backup(kube, cluster, source, source.backup)
-    name, point = await _find_point(kube, cluster, source)
+    name, point = source.cluster, source.point
+    if source.snapshot:
+        snapshot = await _find_snapshot(kube, cluster, source)
+        if not await _reads_volume(kube, cluster, snapshot):
+            return await _with_stored(kube, cluster, snapshot, asked, catalogue)
+        name, point = snapshot.cluster, str(snapshot.status["lsn"])
     if name == cluster.name:
         raise ConfigInvalid("spec.source.cluster", "is this cluster itself", "name another one")
     live = await _find(kube, "DBCluster", cluster, name, "spec.source.cluster")
     version = str(section(live, "status").get("engineVersion") or "")
     if not section(live, "status").get("epoch") or not version:
         raise SourceMissing(f"spec.source: DBCluster {name!r} has no database yet; this one begins once it has")
-    if asked.get("engineVersion") not in (None, version):
-        raise ConfigInvalid("spec.engineVersion", f"the source runs {version}", "leave it out")
-    user = section(live, "spec").get("masterUsername", DEFAULT_MASTER)
-    if cluster.spec.master_username != user:
-        raise ConfigInvalid(
-            "spec.masterUsername", f"all tables belong to the source's user {user!r}", f"set it to {user}"
-        )
+    _require_same(cluster, asked, version=version, user=section(live, "spec").get("masterUsername", DEFAULT_MASTER))
     created = live["metadata"]["creationTimestamp"]
     if source.time and source.time.timestamp() < timestamp(created):
         raise ConfigInvalid("spec.source.time", f"the source was created at {created}", "name a later time")
@@ -71,17 +70,68 @@ async def _with_backup(kube: Kube, cluster: Cluster, source: Source, backup: Bac
     return replace(cluster, spec=replace(cluster.spec, origin=origin))
 
 
-async def _find_point(kube: Kube, cluster: Cluster, source: Source) -> tuple[str, str]:
-    """Return the name of the source's cluster, and the point."""
-    if not source.snapshot:
-        return source.cluster, source.point
-    snapshot = parse_snapshot(await _find(kube, "Snapshot", cluster, source.snapshot, "spec.source.snapshot"))
+async def _with_stored(kube: Kube, cluster: Cluster, snapshot: Snapshot, asked: Raw, catalogue: Catalogue) -> Cluster:
+    """Return the cluster with a Snapshot in an object store as its origin. No Secret leaves its namespace."""
+    backup, version = snapshot.backup, str(snapshot.status.get("engineVersion") or "")
+    if backup is None:
+        raise SourceMissing(
+            f"spec.source.snapshot: {snapshot.name!r} can be read only from an object store, and is in none; "
+            "wait for its condition Stored, which needs spec.backup in its DBCluster, or name another"
+        )
+    _require_same(cluster, asked, version=version, user=str(section(snapshot.status, "backup").get("masterUsername")))
+    if backup.secret:
+        await _find(kube, "Secret", cluster, backup.secret, f"spec.source.snapshot needs the keys of {backup.url}")
+    origin = Origin(cluster=snapshot.cluster, point=str(snapshot.status["lsn"]), backup=backup)
+    spec = replace(cluster.spec, origin=origin, engine_version=version, image=catalogue.image(version))
+    return replace(cluster, spec=spec)
+
+
+def _require_same(cluster: Cluster, asked: Raw, *, version: str, user: str) -> None:
+    """Raise ConfigInvalid unless the cluster can have the engine version and the master user of its source."""
+    if asked.get("engineVersion") not in (None, version):
+        raise ConfigInvalid("spec.engineVersion", f"the source runs {version}", "leave it out")
+    if cluster.spec.master_username != user:
+        raise ConfigInvalid(
+            "spec.masterUsername", f"all tables belong to the source's user {user!r}", f"set it to {user}"
+        )
+
+
+async def _find_snapshot(kube: Kube, cluster: Cluster, source: Source) -> Snapshot:
+    """Return the Snapshot that the source names, once it is available."""
+    if source.namespace in ("", cluster.key.namespace):
+        snapshot = parse_snapshot(await _find(kube, "Snapshot", cluster, source.snapshot, "spec.source.snapshot"))
+    else:
+        snapshot = await _find_shared(kube, source, cluster.key.namespace)
     if snapshot.status.get("status") != "available":
         raise SourceMissing(
             f"spec.source.snapshot: {source.snapshot!r} is {snapshot.status.get('status') or 'new'}; "
             "this cluster begins once it is available"
         )
-    return snapshot.cluster, str(snapshot.status["lsn"])
+    return snapshot
+
+
+async def _find_shared(kube: Kube, source: Source, namespace: str) -> Snapshot:
+    """Return a Snapshot that is shared with `namespace`. The error does not reveal whether any other one exists."""
+    with contextlib.suppress(NotFound):
+        snapshot = parse_snapshot(await kube.get("Snapshot", source.namespace, source.snapshot))
+        if namespace in snapshot.shared_with:
+            return snapshot
+    raise SourceMissing(
+        f"spec.source.snapshotNamespace: {source.namespace!r} shares no Snapshot {source.snapshot!r} with this "
+        f"namespace; have its owner add {namespace!r} to spec.sharedWith"
+    )
+
+
+async def _reads_volume(kube: Kube, cluster: Cluster, snapshot: Snapshot) -> bool:
+    """Return whether the cluster gets a Snapshot from the volume, which is faster than from the store."""
+    if snapshot.scheduled or snapshot.released or snapshot.namespace != cluster.key.namespace:
+        return False
+    try:
+        metadata = (await kube.get("DBCluster", snapshot.namespace, snapshot.cluster))["metadata"]
+    except NotFound:
+        return False
+    waits = snapshot.backup is None or bool(section(cluster.status.raw, "source"))  # a deletion, for either of them
+    return snapshot.belongs_to(metadata["uid"]) and (waits or not metadata.get("deletionTimestamp"))
 
 
 async def _find(kube: Kube, kind: str, cluster: Cluster, name: str, field: str) -> Object:

@@ -9,13 +9,14 @@ from borealis_operator.api.clone import read_clones
 from borealis_operator.api.cluster import ClusterKey, ClusterReference, read_reference
 from borealis_operator.api.errors import NotFound
 from borealis_operator.api.fields import Object, section
+from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.execute.executor import Executor
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.cluster import list_objects
 from borealis_operator.observe.objects import read_node, read_snapshots
 from borealis_operator.observe.port import Agents
 from borealis_operator.plan.actions import Action, Patch
-from borealis_operator.plan.cluster.deletion import begin_removal, holding_clones, holding_snapshots
+from borealis_operator.plan.cluster.deletion import begin_removal, delete_snapshots, holding_clones, holding_snapshots
 from borealis_operator.plan.cluster.removal import plan_removal, report_removal
 
 
@@ -36,13 +37,15 @@ class Remover:
             read_clones(await self.kube.list("DBCluster", key.namespace)), key.name, section(live, "status")
         ):
             return True
-        snapshots = read_snapshots(await self.kube.list("Snapshot", key.namespace), key.name)
+        snapshots = await self._list_snapshots(key, live)
         return bool(holding_snapshots(snapshots, section(live, "status")))
 
     async def once(self, key: ClusterKey) -> bool:
         """Delete what is due; return whether no pod, claim or DBInstance is left. KubeError passes through."""
         live = await self._begin(key)
         await self.agents.forget(key)
+        if live is not None:
+            await self._execute(key, live, [*delete_snapshots(await self._list_snapshots(key, live))])
         instances = [
             i
             for i in await self.kube.list("DBInstance", key.namespace)
@@ -77,6 +80,9 @@ class Remover:
         except NotFound:
             return None
         return {**live, "status": {**status, **begun}}
+
+    async def _list_snapshots(self, key: ClusterKey, live: Object) -> Sequence[Snapshot]:
+        return read_snapshots(await self.kube.list("Snapshot", key.namespace), key.name, live["metadata"]["uid"])
 
     async def _read(self, key: ClusterKey) -> Object | None:
         try:

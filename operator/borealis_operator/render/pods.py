@@ -136,7 +136,9 @@ def render_instance_pod(
 
 def _let_restore(pod: Object, cluster: Cluster, origin: Origin, backup: Backup) -> None:
     """Let an instance read the backup with whose content its own volume is to begin."""
-    place = BackupPlace(url=backup.url, cluster=origin.cluster, master_username=cluster.spec.master_username)
+    place = BackupPlace(
+        url=backup.url, cluster=origin.cluster, uid=backup.uid, master_username=cluster.spec.master_username
+    )
     env = {names.ENV_SOURCE_POINT: origin.point, names.ENV_SOURCE_BACKUP: place.to_json()}
     _open_store(pod, env, backup)
 
@@ -191,6 +193,7 @@ def render_materializer_pod(
             cluster=cluster.name,
             master_username=cluster.spec.master_username,
             retention_days=backup.retention_days,
+            verify_schedule=backup.verify_schedule,
         )
         _open_store(pod, {names.ENV_BACKUP: place.to_json()}, backup)
     return pod

@@ -5,13 +5,14 @@ from typing import Any, Final
 
 from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.conditions import Condition
-from borealis_operator.plan.instances.backup import PENDING, READY
+from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, VERIFIED
 
 GOOD: Final[Mapping[str, str]] = {
     "PodsRunning": "True",
     "StorageSpace": "True",
     "LogTrimmed": "True",
     READY: "True",
+    VERIFIED: "True",
     "CertificateAuthority": "True",
     "SnapshotsExist": "False",
     "ClonesExist": "False",
@@ -21,8 +22,9 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     "StorageSpace": "StorageSpaceEnough",
     "LogTrimmed": "LogTrimmed",
     READY: READY,
+    VERIFIED: VERIFIED,
 }
-NO_NEWS: Final = (PENDING,)  # reasons for which a condition is not good yet, and need not be announced
+NO_NEWS: Final = (PENDING, UNVERIFIED)  # reasons for which a condition is not good yet, and need not be announced
 
 
 def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condition]) -> Iterator[Announce]:

@@ -10,6 +10,7 @@ from typing import Final
 from borealis_operator.api.clone import Clone
 from borealis_operator.api.fields import Raw
 from borealis_operator.api.snapshot import Snapshot
+from borealis_operator.plan.actions import Delete
 from borealis_operator.plan.cluster.phase import DELETING
 from borealis_operator.plan.cluster.snapshots import AVAILABLE
 from borealis_operator.plan.conditions import Condition, condition
@@ -29,12 +30,13 @@ def holding_snapshots(snapshots: Sequence[Snapshot], status: Raw) -> tuple[str, 
     """Return the names of the Snapshots for which the deletion of their cluster waits; none once a removal has begun.
 
     A Snapshot that is not taken yet holds a cluster only if the cluster ever had a writer: else there is nothing to
-    take.
+    take. One that is in the backup, or goes with its cluster, holds nothing.
     """
     if removal_begun(status):
         return ()
     written = bool(status.get("epoch"))
-    held = (s for s in snapshots if not s.deleting and (written or s.status.get("status") == AVAILABLE))
+    needy = (s for s in snapshots if s.retained and s.backup is None)
+    held = (s for s in needy if not s.deleting and (written or s.status.get("status") == AVAILABLE))
     return tuple(sorted(s.name for s in held))
 
 
@@ -68,6 +70,11 @@ def deletion_conditions(facts: Facts) -> Iterator[Condition]:
         + (f" (and {more} more)" if more > 0 else "")
     )
     yield condition(WAITS, True, WAITS, message)
+
+
+def delete_snapshots(snapshots: Sequence[Snapshot]) -> Iterator[Delete]:
+    """Delete the Snapshots that go with their cluster, once its removal has begun."""
+    yield from (Delete(kind="Snapshot", name=s.name, uid=s.uid) for s in snapshots if not s.retained and not s.deleting)
 
 
 def begin_removal(status: Raw) -> dict[str, object]:

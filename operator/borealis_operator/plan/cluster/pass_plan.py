@@ -16,7 +16,9 @@ from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.condition_events import condition_events
 from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, FAILING_OVER, begin_failover, failover_events
+from borealis_operator.plan.cluster.snapshot_schedule import schedule_steps
 from borealis_operator.plan.cluster.status import render_status, status_patch
+from borealis_operator.plan.cluster.stored_snapshots import stored_snapshot_steps
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.failover import Promote
@@ -54,6 +56,7 @@ def plan_pass(a: Assessment) -> PassPlan:
         *client_tls_steps(a.access),
         *guest_steps(a.facts),
         *autoscaler_steps(a.facts),
+        *schedule_steps(a.facts, a.instances.backup),
     )
     return PassPlan(actions=actions, delay=_decide_delay(a, acted=bool(actions or [*database_steps(a.access)])))
 
@@ -73,6 +76,7 @@ def plan_report(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action
         *condition_events(cluster.status.conditions, status["conditions"]),
         *([Patch(kind="DBCluster", name=cluster.name, body={"status": patch}, status=True)] if patch else []),
         *instance_statuses(a.instances),
+        *stored_snapshot_steps(a.facts, a.instances.backup),
         *push_settings(a.facts, a.instances.settings),
         *database_steps(a.access),
         *backtrack_steps(a.facts),

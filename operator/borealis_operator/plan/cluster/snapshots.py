@@ -58,7 +58,7 @@ class Unpinned:
 
 
 def due_snapshots(snapshots: Sequence[Snapshot]) -> tuple[Snapshot, ...]:
-    """Return the Snapshots that wait to be taken. One that is taken or has failed never changes."""
+    """Return the Snapshots that wait to be taken. The position of any other one never changes."""
     return tuple(s for s in snapshots if s.status.get("status") not in (AVAILABLE, FAILED) and not s.deleting)
 
 
@@ -95,7 +95,7 @@ def snapshot_steps(facts: Facts, writer: InstanceStatus | None, storage: Sequenc
     for snapshot in due_snapshots(facts.snapshots):
         judged = _judge(snapshot, facts, storage)
         found = decide_position(writer, storage) if isinstance(judged, Passed) else judged
-        yield from _write(snapshot, _render(snapshot, found, facts))
+        yield from write_snapshot_status(snapshot, _render(snapshot, found, facts))
 
 
 def lacks_pins(facts: Facts) -> bool:
@@ -125,10 +125,10 @@ def orphan_steps(snapshot: Snapshot, *, removed: bool, now: float) -> Iterator[P
     phase, reason = (FAILED, "ClusterDeleted") if removed else (CREATING, "ClusterMissing")
     missing = f"there is no DBCluster {snapshot.cluster!r} in this namespace; it is taken once there is one"
     message = f"DBCluster {snapshot.cluster!r} is being deleted; delete the Snapshot" if removed else missing
-    yield from _write(snapshot, _conditions(snapshot, phase, reason, message, now=rfc3339(now)))
+    yield from write_snapshot_status(snapshot, _conditions(snapshot, phase, reason, message, now=rfc3339(now)))
 
 
-def _write(snapshot: Snapshot, status: SnapshotStatus) -> Iterator[Patch]:
+def write_snapshot_status(snapshot: Snapshot, status: SnapshotStatus) -> Iterator[Patch]:
     """Write a status that differs from the live one, unless another client wrote since it was read.
 
     The write is optional: if it failed the pass, each failure would turn the status of the cluster to and fro.
@@ -147,6 +147,7 @@ def _render(snapshot: Snapshot, found: Position | Kept | Unpinned, facts: Facts)
                 **_conditions(snapshot, CREATING, "Pinning", _await_members(found.lsn), now=now),
                 "lsn": format_lsn(found.lsn),
                 "epoch": found.epoch,
+                "clusterUid": facts.cluster.uid,
                 "time": now,
                 "engineVersion": facts.cluster.spec.engine_version,
             }

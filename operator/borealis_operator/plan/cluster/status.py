@@ -17,7 +17,14 @@ from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, FAILING_OV
 from borealis_operator.plan.cluster.running import pods_condition
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.instances.backup import EARLIEST, LATEST, READY, render_restorable_times
+from borealis_operator.plan.instances.backup import (
+    EARLIEST,
+    LATEST,
+    READY,
+    VERIFIED,
+    render_backup_status,
+    render_restorable_times,
+)
 from borealis_operator.plan.instances.report import WRITER_AVAILABLE, instance_conditions
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
@@ -38,6 +45,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "StorageSpace",
     "LogTrimmed",
     READY,
+    VERIFIED,
     "CertificateAuthority",
     "AutoscalingActive",
     "StorageReplacement",
@@ -71,6 +79,7 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         "durableLsn": _render_durable(facts),
         "lsnTime": rfc3339(facts.now),
         "volume": render_volume_status(facts, a.storage.pages),
+        "backup": render_backup_status(facts, a.instances.backup),
         **render_restorable_times(a.instances.backup),
         "source": render_source_status(facts),
         "clones": [clone.name for clone in facts.own_clones] or None,
@@ -130,7 +139,7 @@ def status_patch(
 
     Without `refresh` these alone are never written: while a deletion waits, the events of such writes pile up.
     """
-    moving = [key for key in ("durableLsn", "volume", EARLIEST, LATEST) if key in before]
+    moving = [key for key in ("durableLsn", "volume", "backup", EARLIEST, LATEST) if key in before]
     changed = {k: v for k, v in after.items() if before.get(k) != v}
     settled = changed.keys() - {*moving, "lsnTime"}
     stale = changed.keys() & set(moving) and now - timestamp(before.get("lsnTime")) >= MOVING_EVERY_S

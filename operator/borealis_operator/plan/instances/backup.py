@@ -10,7 +10,7 @@ from typing import Final
 from borealis_engine.contract.status import BackupStatus
 
 from borealis_operator.api.backup import Backup, read_backup
-from borealis_operator.api.fields import timestamp
+from borealis_operator.api.fields import section, timestamp
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.pages import KeptPages
@@ -19,6 +19,8 @@ from borealis_operator.render.objects import rfc3339
 
 READY: Final = "BackupReady"
 PENDING: Final = "BackupPending"
+VERIFIED: Final = "BackupVerified"
+UNVERIFIED: Final = "VerificationPending"
 EARLIEST, LATEST = "earliestRestorableTime", "latestRestorableTime"  # in the status
 MINUTE_S: Final = 60
 LATE_S: Final = 300.0
@@ -32,9 +34,15 @@ def judge_backup(facts: Facts) -> BackupStatus | None:
     made = [(read_backup(facts.live("Pod", pod.name) or {}), pod.instance_status) for pod in facts.materializer_pods]
     told = [status.backup for backup, status in made if _is_at(backup, asked) and status and status.backup]
     reached = max(told, key=lambda each: each.latest, default=BackupStatus())
-    if reached.latest or any(backup and not _is_at(backup, asked) for backup, _ in made):
-        return reached  # what the status says is of another place, or older
+    if any(backup and not _is_at(backup, asked) for backup, _ in made):
+        return reached  # what the status says is of another place
     before = facts.cluster.status.raw
+    known, verified = section(before, "backup"), section(before, "backup", "lastVerification")
+    reached = replace(reached, size=reached.size or known.get("bytes", 0))
+    if not reached.verified_at:
+        reached = replace(reached, verified_at=timestamp(verified.get("time")), fault=verified.get("fault", ""))
+    if reached.latest:
+        return reached
     return replace(reached, earliest=timestamp(before.get(EARLIEST)), latest=timestamp(before.get(LATEST)))
 
 
@@ -48,6 +56,45 @@ def render_restorable_times(reached: BackupStatus | None) -> Mapping[str, str | 
     latest = reached.latest // MINUTE_S * MINUTE_S if reached else 0.0
     known = 0 < earliest <= latest
     return {EARLIEST: rfc3339(earliest) if known else None, LATEST: rfc3339(latest) if known else None}
+
+
+def last_scheduled(facts: Facts) -> float:
+    """Return when the schedule last made a Snapshot that reached the store, which may be deleted by now; or 0."""
+    told = timestamp(section(facts.cluster.status.raw, "backup").get("lastScheduledSnapshotTime"))
+    return max([told, *(snapshot.scheduled for snapshot in facts.snapshots if snapshot.backup)])
+
+
+def render_backup_status(facts: Facts, reached: BackupStatus | None) -> Mapping[str, object] | None:
+    """Return `status.backup` as a merge patch; None if nothing is known of a backup."""
+    if reached is None:
+        return None
+    scheduled, before = last_scheduled(facts), section(facts.cluster.status.raw, "backup")
+    verification = {"time": rfc3339(reached.verified_at), "passed": not reached.fault, "fault": reached.fault[:700]}
+    status = {
+        LATEST: rfc3339(reached.latest) if reached.latest else None,
+        "lagSeconds": max(round(facts.now - reached.latest), 0) if reached.latest else None,
+        "bytes": reached.size or None,
+        "lastVerification": verification if reached.verified_at else None,
+        "lastScheduledSnapshotTime": rfc3339(scheduled) if scheduled else None,
+    }
+    if all(value is None for value in status.values()):
+        return None
+    return {key: value for key, value in status.items() if value is not None or key in before}
+
+
+def verification_conditions(facts: Facts, reached: BackupStatus | None) -> Iterator[Condition]:
+    """Say how the last verification of the backup ended; nothing if none is asked for."""
+    asked = facts.cluster.spec.backup
+    if asked is None or reached is None or not asked.verify_schedule:
+        return
+    at = rfc3339(reached.verified_at)
+    if not reached.verified_at:
+        yield condition(VERIFIED, False, UNVERIFIED, f"the first verification of {asked.url} has not ended yet")
+    elif reached.fault:
+        remedy = "if the backup is damaged, begin a whole one by another folder in spec.backup.url"
+        yield condition(VERIFIED, False, "VerificationFailed", f"at {at}: {reached.fault[:700]}; {remedy}")
+    else:
+        yield condition(VERIFIED, True, "Verified", f"{asked.url} was restored at {at}, and amcheck found no damage")
 
 
 def backup_conditions(facts: Facts, reached: BackupStatus | None, pages: KeptPages) -> Iterator[Condition]:
@@ -65,9 +112,16 @@ def backup_conditions(facts: Facts, reached: BackupStatus | None, pages: KeptPag
     elif not reached.latest:
         message = f"the first backup to {asked.url} is being made: {describe_maker(facts, pages)}"
         yield condition(READY, False, PENDING, message)
+    elif reached.latest - facts.now > LATE_S:
+        message = (
+            "the materializer's clock is minutes ahead of the operator's, so status.latestRestorableTime may be wrong; "
+            "set the clocks of the Kubernetes nodes"
+        )
+        yield condition(READY, False, "BackupClockWrong", message)
     elif facts.now - reached.latest > LATE_S:
         since, maker = rfc3339(reached.latest // MINUTE_S * MINUTE_S), describe_maker(facts, pages)
-        message = f"{asked.url} lacks what was committed after {since}: {maker}; if that lasts, read the log of its pod"
+        remedy = "if that lasts, read the log of its pod, and check the clock of its Kubernetes node"
+        message = f"{asked.url} lacks what was committed after {since}: {maker}; {remedy}"
         yield condition(READY, False, "BackupLate", message)
     else:
         yield condition(READY, True, "BackedUp", f"commits are copied to {asked.url} as they come")

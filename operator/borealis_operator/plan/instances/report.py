@@ -8,7 +8,7 @@ from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.autoscaling import autoscaling_conditions
-from borealis_operator.plan.instances.backup import backup_conditions
+from borealis_operator.plan.instances.backup import backup_conditions, verification_conditions
 from borealis_operator.plan.instances.rollout import rollout_condition, rollout_events
 from borealis_operator.plan.instances.settings import parameters_condition
 from borealis_operator.plan.instances.status import render_instance_status
@@ -23,6 +23,7 @@ def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
     yield rollout_condition(a.rollout)
     yield from autoscaling_conditions(a.facts)
     yield from backup_conditions(a.facts, a.backup, a.storage.pages)
+    yield from verification_conditions(a.facts, a.backup)
 
 
 def instance_events(a: InstancesAssessment) -> Iterator[Announce]:

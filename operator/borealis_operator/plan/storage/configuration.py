@@ -38,6 +38,7 @@ class VolumeSettings:
 
     replay_target_s: float = REPLAY_TARGET_S
     pins: tuple[Pin, ...] = ()
+    backup_pins: tuple[Pin, ...] | None = None
     loans: tuple[LentImage, ...] = ()
     origins: tuple[OriginVolume, ...] = ()
     copy_on_write: bool = False
@@ -83,7 +84,9 @@ def _essence(config: VolumeConfig) -> VolumeConfig:
     members = tuple(replace(m, address="", weight=1) for m in config.members)
     joining = config.joining and replace(config.joining, member=replace(config.joining.member, address="", weight=1))
     bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), loans=(), origins=())
-    return replace(bare, page_copies=PAGE_COPIES, pins=None, replay_target=REPLAY_TARGET_S, copy_on_write=False)
+    return replace(
+        bare, page_copies=PAGE_COPIES, pins=None, backup_pins=None, replay_target=REPLAY_TARGET_S, copy_on_write=False
+    )
 
 
 def member_id(entropy: str, index: int) -> MemberId:
@@ -98,6 +101,7 @@ def advance_config(config: VolumeConfig, pods: Sequence[Pod], settings: VolumeSe
     """
     book = replace(_with_addresses(config, pods), replay_target=settings.replay_target_s, pins=settings.pins)
     book = replace(book, loans=settings.loans, origins=settings.origins, copy_on_write=settings.copy_on_write)
+    book = replace(book, backup_pins=settings.backup_pins)
     if not config.sealed:
         if not _formatted(config, pods):
             return config

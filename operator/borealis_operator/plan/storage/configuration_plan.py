@@ -16,7 +16,7 @@ from borealis_operator.plan.storage.loans import wanted_loans, wanted_origins
 from borealis_operator.plan.storage.member_health import MemberHealth
 from borealis_operator.plan.storage.membership import plan_change
 from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_claim
-from borealis_operator.plan.storage.pins import wanted_pins
+from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.space import Space
 from borealis_operator.plan.storage.window import undo_pins, window_pins
@@ -64,6 +64,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
     return VolumeSettings(
         replay_target_s=spec.storage.replay_target_s,
         pins=(*wanted_pins(facts.snapshots, config), *window_pins(facts, config, space), *undo_pins(facts)),
+        backup_pins=wanted_backup_pins(facts.snapshots, config) if spec.backup else None,
         loans=wanted_loans(facts, config),
         origins=origins,
         copy_on_write=bool(origins and spec.source and spec.source.copy_on_write),

@@ -32,7 +32,7 @@ def wanted_origins(facts: Facts, config: VolumeConfig) -> tuple[OriginVolume, ..
     if source is None or (config.origins and config.origins[0].config.cluster_uid != source.config.cluster_uid):
         return config.origins
     own = tuple(loan for loan in source.config.loans if loan.clone == config.cluster_uid)
-    nearest = replace(source, config=replace(source.config, pins=(), origins=(), loans=own))
+    nearest = replace(source, config=replace(source.config, pins=(), backup_pins=None, origins=(), loans=own))
     # The source's pins come and go. They are no reason for a new revision here.
     if config.origins and replace(config.origins[0].config, revision=source.config.revision) == nearest.config:
         nearest = config.origins[0]

@@ -5,7 +5,7 @@ missing and drops those whose Snapshot is gone. A pass reads the configuration b
 it read has a Snapshot in the list, unless that Snapshot was deleted.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn, Pin, VolumeConfig, parse_lsn
@@ -29,14 +29,30 @@ def pinned_position(snapshot: Snapshot) -> Lsn | None:
 
 
 def wanted_pins(snapshots: Sequence[Snapshot], config: VolumeConfig | None) -> tuple[Pin, ...]:
-    """Return the pins that there should be, by name; `config` is the present configuration.
+    """Return the pins that there should be, by name; `config` is the present configuration."""
+    holding = (snapshot for snapshot in snapshots if not snapshot.released)
+    return _find_pins(holding, (config.pins if config else None) or (), lambda snapshot: pin_name(snapshot.name))
 
-    A Snapshot whose status was damaged keeps the pin that it has.
-    """
-    present = {pin.name: pin for pin in (config.pins if config else None) or ()}
+
+def backup_pin_name(snapshot: Snapshot) -> str:
+    """Return the name of a Snapshot in the backup. No other one ever has it, and it fits into the name of a file."""
+    return f"{snapshot.name[:100]}_{snapshot.uid}"
+
+
+def wanted_backup_pins(snapshots: Sequence[Snapshot], config: VolumeConfig) -> tuple[Pin, ...]:
+    """Return what the backup is to keep: the Snapshots whose position is final."""
+    taken = (snapshot for snapshot in snapshots if snapshot.status.get("status") == "available" or snapshot.backup)
+    return _find_pins(taken, config.backup_pins or (), backup_pin_name)
+
+
+def _find_pins(
+    snapshots: Iterable[Snapshot], pins: Iterable[Pin], name_of: Callable[[Snapshot], str]
+) -> tuple[Pin, ...]:
+    """Return a pin for each Snapshot. One whose status was damaged keeps the one that it has among `pins`."""
+    present = {pin.name: pin for pin in pins}
     found = dict[str, Pin]()
     for snapshot in snapshots:
-        name, position = pin_name(snapshot.name), pinned_position(snapshot)
+        name, position = name_of(snapshot), pinned_position(snapshot)
         if snapshot.deleting:
             continue
         if position is not None:

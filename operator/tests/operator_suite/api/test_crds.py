@@ -47,7 +47,13 @@ FULL: dict[str, Any] = {
     "readerAutoscaling": {"minReaders": 2, "maxReaders": 5, "targetCPUUtilization": 70},
     "parameters": {},
     "extensions": [{"name": "postgres_fdw"}, {"name": "uuid-ossp", "database": "Old-Shop"}],
-    "backup": {"url": "s3://bucket/shop", "secret": {"name": "store"}},
+    "backup": {
+        "url": "s3://bucket/shop",
+        "secret": {"name": "store"},
+        "snapshotSchedule": "0 3 * * *",
+        "snapshotRetention": 30,
+        "verifySchedule": "0 4 * * SUN",
+    },
     "backupRetentionPeriod": 35,
     "deletionProtection": True,
     "allowedClients": [
@@ -189,6 +195,11 @@ REFUSED = {
         for url in ("bucket", "s3://", "http://store", "file://a", "gs://a b")
     },
     "backup-with-a-secret-of-another-namespace": {"backup": {"url": "s3://b", "secret": {"name": "../theirs"}}},
+    "schedule-in-words": {"backup": {"url": "s3://b", "snapshotSchedule": "daily"}},
+    "schedule-with-seconds": {"backup": {"url": "s3://b", "verifySchedule": "* * * * * *"}},
+    "no-snapshots": {"backup": {"url": "s3://b", "snapshotRetention": 0}},
+    "cluster-of-another-namespace": {"source": {"cluster": "orders", "snapshotNamespace": "theirs"}},
+    "uid-with-a-path": {"source": {"backup": {"url": "s3://b", "cluster": "orders", "uid": "../x"}}},
     "no-retention": {"backupRetentionPeriod": 0},
     "long-retention": {"backupRetentionPeriod": 36},
     "backup-of-whom": {"source": {"backup": {"url": "s3://bucket"}}},

@@ -150,3 +150,29 @@ async def test_a_missing_secret_is_named_and_stops_no_images(saved: Stage) -> No
     saved.kube.put({"kind": "Secret", "metadata": {"name": "store", "namespace": KEY.namespace}, "data": {}})
     await report(saved, latest=saved.now)
     assert told(saved)["BackupReady"]["status"] == "True"
+
+
+async def test_the_status_has_lag_size_and_verification_also_while_the_pod_is_replaced(saved: Stage) -> None:
+    assert "BackupVerified" not in told(saved)
+    change(saved, backup={"url": URL, "verifySchedule": "0 4 * * *"})
+    await saved.settle()
+    assert BackupPlace.from_json(environment(maker(saved))[names.ENV_BACKUP]).verify_schedule == "0 4 * * *"
+    assert told(saved)["BackupVerified"]["reason"] == "VerificationPending"
+    await report(saved, latest=saved.now - 3, size=1000, verified_at=NOON, fault="a page is damaged")
+    assert saved.status["backup"]["lagSeconds"] == 3
+    saved.kube.remove("Pod", KEY.namespace, maker(saved)["metadata"]["name"])
+    await saved.settle()
+    failed = {"time": "2027-01-15T12:00:00Z", "passed": False, "fault": "a page is damaged"}
+    assert (saved.status["backup"]["bytes"], saved.status["backup"]["lastVerification"]) == (1000, failed)
+    assert told(saved)["BackupVerified"]["status"] == "False"
+    await report(saved, latest=saved.now, verified_at=saved.now)
+    assert [reason for reason in saved.events() if "Verif" in reason] == ["VerificationFailed", "BackupVerified"]
+    change(saved, backup={"url": "s3://elsewhere", "verifySchedule": "0 4 * * *"})
+    await saved.settle()
+    assert (saved.status.get("backup"), told(saved)["BackupVerified"]["reason"]) == (None, "VerificationPending")
+
+
+async def test_a_clock_that_is_wrong_by_an_hour_is_named(saved: Stage) -> None:
+    for hours, words in ((1, "set the clocks of the Kubernetes nodes"), (-1, "check the clock of its Kubernetes node")):
+        await report(saved, latest=saved.now + hours * 3600)
+        assert words in told(saved)["BackupReady"]["message"]
