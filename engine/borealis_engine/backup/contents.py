@@ -116,17 +116,16 @@ class Contents:
 
         found = {**self.images, **dict(zip(new, await asyncio.gather(*map(get, new)), strict=True))}
         self.images = {name: found[name] for name in images}
+        self._find_earliest()
         # Some may have been written since the listing, and others are gone
         self.spans = {LogSpan.parse(name) for name in spans} | (self.spans - known)
-        stretches = join_spans(self.spans)
-        if len(stretches) > 1:  # a long listing takes several requests, and parts may be merged in between
+        if len(join_spans(self.spans)) > 1:  # a long listing takes several requests, and parts may be merged in between
             self.spans |= set(await self.list_log())
-            stretches = join_spans(self.spans)
         epochs = await self._list(HISTORIES)  # last: a history is written before its log
         self.epochs = {int(name.rpartition("/")[2], 16) for name in epochs} | (self.epochs - old)
         if max(self.epochs, default=0) > epoch_of(self._history):
             self._history = max(await self.history(), self._history, key=epoch_of)
-        self._last = stretches[-1] if stretches else NOTHING
+        self._last = max(join_spans(self.spans), default=NOTHING)
         self._find_earliest()
 
     async def list_log(self) -> list[LogSpan]:
