@@ -34,6 +34,7 @@ from borealis_engine.postgres.servertls import install
 from borealis_engine.postgres.settings import FEED_PORT, LocalSettings, ServerConfiguration, command_line
 from borealis_engine.postgres.sql import SqlAddress, persist, reload, session
 from borealis_engine.postgres.starting_image import LaterImage, OnProgress, StartingImage
+from borealis_engine.postgres.wrapped_calls import require_wrapped
 from borealis_engine.postgres.write_notes import LIBRARY
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.tree import FileTree
@@ -147,6 +148,8 @@ class Attached:
         await self._stack.enter_async_context(self.feed.serve(site.run))
         if isinstance(self.image, LaterImage) and self.image.later is not None:
             await self._serve_pages(self.image, self.image.later)
+        if "LD_PRELOAD" in (self.variables or {}):
+            require_wrapped(site.binaries.path("postgres"))
         self._server = Server.start(
             site.binaries.path("postgres"), self.data, site.account, on_text, on_given_up,
             arguments=arguments, variables=self.variables,

@@ -27,6 +27,7 @@ CHANGES = (
     "checkpoint", "create database copied strategy file_copy", "drop table copy",
     "create table copy as select * from t where i % 3 = 0", "drop database copied", "vacuum full t", "checkpoint",
 )  # fmt: skip
+CLONE = "select set_config(name, 'clone', false) from pg_settings where name = 'file_copy_method'"  # from 18 on
 TERMINATE = """
     select pg_terminate_backend(pid) from pg_stat_activity
     where backend_type = 'client backend' and query like '%from t%' and pid <> pg_backend_pid()
@@ -100,7 +101,7 @@ async def test_nothing_is_lost_or_comes_back_while_pages_come(
 
     async def change() -> None:
         for statement in CHANGES:
-            await keep_trying(lazy, statement)
+            await keep_trying(lazy, f"{CLONE}; {statement}")
 
     await asyncio.gather(change(), *(use(lazy, seed) for seed in range(4)), lazy.faults.fill())
     await run(lazy, "checkpoint")

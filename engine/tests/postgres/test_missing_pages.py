@@ -3,7 +3,6 @@
 import asyncio
 import os
 import random
-import re
 import shutil
 import struct
 import subprocess
@@ -15,7 +14,6 @@ from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.capture import Capture
 from borealis_engine.postgres.missing_pages import MissingPages, is_available
 from borealis_engine.postgres.page_faults import PageFaults
@@ -58,27 +56,6 @@ async def make_image(data: Path, spool: Path, chance: random.Random) -> LaterIma
                     file.seek(chance.randrange(path.stat().st_size // PAGE) * PAGE)
                     file.write(make_page(chance))
     return LaterImage(name, parse_manifest(captured.manifest), images.read, lazily=True)
-
-
-# Functions of libc that read files, or change what is in them. PostgreSQL maps no file of a relation.
-ON_FILES = re.compile(
-    r"(__)?(p?(read|write)v?(64)?(v2|64v2)?(_chk)?|sendfile|splice|copy_file_range|f?truncate|unlink)(64)?(at)?"
-)
-
-
-def test_every_call_on_files_that_postgresql_imports_is_wrapped(binaries: Binaries) -> None:
-    """Through any other one it would read holes."""
-    wanted, wrapped = (
-        set(
-            re.findall(
-                rf" {kind} (\w+)", subprocess.run(["nm", "-D", file], capture_output=True, text=True, check=True).stdout
-            )
-        )
-        for kind, file in (("U", binaries.path("postgres")), ("T", LIBRARY))
-    )
-    calls = {name for name in wanted if ON_FILES.fullmatch(name)}
-    assert "pread" in calls or "pread64" in calls
-    assert calls <= wrapped
 
 
 def test_a_new_file_in_place_of_a_deleted_one_gets_no_old_pages(tmp_path: Path) -> None:

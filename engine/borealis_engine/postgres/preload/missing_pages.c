@@ -7,6 +7,8 @@
    Where pages are evicted, a process says when a call on a file begins and ends. It never waits in between, so that the
    agent does not have to wait for long. What it has seen before a wait no longer counts.
 
+   PostgreSQL has no threads, but an extension may start some. Each one counts as a process of its own here.
+
    A claim is lost only with its process. PostgreSQL then ends as a whole (restart_after_crash=off), and its directory is
    deleted. */
 #include "missing_map.h"
@@ -40,17 +42,20 @@ int may_lack_pages(const struct stat *file) { return pages_missing() && file->st
 
 /* --- calls under way */
 
-static struct process *self;                  /* NULL until the first call of this process */
-static volatile sig_atomic_t depth;           /* a signal handler may interrupt a call with another one */
+static __thread struct process *self;        /* NULL until the first call of this thread */
+static __thread volatile sig_atomic_t depth; /* a signal handler may interrupt a call with another one */
+static pthread_key_t connected;              /* points to a thread's connection to the agent, which ends with it */
+static void hang_up(void *line) { close(*(int *)line); }
 static void forget_parent(void) { self = NULL, depth = 0; }
 
 /* The linker only warns of a library that it cannot load, and PostgreSQL would read holes. So the agent looks at `users`. */
 __attribute__((constructor)) static void show_up(void) {
-  if (pages_missing()) pthread_atfork(NULL, NULL, forget_parent);
+  if (pages_missing() && (pthread_atfork(NULL, NULL, forget_parent) || pthread_key_create(&connected, hang_up)))
+    die("out of memory");
 }
 
 static struct process *find_entry(void) {
-  uint64_t pid = (uint64_t)getpid();
+  uint64_t pid = (uint64_t)gettid(); /* `kill` finds a thread by it, too */
   for (uint64_t at = pid;; at++) {
     struct process *entry = &map->processes[at % PROCESSES];
     uint64_t owner = get(&entry->pid);
@@ -62,7 +67,7 @@ static struct process *find_entry(void) {
 }
 
 void begin_call(void) {
-  static uint64_t calls;
+  static __thread uint64_t calls;
   if (!map || !map->evicts) return;
   if (!self) self = find_entry();
   depth++;
@@ -76,16 +81,17 @@ void end_call(void) {
 
 /* --- questions to the agent */
 
-/* Return the connection of this process, or -1. Children must not share that of their parent. */
+/* Return the connection of this thread, or -1. Children must not share that of their parent. */
 static int connect_agent(int anew) {
-  static int line = -1;
-  static pid_t owner;
+  static __thread int line = -1;
+  static __thread pid_t owner;
   if (line >= 0 && owner == getpid() && !anew) return line;
   if (line >= 0) close(line);
   struct sockaddr_un address = {.sun_family = AF_UNIX};
   memcpy(address.sun_path, map->socket, sizeof address.sun_path);
   line = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
   owner = getpid();
+  pthread_setspecific(connected, &line);
   while (line >= 0 && connect(line, (struct sockaddr *)&address, sizeof address)) {
     if (errno == EAGAIN || errno == EINTR) {
       nap(); /* many processes ask at once */
