@@ -14,17 +14,20 @@ log = logging.getLogger(__name__)
 ANSWER_S: Final = 1.0
 
 
-async def exchange_feedback(connections: Connections, told: StandbyFeedback) -> int:
-    """Tell all members, and return the oldest transaction of which one of them knows; 0 if there is none."""
+async def exchange_feedback(connections: Connections, told: StandbyFeedback, *, otherwise: int = 0) -> int:
+    """Tell all members, and return the oldest transaction of which one of them knows; 0 if there is none.
 
-    async def tell(member: Member) -> int:
+    Return `otherwise` if no member answers in time, as when this process stood still for a second.
+    """
+
+    async def tell(member: Member) -> int | None:
         try:
             async with asyncio.timeout(ANSWER_S), connections.conversation(member) as conversation:
                 await conversation.send(told)
                 return expect(await conversation.receive(), StandbyFeedback).xmin
         except (NetError, TimeoutError) as error:
             log.debug("no standby feedback: %s", error, extra={"peer": member.name})
-            return 0
+            return None
 
     known = await asyncio.gather(*map(tell, connections.config.members))
-    return min(filter(None, known), default=0)
+    return min(filter(None, known), default=0 if 0 in known else otherwise)

@@ -37,8 +37,10 @@ async def heed_feedback(writer: LogWriter, attached: Attached, volume: Volume) -
     connections = Connections(volume)
     try:
         while True:
-            is_set = PARAMETER in attached.configuration.parameters
-            writer.xmin = await exchange_feedback(connections, StandbyFeedback()) if is_set else 0
+            if PARAMETER in attached.configuration.parameters:
+                writer.xmin = await exchange_feedback(connections, StandbyFeedback(), otherwise=writer.xmin)
+            else:
+                writer.xmin = 0
             await asyncio.sleep(EVERY_S)
     finally:
         connections.close()
