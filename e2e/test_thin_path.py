@@ -6,6 +6,7 @@ minute.
 
 import json
 import os
+import statistics
 import subprocess
 import sys
 import time
@@ -14,7 +15,7 @@ from typing import Any
 import psycopg
 
 from e2e import scripts
-from e2e.conftest import READERS, repeated
+from e2e.conftest import FULL, READERS, repeated
 from e2e.database import Database
 from e2e.images import Images
 from e2e.kind import Kind
@@ -24,6 +25,7 @@ from e2e.report import Scenario
 from e2e.workload import ClientPod, Ledger
 
 LIMIT_S = 60
+DELETIONS = 10 if FULL else 1  # of the writer's pod
 
 
 def test_install(scenario: Scenario, cluster: Kind, published: Images, release: Release, database: Database) -> None:
@@ -70,17 +72,18 @@ def test_writer_process_killed(
     _record_recovery(scenario, quickstart)
 
 
-@repeated
-def test_writer_pod_deleted(
-    scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, repeat: str
-) -> None:
+def test_writer_pod_deleted(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
     """The writer's pod deleted under load."""
-    old = quickstart.wait_until_whole(READERS, timeout=180)
-    with Ledger(client=client, url=quickstart.url(), name=f"pod-{repeat}") as ledger:
-        cluster.kubectl("delete", "pod", old["writer"], "--wait=false")
-        _await_failover(quickstart, ledger, old)
-    ledger.audit(scenario, longest_gap=LIMIT_S)
-    _record_recovery(scenario, quickstart)
+    gaps = []
+    for number in range(DELETIONS):
+        old = quickstart.wait_until_whole(READERS, timeout=180)
+        with Ledger(client=client, url=quickstart.url(), name=f"pod-{number + 1}") as ledger:
+            cluster.kubectl("delete", "pod", old["writer"], "--wait=false")
+            _await_failover(quickstart, ledger, old)
+        ledger.audit(scenario, longest_gap=LIMIT_S)
+        gaps.append(ledger.verdict["longest_gap"])
+        _record_recovery(scenario, quickstart)
+    scenario.figures |= {"deletions": len(gaps), "median_seconds": round(statistics.median(gaps), 3)}
 
 
 def test_zone_of_storage_lost(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
