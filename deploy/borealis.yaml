@@ -1037,7 +1037,7 @@ spec:
                         format: int32
                 conditions:
                   description: >-
-                    Ready, WriterAvailable, StorageHealthy, StorageSpace, LogTrimmed, ThreeZones, PodsRunning, ParametersApplied,
+                    Ready, WriterAvailable, PagesAvailable, StorageHealthy, StorageSpace, LogTrimmed, ThreeZones, PodsRunning, ParametersApplied,
                     InstancesUpToDate, MasterUserSecretReady, Reconciled; AutoscalingActive with spec.readerAutoscaling; SnapshotsExist and ClonesExist while
                     a deletion waits for Snapshots; ExtensionsReady with spec.extensions; BackupReady with spec.backup;
                     BackupVerified with spec.backup.verifySchedule; StorageReplacement while a

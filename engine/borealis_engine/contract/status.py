@@ -140,6 +140,7 @@ class InstanceStatus(JsonValue):
     full: str = ""  # why this writer is read-only: the storage nodes have too little room; empty if it is not
     attached_lsn: int = 0  # where the log begins that its PostgreSQL had to replay: at the image it was made from
     missing_pages: int = 0  # of its image, which are not on its disk yet
+    fetch_error: str = ""  # a file whose missing pages no storage node gives, and why; empty if there is none
     image_lsn: int = 0  # where the newest image begins that this writer or materializer knows to be complete
     disk_needed: int = 0  # bytes, if its disk is too small for this materializer, which copies the whole database
     retained: str = ""  # what holds the log back, as the writer sees it, such as a Snapshot; empty if nothing does

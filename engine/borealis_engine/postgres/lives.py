@@ -111,7 +111,7 @@ class Lives:
     def status(self) -> InstanceStatus:
         """Return the status for the operator."""
         epoch, durable = self.where
-        seen = self._following
+        seen, faults = self._following, self._attached.faults if self._attached else None
         return InstanceStatus(
             name=self._identity.name,
             role=self._role,
@@ -121,7 +121,8 @@ class Lives:
             replay_lsn=seen.progress.replay,
             durable_lsn=durable,
             attached_lsn=self._attached.image.log_start if self._attached else 0,
-            missing_pages=self._attached.faults.left if self._attached and self._attached.faults else 0,
+            missing_pages=faults.left if faults else 0,
+            fetch_error=faults.error if faults else "",
             lag_seconds=None if seen.lag_seconds is None else round(seen.lag_seconds, 3),
             generation=self._members.config.generation,
             revision=self._members.config.revision,

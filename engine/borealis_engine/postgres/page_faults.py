@@ -26,6 +26,7 @@ log = logging.getLogger(__name__)
 HINTS: Final = 16  # fetches under way for pages that PostgreSQL is going to read; more hints are ignored
 STEP: Final = 256  # pages that the background fetches at once
 LOCKS: Final = 64
+PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
 
 
 class ReadAhead:
@@ -50,10 +51,12 @@ class PageFaults:
     def __init__(self, missing: MissingPages, tree: FileTree, read: Read) -> None:
         """`tree` has the files with missing pages."""
         self.await_room: Callable[[], Awaitable[None]] | None = None  # is called before pages are fetched
+        self.error = ""  # the file whose pages no storage node gave, and why; `_probe` empties it
         self._missing, self._tree, self._read = missing, tree, read
+        self._serving = False  # within `serve`, which ends all tasks
         self._reader = PageReader(tree, read)
         self._locks = [asyncio.Lock() for _ in range(LOCKS)]  # by extent, so that no page is fetched twice
-        self._tasks = set[asyncio.Task[None]]()  # conversations with PostgreSQL's processes
+        self._tasks = set[asyncio.Task[None]]()  # conversations with PostgreSQL's processes, and `_probe`
         self._expected = set[asyncio.Task[bool]]()  # for pages that they are going to read
 
     @property
@@ -84,9 +87,11 @@ class PageFaults:
         socket.unlink(missing_ok=True)
         server = await asyncio.start_unix_server(self._accept, socket)
         socket.chmod(0o666)
+        self._serving = True
         try:
             yield
         finally:
+            self._serving = False
             server.close()
             tasks = (*self._tasks, *self._expected)
             for task in tasks:
@@ -187,9 +192,30 @@ class PageFaults:
         """Fetch what is missing of some pages of one extent, given as bits."""
         async with self._lock(path, extent):
             wanted = self._missing.of(path, extent) & pages & (1 << self._reader.count(path, extent)) - 1
-            if wanted:
+            if not wanted:
+                return
+            try:
                 stretches = await self._reader.read(path, extent, wanted)
-                await asyncio.to_thread(self._missing.fill, path, stretches)
+            except BlobUnavailable as error:
+                self._report(path, extent, wanted, error)
+                raise
+            await asyncio.to_thread(self._missing.fill, path, stretches)
+
+    def _report(self, path: str, extent: int, pages: int, error: BlobUnavailable) -> None:
+        """Keep the first error for as long as its pages cannot be had."""
+        if self._serving and not self.error:
+            self.error = f"{path}: {error}"
+            task = asyncio.create_task(self._probe(path, extent, pages))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+
+    async def _probe(self, path: str, extent: int, pages: int) -> None:
+        """End the error once the pages can be read, or are not missing. On a small disk nobody else may try again."""
+        while self.error:
+            await asyncio.sleep(PROBE_S)
+            with suppress(BlobUnavailable, ManifestMalformed):
+                await self._reader.read(path, extent, self._missing.of(path, extent) & pages)
+                self.error = ""
 
 
 def _window(first: int, count: int) -> int:

@@ -4,6 +4,7 @@ The writer works, and the maker replays. For an image it pauses replay after a r
 """
 
 import asyncio
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -13,9 +14,10 @@ import psycopg
 import pytest
 from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
-from borealis_engine.postgres import missing_pages
+from borealis_engine.postgres import missing_pages, wrapped_calls
 from borealis_engine.postgres.attached import Attached
 from borealis_engine.postgres.capture import Capture, compare
+from borealis_engine.postgres.errors import AttachFailed
 from borealis_engine.postgres.restartpoint import make_restartpoint, replay_paused
 from borealis_engine.postgres.sql import Session, rows, session
 from borealis_engine.postgres.starting_image import LaterImage
@@ -208,6 +210,17 @@ async def test_an_instance_whose_postgresql_cannot_load_the_library_starts_with_
     assert await fingerprint(lazy) == await fingerprint(writer)
 
 
+async def test_a_postgresql_that_imports_a_call_which_is_not_wrapped_does_not_start(
+    attach: Attach, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(wrapped_calls, "ON_FILES", re.compile("pread|rename"))
+    wrapped_calls.require_wrapped.cache_clear()
+    standby = attach(1)
+    standby.variables = {"LD_PRELOAD": str(LIBRARY)}
+    with pytest.raises(AttachFailed, match="imports rename, which"):
+        await standby.start(ignore)
+
+
 async def test_pages_that_no_storage_node_gives_are_an_error_until_one_does(
     folder: Path, attach: Attach, volume: MemoryVolume
 ) -> None:
@@ -232,7 +245,11 @@ async def test_pages_that_no_storage_node_gives_are_an_error_until_one_does(
             await rows(connection, "select sum(i) from t")
         with pytest.raises(BlobUnavailable):
             await lazy.faults.fill()
+        assert lazy.faults.error.endswith("all storage nodes are away")
         away = False
+        async with asyncio.timeout(30):  # although nobody asks for those pages again
+            while lazy.faults.error:  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
         assert await rows(connection, "select count(*) from t where i = 77777") == [(1,)]
         assert lazy.faults.left >= int(str(size)) * 0.8  # an index and a page need a few of them
     assert await fingerprint(lazy) == await fingerprint(writer)

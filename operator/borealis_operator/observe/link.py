@@ -132,7 +132,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
         known = (status.epoch, status.generation, status.revision, status.database, status.access, status.message)
         parameters = (status.extensions, status.settings, status.refused, status.pending_restart, status.tls)
         backup = status.backup and (status.backup.snapshots, status.backup.verified_at)
-        return (status.role, status.ready, status.backtrack, backup, *known, *parameters)
+        return (status.role, status.ready, status.backtrack, status.fetch_error, backup, *known, *parameters)
     if isinstance(status, StorageStatus):
         loan = ({image.borrows for image in status.images} - {""}, status.bytes_borrowed > 0)
         return (status.state, status.generation, status.revision, status.member, status.message, loan)

@@ -6,9 +6,11 @@ from typing import Any, Final
 from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.conditions import Condition
 from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, VERIFIED
+from borealis_operator.plan.instances.report import PAGES_AVAILABLE
 
 GOOD: Final[Mapping[str, str]] = {
     "PodsRunning": "True",
+    PAGES_AVAILABLE: "True",
     "StorageSpace": "True",
     "LogTrimmed": "True",
     READY: "True",
@@ -19,6 +21,7 @@ GOOD: Final[Mapping[str, str]] = {
 }  # type of condition to its good status; other conditions have events of their own, or none
 WELL_AGAIN: Final[Mapping[str, str]] = {
     "PodsRunning": "PodsRunning",
+    PAGES_AVAILABLE: PAGES_AVAILABLE,
     "StorageSpace": "StorageSpaceEnough",
     "LogTrimmed": "LogTrimmed",
     READY: READY,

@@ -25,7 +25,7 @@ from borealis_operator.plan.instances.backup import (
     render_backup_status,
     render_restorable_times,
 )
-from borealis_operator.plan.instances.report import WRITER_AVAILABLE, instance_conditions
+from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
 from borealis_operator.plan.storage.report import render_storage_nodes, storage_conditions
@@ -35,6 +35,7 @@ MOVING_EVERY_S: Final = 60.0  # what moves with every commit is refreshed this o
 ORDER: Final = (  # of the conditions in the status: those that matter most to applications come first
     "Ready",
     WRITER_AVAILABLE,
+    PAGES_AVAILABLE,
     "StorageHealthy",
     "ThreeZones",
     "MasterUserSecretReady",

@@ -14,11 +14,13 @@ from borealis_operator.plan.instances.settings import parameters_condition
 from borealis_operator.plan.instances.status import render_instance_status
 
 WRITER_AVAILABLE: Final = "WriterAvailable"
+PAGES_AVAILABLE: Final = "PagesAvailable"
 
 
 def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
-    """Report on the writer, the parameters, the rollout, the autoscaler and the backup."""
+    """Report on the writer, the pages, the parameters, the rollout, the autoscaler and the backup."""
     yield _writer_condition(a)
+    yield _pages_condition(a.facts)
     yield parameters_condition(a.facts, a.settings, waits=a.rollout.waits)
     yield rollout_condition(a.rollout)
     yield from autoscaling_conditions(a.facts)
@@ -57,6 +59,19 @@ def _writer_condition(a: InstancesAssessment) -> Condition:
     if a.facts.cluster.spec.origin and (step := _describe_copy(a.facts)):
         return condition(WRITER_AVAILABLE, False, "Copying", step)
     return condition(WRITER_AVAILABLE, False, "NoWriter", a.vacancy or "no instance is the writer")
+
+
+def _pages_condition(facts: Facts) -> Condition:
+    """Say which instances lack pages that no storage node gives."""
+    failing = [
+        f"{pod.name} cannot fetch pages of {status.fetch_error}"
+        for pod in facts.instance_pods
+        if (status := pod.instance_status) and status.fetch_error
+    ]
+    if not failing:
+        return condition(PAGES_AVAILABLE, True, "Available", "no instance fails to fetch pages")
+    remedy = "queries that need them fail until the storage nodes are back: see StorageHealthy"
+    return condition(PAGES_AVAILABLE, False, "FetchFails", "; ".join([*failing, remedy]))
 
 
 def _describe_copy(facts: Facts) -> str:
