@@ -1,7 +1,7 @@
 """`python -m benchmarks`: everything that `make bench` measures, and the page that shows it.
 
 The figures go to benchmarks/results/latest.json, or to the file that --output names. `--render` writes the page again
-from that file.
+from latest.json. A run of some --parts replaces only their figures there.
 """
 
 import argparse
@@ -22,7 +22,7 @@ from borealis_engine.postgres.account import choose_account, require_reachable
 from borealis_engine.postgres.binaries import find_binaries
 from borealis_engine.postgres.errors import PostgresError
 
-from benchmarks import machine, results
+from benchmarks import machine, picture, results
 from benchmarks.plan import FULL, PARTS, QUICK, Plan
 from benchmarks.processes import BenchmarkFailed
 
@@ -55,8 +55,11 @@ def main() -> None:
     except KeyboardInterrupt:
         sys.stderr.write("benchmarks: interrupted; everything that was started has ended\n")
         sys.exit(130)
+    is_latest = given.output.resolve() == results.LATEST
+    if is_latest and set(given.parts) != set(PARTS):
+        found = results.merge(results.read(), found, given.parts)
     results.write(found, given.output)
-    if given.output.resolve() == results.LATEST and set(given.parts) == set(PARTS):
+    if is_latest:
         _render()
     say(f"written to {given.output}")
 
@@ -97,6 +100,7 @@ def _scratch(directory: Path) -> Iterator[Path]:
 def _render() -> None:
     page = results.PAGE.read_text()
     results.PAGE.write_text(results.render_page(page, results.read()))
+    results.PICTURE.write_text(picture.render_filling(results.read()))
 
 
 def _interrupted(signum: int, frame: FrameType | None) -> None:

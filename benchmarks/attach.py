@@ -1,9 +1,9 @@
 """A new reader beside stock PostgreSQL's way to one: pg_basebackup from a primary, and the start of a standby.
 
-Both sides have tables of the same size, and the volume has a history of log that is many times longer. The two take
-turns. Each time begins with the first process of the new server, and ends when a query finds all rows there. For
-Borealis the time from the change of the DBCluster until the pod is ready is shown as well. Then each side does it once
-more while pgbench writes on it.
+Both sides have the same tables, on which pgbench writes, and the volume has a history of log. Each time begins with
+the request and ends with the first answer. One side is measured after the other, so that the disk never holds both.
+
+Also the failover of a cluster without readers, whose next writer begins without pages, too.
 """
 
 import shutil
@@ -12,28 +12,68 @@ import statistics
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import psycopg
+from borealis_engine.postgres.checkpoints import WORTHWHILE
 
 from benchmarks import bulk, pages
 from benchmarks.cluster import Cluster
 from benchmarks.pgbench import SIMPLE, Database, PgBench
 from benchmarks.processes import COMMAND_S, BenchmarkFailed, end, run, start
 from benchmarks.stock import ADDRESS, USER, StockServer
-from benchmarks.tpcb import Say, spread
+from benchmarks.tpcb import Say
+from benchmarks.usage import written_bytes
 
 SCALE_OF_A_GB: Final = 67  # of pgbench's tables, indexes included
 PIECE_MB: Final = 250.0
 START_S: Final = 120.0
 POLL_S: Final = 0.02
-REST_S: Final = 20.0  # after a load: the last image of it is begun within 15 s
 RATE: Final = 200  # commits a second of pgbench
 CLIENTS: Final = 4
 SETTLE_S: Final = 1.0
-NAMES: Final = ("borealis", "with pod", "native", "borealis, writing", "native, writing")
-Times = Mapping[str, Sequence[float]]  # by NAMES: seconds of each round
+GB: Final = 1_000_000_000
+FILLFACTOR: Final = 14  # eight rows in a page, so a database needs a seventh of the rows and of the log
+GB_OF_A_SCALE: Final = 0.1046  # with that, indexes included
+COPIES: Final = 3.4  # of the database on the disk: writer, materializer, reader, and the storage nodes' share
+SPARE_GB: Final = 10.0
+BY_KEY: Final = "SELECT abalance FROM pgbench_accounts WHERE aid = (SELECT count(*) * 77777 FROM pgbench_branches)"
+WRITE: Final = "CREATE TABLE IF NOT EXISTS written (); DROP TABLE written"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewReader:
+    """The start of one reader."""
+
+    ready_s: float  # from the request until it answers, and has all log of the moment of the request
+    process_s: float  # the same from the start of its first process
+    fetched_mb: float  # that its agent has written to its disk by then
+    indexed_ms: float  # of its first query by key
+
+
+def choose_sizes(sizes: Sequence[float], free: int, say: Say) -> list[float]:
+    """Return those sizes in GB for which `free` bytes of disk are enough, and name the others."""
+    fitting = []
+    for size in sizes:
+        if (needed := COPIES * size + SPARE_GB) * GB <= free:
+            fitting.append(size)
+        else:
+            say(f"{size:g} GB are left out: they need {needed:.0f} GB of disk, --directory has {free / GB:.0f}")
+    return fitting
+
+
+def load(bench: PgBench, database: Database, gigabytes: float) -> None:
+    """Create pgbench's tables with that size."""
+    bench.load(database, max(1, round(gigabytes / GB_OF_A_SCALE)), fillfactor=FILLFACTOR)
+
+
+def await_image(cluster: Cluster) -> None:
+    """Wait until an image has what was loaded."""
+    end = cluster.flushed() - WORTHWHILE
+    cluster.until(lambda: cluster.imaged() >= end, "no image is made", seconds=COMMAND_S)
+    pages.await_idle(cluster)
 
 
 def write_history(database: Database, gigabytes: float, say: Say) -> None:
@@ -44,30 +84,57 @@ def write_history(database: Database, gigabytes: float, say: Say) -> None:
             say(f"{written:.0f} GB of history")
 
 
-def measure(
-    bench: PgBench, cluster: Cluster, stock: StockServer, *, gigabytes: float, rounds: int, say: Say
-) -> Times:  # fmt: skip
-    """Load `gigabytes` into both sides and return the seconds of each attachment. The cluster has no readers before."""
-    for database in (cluster.database, stock.database):
-        bench.load(database, max(1, round(gigabytes * SCALE_OF_A_GB)))
-    time.sleep(REST_S)
-    pages.await_idle(cluster)
-    found: dict[str, list[float]] = {name: [] for name in NAMES}
+def measure(bench: PgBench, cluster: Cluster, *, rounds: int, say: Say) -> tuple[list[NewReader], list[float]]:
+    """Return new readers, and the seconds of failovers without one. The cluster has no readers before and after."""
+    readers = []
     for number in range(rounds):
-        began = time.monotonic()
-        found["borealis"].append(start_reader(cluster))
-        cluster.until(lambda: cluster.whole(1), "the new reader does not become ready")
-        found["with pod"].append(time.monotonic() - began)
-        remove_reader(cluster)
-        found["native"].append(add_standby(stock))
         with _writing(bench, cluster.database):
-            found["borealis, writing"].append(start_reader(cluster))
+            readers.append(_time_reader(cluster))
         remove_reader(cluster)
-        with _writing(bench, stock.database):
-            found["native, writing"].append(add_standby(stock))
-        last = "; ".join(f"{name} {times[-1]:.2f} s" for name, times in found.items())
-        say(f"round {number + 1}/{rounds}, attach {gigabytes:g} GB: {last}")
+        say(f"round {number + 1}/{rounds}: {readers[-1]}")
+    alone = [_fail_over(cluster) for _ in range(rounds)]
+    say(f"failover without readers: {', '.join(f'{each:.2f} s' for each in alone)}")
+    return readers, alone
+
+
+def measure_native(bench: PgBench, stock: StockServer, *, rounds: int, say: Say) -> list[float]:
+    """Return the seconds of each new standby."""
+    with _writing(bench, stock.database):
+        found = [add_standby(stock) for _ in range(rounds)]
+    say(f"pg_basebackup and start: {', '.join(f'{each:.2f} s' for each in found)}")
     return found
+
+
+def _time_reader(cluster: Cluster) -> NewReader:
+    began = time.monotonic()
+    pod = start_reader(cluster)
+    ready, age, fetched = time.monotonic() - began, cluster.age(pod), written_bytes(cluster.main_process(pod))
+    with cluster.instance(pod).connect() as connection:
+        began = time.monotonic()
+        if connection.execute(BY_KEY).fetchone() is None:
+            raise BenchmarkFailed("the new reader lacks a row")
+        indexed = time.monotonic() - began
+    return NewReader(ready_s=ready, process_s=age, fetched_mb=fetched / 1e6, indexed_ms=1000 * indexed)
+
+
+def _fail_over(cluster: Cluster) -> float:
+    """Kill the PostgreSQL of the only instance; return the seconds until the writer endpoint commits again."""
+    endpoint = cluster.endpoint
+    began = time.monotonic()
+    cluster.kill_writer()
+
+    def commits() -> bool:
+        try:
+            with endpoint.connect() as connection:
+                connection.execute(WRITE)
+            return True
+        except psycopg.Error:
+            return False
+
+    cluster.until(commits, "nothing is committed after the writer's end")
+    took = time.monotonic() - began
+    cluster.until(lambda: cluster.whole(0), "the cluster does not become whole")
+    return took
 
 
 @contextmanager
@@ -82,17 +149,17 @@ def _writing(bench: PgBench, database: Database) -> Iterator[None]:
         if load.poll() is not None:
             raise BenchmarkFailed(f"pgbench has ended: {log.read_text(errors='replace')[-1500:]}")
     finally:
-        end(load)
+        end(load, signal.SIGTERM)  # a job in the background of a script ignores SIGINT
 
 
 def remove_reader(cluster: Cluster) -> None:
     """Have no reader, and wait until the last one is gone."""
     cluster.scale(0)
-    cluster.until(lambda: cluster.whole(0), "the reader does not go")
+    cluster.until(lambda: cluster.whole(0) and not cluster.has_ending_pods(), "the reader does not go")
 
 
-def start_reader(cluster: Cluster) -> float:
-    """Add a reader to a cluster without one; return the age of its first process when it has all log of this moment."""
+def start_reader(cluster: Cluster) -> str:
+    """Add a reader to a cluster without one; return its pod once it answers and has all log of this moment."""
     end, writer = cluster.flushed(), cluster.status()["writer"]
     cluster.scale(1)
     cluster.until(lambda: len(cluster.instances()) == 2, "there is no pod for the new reader")
@@ -107,7 +174,7 @@ def start_reader(cluster: Cluster) -> float:
             return False
 
     cluster.until(answers, "the new reader does not answer")
-    return cluster.age(pod)
+    return pod
 
 
 def add_standby(stock: StockServer) -> float:
@@ -158,14 +225,20 @@ def _await_answer(database: Database, log: Path) -> None:
     raise BenchmarkFailed(f"the server does not answer: {log.read_text(errors='replace')[-1500:]}")
 
 
-def summarise(gigabytes: float, times: Times) -> dict[str, float]:
-    """Return the medians of both, and the ratio by round."""
-    size = f"{gigabytes:g}gb"
-    return {
-        f"attach_s.{size}": round(statistics.median(times["borealis"]), 2),
-        f"attach.with_pod_s.{size}": round(statistics.median(times["with pod"]), 2),
-        f"attach.native_s.{size}": round(statistics.median(times["native"]), 2),
-        **spread(f"attach.vs_native.{size}", times["borealis"], times["native"]),
-        f"attach.writing_s.{size}": round(statistics.median(times["borealis, writing"]), 2),
-        f"attach.native.writing_s.{size}": round(statistics.median(times["native, writing"]), 2),
+def summarise(gigabytes: float, readers: Sequence[NewReader], failovers: Sequence[float]) -> dict[str, float]:
+    """Return the medians, and the slowest times."""
+    figures = {
+        "reader.ready_s": statistics.median(each.ready_s for each in readers),
+        "reader.ready.max_s": max(each.ready_s for each in readers),
+        "reader.process_s": statistics.median(each.process_s for each in readers),
+        "reader.fetched_mb": statistics.median(each.fetched_mb for each in readers),
+        "reader.indexed_ms": statistics.median(each.indexed_ms for each in readers),
+        "failover.noreader_s": statistics.median(failovers),
+        "failover.noreader.max_s": max(failovers),
     }
+    return {f"{key}.{gigabytes:g}gb": round(figure, 2) for key, figure in figures.items()}
+
+
+def summarise_native(gigabytes: float, seconds: Sequence[float]) -> dict[str, float]:
+    """Return the median."""
+    return {f"reader.native_s.{gigabytes:g}gb": round(statistics.median(seconds), 2)}

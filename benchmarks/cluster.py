@@ -177,6 +177,14 @@ class Cluster:
         """Return how many pages of the database the instances do not have yet."""
         return sum(status.missing_pages for status in StatusReader.of(self._client(), self.name).instances())
 
+    def imaged(self) -> int:
+        """Return where replay of the newest image begins; 0 while no materializer knows."""
+        return max((each.image_lsn for each in StatusReader.of(self._client(), self.name).materializers()), default=0)
+
+    def has_ending_pods(self) -> bool:
+        """Return whether a deleted pod is still there, and so its directory."""
+        return any("deletionTimestamp" in pod["metadata"] for pod in self._client().items(_PODS))
+
     def schedule(self, *, on: bool) -> None:
         """Let the Kubernetes nodes take new pods, or none."""
         for node in self._client().items("/api/v1/nodes"):
@@ -217,9 +225,9 @@ class Cluster:
         known = (status.get("status"), status.get("readers", 0), status.get("storage"))
         return known == ("available", readers, "6/6") and len(self.readers()) == readers
 
-    def until(self, condition: Callable[[], bool], what: str) -> None:
-        """Wait until `condition` holds; BenchmarkFailed with `what` and the status after WAIT_S."""
-        deadline = time.monotonic() + WAIT_S
+    def until(self, condition: Callable[[], bool], what: str, *, seconds: float = WAIT_S) -> None:
+        """Wait until `condition` holds; BenchmarkFailed with `what` and the status after `seconds`."""
+        deadline = time.monotonic() + seconds
         while True:
             try:
                 if condition():

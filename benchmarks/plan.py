@@ -22,6 +22,7 @@ from benchmarks import (
     bulk,
     capture,
     failover,
+    footprint,
     gray,
     history,
     hydrated,
@@ -45,8 +46,8 @@ from benchmarks.tpcb import BOREALIS, Say, Target
 
 FIRST_PORT: Final = 25390  # below the range of ports that systems use for outgoing connections
 PARTS: Final = (
-    "tpcb", "copy", "gray", "repair", "stages", "cluster", "sustained", "lag", "pages", "attach", "hydrated",
-    "backup", "travel", "rpo", "history", "capture",
+    "tpcb", "copy", "gray", "repair", "stages", "cluster", "sustained", "lag", "pages", "attach", "reading",
+    "hydrated", "backup", "travel", "rpo", "history", "capture", "footprint",
 )  # fmt: skip
 ROOMY: Final[Mapping[str, object]] = {"size": "50Gi"}
 _AGAINST_STOCK: Final = frozenset(("tpcb", "copy"))
@@ -81,6 +82,7 @@ class Size:
     restore_gb: tuple[float, ...]
     attach_gb: tuple[float, ...]
     attach_history_gb: float  # of log before
+    reading_gb: float
     history_gb: float  # of log through small claims
     capture_scale: int  # of pgbench's tables, 15 MB each
     capture_mb: tuple[float, ...]  # of changed pages before an image
@@ -93,14 +95,14 @@ FULL: Final = Size(
     scale=50, rounds=5, seconds=3, warm_s=10, copy_mb=1000, gray_s=4, repairs=5, repair_mb=1000, repair_s=8, kills=50,
     probes=500, lag_s=10, commits=3000, long_scale=100, long_rounds=2, long_s=60,
     pages_rounds=3, pages_s=100, backup_s=20, restore_gb=(0.1, 1), disasters=20,
-    attach_gb=(0.1, 1, 4), attach_history_gb=10, history_gb=20,
+    attach_gb=(0.1, 1, 4, 16), attach_history_gb=10, reading_gb=4, history_gb=20,
     capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8),
 )  # fmt: skip
 QUICK: Final = Size(
     scale=5, rounds=2, seconds=1, warm_s=2, copy_mb=100, gray_s=1, repairs=1, repair_mb=100, repair_s=1, kills=2,
     probes=100, lag_s=3, commits=300, long_scale=5, long_rounds=2, long_s=4, clients=(1, 16, 64),
     pages_rounds=1, pages_s=10, backup_s=3, restore_gb=(0.1,), disasters=1,
-    attach_gb=(0.1,), attach_history_gb=0.5, history_gb=1,
+    attach_gb=(0.1,), attach_history_gb=0.5, reading_gb=0.5, history_gb=1,
     capture_scale=10, capture_mb=(1, 10), capture_s=5, travel_gb=(0.1,),
 )  # fmt: skip
 
@@ -123,14 +125,15 @@ class Plan:
         if "stages" in parts:
             self.say("following commits through the agent, the members and their disks")
             found |= stages.measure(self.scratch / "stages", commits=self.size.commits)
-        alone: dict[str, Callable[[], Mapping[str, str | float]]] = {
+        others: Mapping[str, Callable[[], Mapping[str, str | float]]] = {
             "cluster": self._cluster, "sustained": self._sustained, "lag": self._lag, "pages": self._pages,
-            "attach": self._attach, "hydrated": self._hydrated, "backup": self._backup, "travel": self._travel,
-            "rpo": self._rpo, "history": self._history, "capture": self._capture,
+            "attach": self._attach, "reading": self._reading, "hydrated": self._hydrated, "backup": self._backup,
+            "travel": self._travel, "rpo": self._rpo, "history": self._history, "capture": self._capture,
+            "footprint": lambda: footprint.measure(self.scratch / "footprint"),
         }  # fmt: skip
-        for name, part in alone.items():
-            if name in parts:
-                found |= part()
+        for part, measure in others.items():
+            if part in parts:
+                found |= measure()
         return found
 
     def _writing(self, parts: Sequence[str]) -> dict[str, str | float]:
@@ -245,19 +248,35 @@ class Plan:
         size, bench = self.size, PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch)
         self.say("new readers beside standbys made by pg_basebackup")
         found: dict[str, float] = {"attach.history_gb": size.attach_history_gb}
+        sizes = attach.choose_sizes(size.attach_gb, shutil.disk_usage(self.scratch).free, self.say)
         with self._running("attach", readers=0, parameters={}) as cluster:
+            ours = settings.ask(cluster.database)
             attach.write_history(cluster.database, size.attach_history_gb, self.say)
-            with self._stock("fsync", settings.ask(cluster.database), checkpoints={}) as stock:
-                for gigabytes in size.attach_gb:
-                    times = attach.measure(
-                        bench, cluster, stock, gigabytes=gigabytes, rounds=size.rounds, say=self.say
-                    )  # fmt: skip
-                    found |= attach.summarise(gigabytes, times)
-                    use = reading.measure(
-                        bench, cluster, stock, rounds=size.rounds, seconds=size.seconds, say=self.say
-                    )  # fmt: skip
-                    found |= reading.summarise(gigabytes, use)
+            for gigabytes in sizes:
+                self.say(f"loading {gigabytes:g} GB")
+                attach.load(bench, cluster.database, gigabytes)
+                attach.await_image(cluster)
+                found |= attach.summarise(gigabytes, *attach.measure(bench, cluster, rounds=size.rounds, say=self.say))
+        with self._stock("fsync", ours, checkpoints={}) as stock:
+            for gigabytes in sizes:
+                self.say(f"loading {gigabytes:g} GB")
+                attach.load(bench, stock.database, gigabytes)
+                took = attach.measure_native(bench, stock, rounds=size.rounds, say=self.say)
+                found |= attach.summarise_native(gigabytes, took)
         return found
+
+    def _reading(self) -> dict[str, float]:
+        size, bench = self.size, PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch)
+        self.say("queries on a new reader, beside stock")
+        with (
+            self._running("reading", readers=0, parameters={}) as cluster,
+            self._stock("nofsync", settings.ask(cluster.database), checkpoints={}) as stock,
+        ):
+            for database in (cluster.database, stock.database):
+                attach.load(bench, database, size.reading_gb)
+            attach.await_image(cluster)
+            found = reading.measure(bench, cluster, stock, rounds=size.rounds, seconds=size.seconds, say=self.say)
+        return reading.summarise(size.reading_gb, found)
 
     def _hydrated(self) -> dict[str, float]:
         size, bench = self.size, PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch)

@@ -14,7 +14,7 @@ from typing import Final
 
 from borealis_engine.postgres.account import Account
 
-COMMAND_S: Final = 900.0
+COMMAND_S: Final = 1800.0  # enough to load or copy 16 GB at 10 MB/s
 STOP_S: Final = 60.0
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _PR_SET_PDEATHSIG: Final = 1

@@ -5,6 +5,8 @@ Invariant: docs/performance.md shows the figures of latest.json; a test of the r
 
 import json
 import os
+import re
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +17,8 @@ from benchmarks.tables import Results
 ROOT: Final = Path(__file__).resolve().parent.parent
 LATEST: Final = ROOT / "benchmarks" / "results" / "latest.json"
 PAGE: Final = ROOT / "docs" / "performance.md"
+PICTURE: Final = ROOT / "docs" / "filling.svg"
+_POINT: Final = re.compile(r"\.[0-9.]+(gb|s)$")  # the end of a key in a series
 _SECTIONS: Final = ("results", "stages", "settings", "machine")
 
 
@@ -29,6 +33,21 @@ def read(path: Path = LATEST) -> Results:
     """Read a file of results."""
     found: dict[str, str | float] = json.loads(path.read_text())
     return found
+
+
+def merge(earlier: Results, later: Results, parts: Sequence[str]) -> Results:
+    """Return the results of a whole run with the figures of a later run of some parts, and a note on each part.
+
+    A series over sizes or seconds is replaced as a whole.
+    """
+    figures = {key: value for key, value in later.items() if not key.startswith(("machine.", "run."))}
+    measured = {_POINT.sub(".*", key) for key in figures}
+    kept = {key: value for key, value in earlier.items() if key in figures or _POINT.sub(".*", key) not in measured}
+    note = (
+        f"measured on {later['run.date']}, {later['run.rounds']} rounds, {later['machine.cores']} cores of "
+        f"{later['machine.processor']}. {_caveat(later).strip()}"
+    )
+    return {**kept, **figures, **{f"run.{part}": note.strip() for part in parts}}
 
 
 def render_page(text: str, results: Results) -> str:

@@ -51,6 +51,12 @@ OTHERS: Final = (
     ("capture.100mb.s", "after 100 MB, s"),
     ("capture.1000mb.s", "after 1,000 MB, s"),
     ("capture.tpcb.written_per_wal", "bytes of an image for each byte of TPC-B's log since the last one"),
+    ("attach.history_gb", "log that was written before the new readers' tables, GB"),
+    ("scan.database_gb", "queries on a new reader of, GB"),
+    ("scan.cold_mb_s", "its first scan, MB/s"),
+    ("scan.native_mb_s", "second scan on stock, MB/s"),
+    ("filling.whole_s", "under queries by key it has all pages after, s"),
+    ("hydrated.vs_native", "queries by key, that reader with all pages / stock with fsync=off"),
     ("hydrated.select.vs_nofsync", "queries by key, PostgreSQL with all pages from an image / stock with fsync=off"),
     ("hydrated.tpcb.vs_nofsync", "the same, TPC-B"),
     ("history.log_gb", "log through claims of 2 GiB, GB"),
@@ -64,12 +70,14 @@ OTHERS: Final = (
 )
 LAGS: Final = {"lag": "one reader", "lag.readers5": "five readers", "lag.native": "a standby of stock PostgreSQL"}
 READERS: Final = {
-    "attach_s": "new reader, s",
-    "attach.with_pod_s": "with the making of its pod, s",
-    "attach.native_s": "pg_basebackup and start, s",
-    "attach.vs_native": "Borealis / this",
-    "attach.writing_s": "new reader while pgbench writes, s",
-    "attach.native.writing_s": "pg_basebackup and start meanwhile, s",
+    "reader.ready_s": "new reader, from request to first query, s",
+    "reader.ready.max_s": "slowest",
+    "reader.process_s": "from the start of its process, s",
+    "reader.fetched_mb": "fetched until then, MB",
+    "reader.indexed_ms": "first query by key, ms",
+    "reader.native_s": "pg_basebackup and start, s",
+    "failover.noreader_s": "failover without readers, s",
+    "failover.noreader.max_s": "slowest",
 }
 TRAVELS: Final = {
     "backtrack_s": "backtrack, s",
@@ -86,14 +94,12 @@ RESTORES: Final = {
     "restore_s": "a new cluster from a backup, s",
     "restore.native_s": "pg_basebackup and start of a standby, s",
 }
-READING: Final = {
-    "scan.cold_mb_s": "first scan on a new reader, MB/s",
-    "scan.native_mb_s": "second scan on stock, MB/s",
-    "hydrated_s": "it has all pages after, s",
-    "filling.vs_native": "queries by key in its first second, while pages come / stock",
-    "hydrated.vs_native": "queries by key, reader with all pages / stock",
-    "failover.noreader_s": "failover without readers, s",
-    "failover.noreader.max_s": "slowest",
+FOOTPRINT: Final = {
+    "map_mib": "the shared map, MiB",
+    "agent_mib": "the agent at most, with the map, MiB",
+    "agent_descriptors": "its descriptors, besides one for each process that asks",
+    "library_mib": "growth of a process with the library, without the map, MiB",
+    "library_descriptors": "its descriptors",
 }
 
 
@@ -205,11 +211,21 @@ def by_size(columns: Mapping[str, str]) -> Callable[[Results], str]:
 
     def render(results: Results) -> str:
         first = f"{next(iter(columns))}."
-        sizes = sorted(key.removeprefix(first) for key in results if key.startswith(first))
-        rows = [(size.removesuffix("gb"), *(_cell(results, f"{key}.{size}") for key in columns)) for size in sizes]
+        sizes = (key.removeprefix(first).removesuffix("gb") for key in results if key.startswith(first))
+        rows = [(size, *(_cell(results, f"{key}.{size}gb") for key in columns)) for size in sorted(sizes, key=float)]
         return table(("database of, GB", *columns.values()), rows) if rows else ""
 
     return render
+
+
+def footprint(results: Results) -> str:
+    """Return the table of the memory and the descriptors that missing pages cost."""
+    rows = [
+        (title, *(_figure(results, f"footprint.{case}.{key}") for case in ("relations", "terabyte")))
+        for key, title in FOOTPRINT.items()
+        if f"footprint.relations.{key}" in results
+    ]
+    return table(("what missing pages cost", "100,000 relations of 1 MiB", "one of 1 TiB"), rows) if rows else ""
 
 
 def others(results: Results) -> str:
@@ -238,5 +254,5 @@ def _ratio(results: Results, key: str) -> str:
 
 OF_RESULTS: Final[tuple[Callable[[Results], str], ...]] = (
     rates("tpcb", "TPC-B"), rates("simple", "simple update"), latencies, processor, copy, sustained,
-    lags, by_size(READERS), by_size(READING), by_size(TRAVELS), by_size(RESTORES), others,
+    lags, by_size(READERS), by_size(TRAVELS), by_size(RESTORES), footprint, others,
 )  # fmt: skip

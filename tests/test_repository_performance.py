@@ -22,6 +22,7 @@ from benchmarks import (
     members,
     pages,
     pgbench,
+    picture,
     reading,
     repair,
     results,
@@ -31,13 +32,14 @@ from benchmarks import (
     tpcb,
     usage,
 )  # fmt: skip
+from benchmarks.attach import NewReader
 from benchmarks.history import DiskWatch, History
 from benchmarks.loaded_lag import LoadedLag
 from benchmarks.members import Member, MemberReport
 from benchmarks.pages import Round
 from benchmarks.pgbench import PgBenchResult
 from benchmarks.processes import BenchmarkFailed
-from benchmarks.reading import Reading
+from benchmarks.reading import FillingTurn, Reading
 from benchmarks.repair import CommitSlice, LoadedReturn, MemberReturn, RepairTimes
 from benchmarks.sustained import Turn
 from benchmarks.tpcb import Sample
@@ -60,6 +62,24 @@ tps = 411.279845 (without initial connection time)
 def test_the_page_is_made_from_the_results() -> None:
     page = results.PAGE.read_text()
     assert results.render_page(page, results.read()) == page
+    assert picture.render_filling(results.read()) == results.PICTURE.read_text()
+
+
+def test_a_run_of_some_parts_replaces_their_figures_and_whole_series() -> None:
+    earlier = {"run.date": "then", "reader.ready_s": 4, "reader.ready_s.0.1gb": 1, "filling.present.9s": 1}
+    run = {"run.date": "now", "run.rounds": 2, "run.mode": "quick", "machine.cores": 2, "machine.processor": "x"}
+    figures = {"reader.ready_s.4gb": 2, "filling.present.3s": 1}
+    merged = dict(results.merge(earlier, run | figures, ["attach"]))
+    note = str(merged.pop("run.attach"))
+    assert "measured on now" in note
+    assert "quick run" in note
+    assert merged == {"run.date": "then", "reader.ready_s": 4, **figures}
+
+
+def test_a_size_that_the_disk_cannot_hold_is_left_out_and_named() -> None:
+    said: list[str] = []
+    assert attach.choose_sizes([1, 16], 40 * attach.GB, said.append) == [1]
+    assert said == ["16 GB are left out: they need 64 GB of disk, --directory has 40"]
 
 
 def test_another_figure_makes_another_page() -> None:
@@ -294,12 +314,12 @@ def test_the_files_of_the_fullest_disk_are_measured(tmp_path: Path) -> None:
 
 def test_every_part_that_was_measured_is_on_the_page() -> None:
     found = dict(results.read())
-    times = {"borealis": [3.0, 4.0], "with pod": [4.0, 5.0], "native": [6.0, 8.0]}
-    found |= attach.summarise(4, {**times, "borealis, writing": [3.5, 5.0], "native, writing": [9.25]})
+    reader = NewReader(ready_s=3.5, process_s=3, fetched_mb=40, indexed_ms=7)
+    for size in (16, 4):
+        found |= attach.summarise(size, [reader], [2.125]) | attach.summarise_native(size, [9.25])
     found |= hydrated.summarise({"tpcb": {"attached": [96.5], "native": [100]}})
-    use = Reading(
-        cold_mb_s=98.5, whole_s=7.5, native_mb_s=200, tps=[97], native_tps=[100], filling=[0.5625], failover_s=[2.125]
-    )
+    turns = [FillingTurn(at_s=3, tps=50, missing=9), FillingTurn(at_s=6, tps=90, missing=0)]
+    use = Reading(cold_mb_s=98.5, native_mb_s=200, tps=[56.25], native_tps=[100], filling=turns)
     found |= reading.summarise(4, use)
     spread = {"": 0.8765, ".min": 0.5, ".max": 0.9}
     for number, script in enumerate(("tpcb", "simple")):
@@ -324,7 +344,7 @@ def test_every_part_that_was_measured_is_on_the_page() -> None:
         "9413",
         "294",
         "1.431",
-        "| 4 | 3.5 | 4.5 | 7 | **0.5** (0.5 to 0.5) | 4.25 | 9.25 |",
+        "| 4 | 3.5 | 3.5 | 3 | 40 | 7 | 9.25 | 2.12 | 2.12 |\n| 16 |",
         "0.965",
         "**0.562** (0.562 to 0.562)",
     ):
