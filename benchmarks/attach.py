@@ -31,6 +31,7 @@ SCALE_OF_A_GB: Final = 67  # of pgbench's tables, indexes included
 PIECE_MB: Final = 250.0
 START_S: Final = 120.0
 POLL_S: Final = 0.02
+REST_S: Final = 20.0  # after a load: the last image of it is begun within 15 s
 RATE: Final = 200  # commits a second of pgbench
 CLIENTS: Final = 4
 SETTLE_S: Final = 1.0

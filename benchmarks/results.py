@@ -19,6 +19,7 @@ LATEST: Final = ROOT / "benchmarks" / "results" / "latest.json"
 PAGE: Final = ROOT / "docs" / "performance.md"
 PICTURE: Final = ROOT / "docs" / "filling.svg"
 _POINT: Final = re.compile(r"\.[0-9.]+(gb|s)$")  # the end of a key in a series
+_DOUBT: Final = "**Not to be quoted**"
 _SECTIONS: Final = ("results", "stages", "settings", "machine")
 
 
@@ -64,7 +65,10 @@ def render_page(text: str, results: Results) -> str:
 
 def render_results(results: Results) -> str:
     """Return the tables of all measurements."""
-    return _caveat(results) + "".join(render(results) for render in tables.OF_RESULTS)
+    doubtful = (
+        f"\nPart `{key.partition('.')[2]}` was {note}\n" for key, note in results.items() if _DOUBT in str(note)
+    )
+    return _caveat(results) + "".join(doubtful) + "".join(render(results) for render in tables.OF_RESULTS)
 
 
 def _caveat(results: Results) -> str:
@@ -74,7 +78,7 @@ def _caveat(results: Results) -> str:
         reasons.append("from a quick run")
     if (share := float(results.get("machine.busy_before", 0))) > QUIET_BUSY:
         reasons.append(f"from a machine of which other work used {share:.0%}")
-    return f"\n**Not to be quoted**: these figures are {' and '.join(reasons)}.\n" if reasons else ""
+    return f"\n{_DOUBT}: these figures are {' and '.join(reasons)}.\n" if reasons else ""
 
 
 def render_stages(results: Results) -> str:

@@ -27,7 +27,10 @@ CHANGES = (
     "checkpoint", "create database copied strategy file_copy", "drop table copy",
     "create table copy as select * from t where i % 3 = 0", "drop database copied", "vacuum full t", "checkpoint",
 )  # fmt: skip
-CLONE = "select set_config(name, 'clone', false) from pg_settings where name = 'file_copy_method'"  # from 18 on
+# From PostgreSQL 18 on, where it is built with copy_file_range
+CLONE = """
+    select set_config(name, 'clone', false) from pg_settings where name = 'file_copy_method' and 'clone' = any(enumvals)
+"""
 TERMINATE = """
     select pg_terminate_backend(pid) from pg_stat_activity
     where backend_type = 'client backend' and query like '%from t%' and pid <> pg_backend_pid()
