@@ -19,16 +19,14 @@ from borealis_local.soak.travel import SNAPSHOTS
 from borealis_local.state import State
 from borealis_local.statuses import StatusReader
 
-from benchmarks import pages
-from benchmarks.attach import REST_S, add_standby
+from benchmarks import attach, bulk, pages
+from benchmarks.attach import add_standby
 from benchmarks.cluster import WAIT_S, Cluster
 from benchmarks.pgbench import SIMPLE, PgBench
 from benchmarks.processes import BenchmarkFailed
 from benchmarks.stock import StockServer
 from benchmarks.tpcb import Say
 
-FILLFACTOR: Final = 10  # six rows in a page: many pages for little log
-SCALE_OF_A_GB: Final = 7.2
 WRITING: Final = (*SIMPLE, "--rate=200")
 WRITE_S: Final = 3.0
 QUERY: Final = "SELECT (SELECT count(*) FROM pgbench_history), abalance FROM pgbench_accounts WHERE aid = 77777"
@@ -40,11 +38,9 @@ MB: Final = 1e6
 def load(bench: PgBench, cluster: Cluster, stock: StockServer, *, gigabytes: float) -> None:
     """Load both sides, and wait for the image of it."""
     for database in (cluster.database, stock.database):
-        bench.load(database, max(1, round(gigabytes * SCALE_OF_A_GB)), fillfactor=FILLFACTOR)
-    with cluster.database.connect() as connection:  # so much log that an image is due
-        connection.execute("SELECT pg_logical_emit_message(true, '', repeat('x', 1000000)) FROM generate_series(1, 80)")
-    time.sleep(REST_S)
-    pages.await_idle(cluster)
+        attach.load(bench, database, gigabytes)
+    bulk.load(cluster.database, 100)  # so much log that an image is due
+    attach.await_image(cluster)
     cluster.change({"backtrackWindow": 1})
 
 

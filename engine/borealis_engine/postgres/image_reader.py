@@ -32,7 +32,7 @@ class Placement:
 async def read_tree(manifest: Manifest, read: Read) -> FileTree:
     """Read the file tree of an image. Raise ManifestMalformed if it is malformed."""
     texts = await read_pieces(manifest.tree, read)
-    buckets = [parse_bucket(texts[piece], piece.blob) for piece in manifest.tree]
+    buckets = await asyncio.to_thread(lambda: [parse_bucket(texts[piece], piece.blob) for piece in manifest.tree])
     files = {file.path: file for bucket in buckets for file in bucket.files}
     large = {path: file.extents for path, file in files.items() if isinstance(file, LargeFile)}
     lists = await read_pieces(large.values(), read)

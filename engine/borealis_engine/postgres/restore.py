@@ -1,5 +1,6 @@
 """Lays out the files of an image in an empty directory."""
 
+import asyncio
 import os
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -36,7 +37,7 @@ async def restore(
         now = replace(tree, files={path: file for path, file in tree.files.items() if wanted(file)})
         size = sum(file.size for file in now.files.values())
         _require_room(manifest.point.size if reserve else size, data)
-        _create(tree, data, lambda file: reserve and not wanted(file))
+        await _create(tree, data, lambda file: reserve and not wanted(file))
         await visit_pages(now, read, _Writer(data, tree).write, count)
     except ManifestMalformed as error:
         raise AttachFailed(f"the image is malformed: {error}") from error
@@ -52,7 +53,7 @@ def _require_room(size: int, data: Path) -> None:
         )
 
 
-def _create(tree: FileTree, data: Path, reserved: Callable[[FileEntry], bool]) -> None:
+async def _create(tree: FileTree, data: Path, reserved: Callable[[FileEntry], bool]) -> None:
     """Create all directories, and all files with the right length, some with the room for their content."""
     for directory in sorted(tree.directories):
         (data / directory).mkdir(mode=0o700)
@@ -63,6 +64,7 @@ def _create(tree: FileTree, data: Path, reserved: Callable[[FileEntry], bool]) -
         else:
             os.truncate(descriptor, file.size)
         os.close(descriptor)
+        await asyncio.sleep(0)  # there may be a million, and a leader in this process has a lease to keep
 
 
 class _Writer:

@@ -21,6 +21,7 @@ async def test_a_cluster_comes_up(running: Stage) -> None:
         "orders-ca",
         "orders-master",
         "orders-server-ca",
+        "orders-tls-guest",
         "orders-tls-instance",
         "orders-tls-operator",
         "orders-tls-server",
