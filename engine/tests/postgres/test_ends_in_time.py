@@ -14,7 +14,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.volume import Epoch, Generation, VolumeConfig
 from borealis_engine.core.effects import NeedImage
 from borealis_engine.core.leader import LEASE_SHARE
-from borealis_engine.postgres import image, process, restored
+from borealis_engine.postgres import first_image, image, process
 from borealis_engine.postgres.attached import Site
 from borealis_engine.postgres.errors import CommandFailed
 from borealis_engine.postgres.instance import Instance
@@ -119,7 +119,7 @@ async def test_the_first_image_is_made_once_whatever_becomes_of_the_candidacy(
         assert go.wait(DEADLINE_S)
         return cast(Image, scratch)
 
-    monkeypatch.setattr(restored, "make_image", slow)
+    monkeypatch.setattr(first_image, "make_image", slow)
     first = asyncio.create_task(idle_instance._image_maker.make())
     async with asyncio.timeout(DEADLINE_S):
         while not places:  # noqa: ASYNC110 (there is no event to wait for)

@@ -94,7 +94,7 @@ def clone(
     context: ContextOption = "",
     state: StateOption = None,
 ) -> None:
-    """Make a new cluster with another one's content, of now or of an earlier point.
+    """Make a new cluster with another one's content.
 
     It has its own endpoints and master password, and no readers. It serves before it has the pages.
 
