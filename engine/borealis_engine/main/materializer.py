@@ -69,6 +69,8 @@ PROGRAM: Final = InstanceProgram(
 def give_way() -> None:
     """Let clients' work go first where processors are short."""
     os.nice(NICE)
+    if os.getsid(0) != os.getpid():
+        return  # the session is that of a shell or of tests, whose other processes keep their share
     with suppress(OSError):  # outside containers the kernel may share processors among sessions first (autogroup)
         Path("/proc/self/autogroup").write_text(str(NICE))
 
