@@ -1,9 +1,13 @@
 """The operator's rights are exactly those that it uses: the chart is compared with the requests of a real run."""
 
+import time
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from borealis_engine.contract.status import BackupStatus, InstanceStatus, Role
+from borealis_local.server.store import Group
+from borealis_operator.api.names import LABEL_SCHEDULED
 
 from tests.rights import OWN, RunningOperator, operating
 from tests.test_repository_rbac import OWNERS, granted
@@ -33,6 +37,7 @@ async def test_rights_are_those_of_the_requests(tmp_path: Path, monkeypatch: pyt
         await snapshot(play)
         await restore(play)
         await backtrack(play)
+        await schedule(play)
         await admit_clients(play)
         await delete(play)
         renewal = ("coordination.k8s.io", "leases", "update")
@@ -109,6 +114,30 @@ async def restore(play: RunningOperator) -> None:
 async def backtrack(play: RunningOperator) -> None:
     play.api.make("Backtrack", "oops", api=OWN, spec={"clusterName": "orders", "snapshot": "before"})
     await play.until(lambda: (play.api.find("Backtrack", "oops", api=OWN) or {}).get("status"), "it gets no answer")
+
+
+async def schedule(play: RunningOperator) -> None:
+    """Have the operator make a Snapshot, and give it up as too old."""
+
+    def scheduled() -> list[str]:
+        found = (each["metadata"] for each in play.api.store.list(Group("borealis.dev", "snapshots")))
+        return [each["name"] for each in found if LABEL_SCHEDULED in each.get("labels", {})]
+
+    def back_up() -> list[str]:
+        for uid, status in play.world.statuses.items():
+            if isinstance(status, InstanceStatus) and status.role is Role.MATERIALIZER:
+                play.world.statuses[uid] = replace(status, backup=BackupStatus(earliest=1, latest=time.time()))
+        return scheduled()
+
+    play.change("DBCluster", "orders", {"spec": {"backup": {"url": "s3://bucket", "snapshotSchedule": "0 0 1 1 *"}}})
+    await play.until(back_up, "no Snapshot is scheduled")
+    play.change("DBCluster", "orders", {"spec": {"backup": {"snapshotSchedule": None}}})
+    observed = lambda: play.status()["observedGeneration"]  # noqa: E731
+    generation = (play.api.find("DBCluster", "orders", api=OWN) or {})["metadata"]["generation"]
+    await play.until(lambda: observed() == generation, "the schedule stays")
+    for name in scheduled():
+        play.change("Snapshot", name, {"metadata": {"labels": {LABEL_SCHEDULED: "1"}}})
+    await play.until(lambda: not scheduled(), "the Snapshot is not given up")
 
 
 async def admit_clients(play: RunningOperator) -> None:

@@ -204,6 +204,7 @@ class Instance(Lives):
         for as long as they hear that it is read. So they lose it only if this process was silent for long, or all
         places of a blob were damaged.
         """
+        began, missing = time.monotonic(), faults.left
         with suppress(BlobUnavailable, ManifestMalformed, OSError):  # PostgreSQL asks for them if it needs them
             await faults.fetch_hot(parse_hot_pages(await recall_hot_pages(self._members)))
         if faults.evicts or self._members.config.copy_on_write:
@@ -218,6 +219,7 @@ class Instance(Lives):
                     await attached.halt()
                     return
                 await asyncio.sleep(AGAIN_S)
+        log.info("fetched the last of %d pages after %.1f s", missing, time.monotonic() - began)
         self._choice.release_pages()
 
     async def _prepare(self, attached: Attached) -> None:

@@ -104,7 +104,7 @@ class PageFaults:
         Raise BlobAbsent if the storage nodes have lost some, after all others were fetched. Raise BlobUnavailable,
         ManifestMalformed or OSError at once.
         """
-        began, missing, lost = time.monotonic(), self.left, None
+        lost = None
         for path, file in self._tree.files.items():
             for first in range(0, file.size // PAGE, STEP):
                 at = time.monotonic()
@@ -115,7 +115,6 @@ class PageFaults:
                 await asyncio.sleep(time.monotonic() - at)
         if lost is not None:
             raise lost
-        log.info("fetched the last of %d pages after %.1f s", missing, time.monotonic() - began)
 
     async def fetch_hot(self, hot: Iterable[tuple[str, int, int]]) -> None:
         """Fetch pages that are probably wanted soon, and rest for as long as that takes.
