@@ -16,7 +16,7 @@ from borealis_engine.transport.channel import Endpoint
 from borealis_engine.transport.dial import Conversation, dial
 from borealis_engine.transport.errors import NetError, RequestRefused
 
-KEPT: Final = 4  # idle connections to one node; more are closed when their request ends
+KEPT: Final = 8  # idle connections to one node; more are closed when their request ends
 FORGIVE_S: Final = 10.0  # a node that failed is avoided for so long
 
 

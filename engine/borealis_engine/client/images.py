@@ -17,7 +17,7 @@ from typing import IO, Final, TypeAlias, TypeVar
 
 from crc32c import crc32c
 
-from borealis_engine.client.connections import Connections
+from borealis_engine.client.connections import KEPT, Connections
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.client.hedging import Hearing, ask_in_turn
 from borealis_engine.client.members import Members
@@ -35,7 +35,7 @@ Ask: TypeAlias = Callable[["ImageClient", Member, Hearing], Awaitable[T]]  # ask
 
 LIST_S: Final = 1.0  # for all lists together
 ALL: Final = 7  # members, while one of the six is replaced
-READS: Final = 8  # pieces and blobs that are read at once
+READS: Final = KEPT  # pieces and blobs that are read at once; with more, each burst would pay for new TLS handshakes
 PATIENCE_S: Final = 10.0  # how long a blob is looked for before it counts as unavailable
 HOLD_S: Final = 2.0  # between two messages that an image is in use; it stays for ATTACH_S of core.retention
 PAUSE_S: Final = 0.3  # between two rounds over all nodes

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from borealis_engine.client import publication
+from borealis_engine.client import connections, publication
 from borealis_engine.client.errors import BlobUnavailable, ImageVoid
 from borealis_engine.client.images import READS, ImageClient
 from borealis_engine.client.members import Members
@@ -22,7 +22,7 @@ from borealis_engine.store.blobs import file_of, stored_blobs
 from borealis_engine.store.disk import ReadOnlyDisk
 from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.pages import SEGMENT, FakeImage, fake_image
-from borealis_engine.transport.dial import Conversation, converse
+from borealis_engine.transport.dial import Conversation, converse, dial
 
 pytestmark = pytest.mark.slow  # six nodes for each test
 
@@ -235,6 +235,23 @@ async def test_blobs_that_only_one_zone_still_has_reach_the_others(
     async with asyncio.timeout(DEADLINE_S):
         await client.publish(image.manifest, image.fresh)
     await converged(nodes, image)
+
+
+async def test_bursts_of_reads_use_the_same_connections(
+    client: ImageClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Replay asks in bursts, and a TLS handshake costs more than a page."""
+    image, dialed = fake_image(tmp_path, 50_000), list[object]()
+
+    async def note(*arguments: Any) -> None:
+        dialed.append(arguments)
+        await dial(*arguments)
+
+    await client.publish(image.manifest, image.fresh)
+    monkeypatch.setattr(connections, "dial", note)
+    for _ in range(40):
+        await asyncio.gather(*(client.read(image.pieces[0]) for _ in range(READS)))
+    assert len(dialed) < 40  # some more than READS if a node was slow, and another one was asked
 
 
 async def test_reading_goes_on_when_nodes_die_or_stand_still(
