@@ -13,6 +13,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -41,6 +42,7 @@ GB_OF_A_SCALE: Final = 0.1046  # with that, indexes included
 COPIES: Final = 3.4  # of the database on the disk: writer, materializer, reader, and the storage nodes' share
 SPARE_GB: Final = 10.0
 BY_KEY: Final = "SELECT abalance FROM pgbench_accounts WHERE aid = (SELECT count(*) * 77777 FROM pgbench_branches)"
+REPLAYED: Final = "SELECT pg_last_wal_replay_lsn() - '0/0' >= %s"
 WRITE: Final = "CREATE TABLE IF NOT EXISTS written (); DROP TABLE written"
 
 
@@ -166,11 +168,14 @@ def start_reader(cluster: Cluster) -> str:
     cluster.until(lambda: len(cluster.instances()) == 2, "there is no pod for the new reader")
     (pod,) = set(cluster.instances()) - {writer}
 
+    find_reader = cache(cluster.instance)
+
     def answers() -> bool:
+        """Ask in one session: a login for each question would take a third of a processor from the reader."""
         try:
-            with cluster.instance(pod).connect() as connection:
-                found = connection.execute("SELECT pg_last_wal_replay_lsn() - '0/0' >= %s", (end,)).fetchone()
-            return found == (True,)
+            with find_reader(pod).connect() as connection:
+                cluster.until(lambda: connection.execute(REPLAYED, (end,)).fetchone() == (True,), "replay is behind")
+            return True
         except (psycopg.OperationalError, BenchmarkFailed):
             return False
 

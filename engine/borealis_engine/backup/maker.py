@@ -55,7 +55,7 @@ class BackupMaker:
         self.status = BackupStatus()
         self._place, self._secret, self._members, self._on_change = place, secret, members, on_change
         self._verifier = Verifier(replace(place, uid=members.config.cluster_uid), secret, site)
-        self._source = NearestLogSource(members, zone=zone)
+        self._source = NearestLogSource(members, zone=zone, batched=True)
         self._images = ImageClient(members, zone=zone)
         # To find out where the commits end, without an influence on where log is read
         self._connections, self._asked = Connections(members), NearestLogSource(members, zone=zone)

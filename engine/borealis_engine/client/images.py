@@ -17,14 +17,15 @@ from typing import IO, Final, TypeAlias, TypeVar
 
 from crc32c import crc32c
 
+from borealis_engine.client.batching import Batches
 from borealis_engine.client.connections import KEPT, Connections
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.client.hedging import Hearing, ask_in_turn
 from borealis_engine.client.members import Members
-from borealis_engine.client.page_requests import get_blob, list_images, verify_blob
+from borealis_engine.client.page_requests import get_blob, get_ranges, list_images, verify_blob
 from borealis_engine.client.publication import Publication
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
-from borealis_engine.core.messages import BlobData, GetBlob, ImageList, ListImages, Reason
+from borealis_engine.core.messages import BlobData, GetBlob, GetRanges, ImageList, ListImages, Reason
 from borealis_engine.core.placement import places, rank
 from borealis_engine.proto.manifest import Piece
 from borealis_engine.transport.errors import Disconnected, NetError, RequestRefused
@@ -50,6 +51,7 @@ class ImageClient:
         self._origin: ImageClient | None = ImageClient(volume.origins[0], zone=zone) if volume.origins else None
         self._borrowed: set[str] = set()  # blobs that the origin gave last time, which is then asked first
         self._connections = Connections(volume)
+        self._batches = Batches(self._read_batch)
         self._slots = asyncio.Semaphore(READS)
         self._orders: tuple[VolumeConfig, dict[str, list[Member]]] = (volume.config, {})  # see `_sources`
         self._checks: dict[tuple[MemberId, str], asyncio.Task[None]] = {}  # see `_have_checked`
@@ -76,7 +78,21 @@ class ImageClient:
                 raise Disconnected(f"{member.name} sent a damaged piece of blob {piece.blob}")
             return data
 
+        if (data := await self._batches.read(piece)) is not None:
+            return data
         return await self._ask(piece.blob, ask)
+
+    async def _read_batch(self, pieces: Sequence[Piece]) -> Mapping[Piece, bytes]:
+        """Ask for pieces of one blob with one request. Return those whose checksums were right."""
+        request = GetRanges(blob=pieces[0].blob, ranges=tuple((piece.offset, piece.size) for piece in pieces))
+
+        async def ask(volume: ImageClient, member: Member, _: Hearing) -> Mapping[Piece, bytes]:
+            async with volume._connections.conversation(member) as conversation:
+                parts = await get_ranges(conversation, request)
+            return {piece: data for piece, data in zip(pieces, parts, strict=True) if crc32c(data) == piece.crc}
+
+        async with self._slots:
+            return await self._ask_round(request.blob, ask, {}) or {}
 
     async def read_blob(self, name: str) -> bytes:
         """Return a whole blob, whose digest was right. BlobUnavailable if no node gives it in time."""
@@ -145,6 +161,7 @@ class ImageClient:
 
     async def aclose(self) -> None:
         """Drop all connections."""
+        await self._batches.aclose()
         if self._origin is not None:
             await self._origin.aclose()
         checks = list(self._checks.values())

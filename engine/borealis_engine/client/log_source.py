@@ -45,7 +45,10 @@ class LogSource(Protocol):
 class NearestLogSource:
     """Reads from the members; remembers which one served last."""
 
-    def __init__(self, members: Members, *, zone: str) -> None:
+    def __init__(self, members: Members, *, zone: str, batched: bool = False) -> None:
+        """`batched` is that of `core.messages.Subscribe`."""
+        self._batched = batched
+        self._mute = set[str]()  # members that gave no answer to the last request for a batched feed; they may be older
         self._members = members
         self._zone = zone
         self._demoted: dict[str, float] = {}  # members that failed, and when
@@ -67,11 +70,16 @@ class NearestLogSource:
 
         LogGone if log from `start` on was given up there.
         """
+        batched, answered = self._batched and member.id not in self._mute, False
+        self._mute.discard(member.id)
         try:
-            async with aclosing(self._members.subscribe(member.id, start=start)) as feeds:
+            async with aclosing(self._members.subscribe(member.id, start=start, batched=batched)) as feeds:
                 async for feed in feeds:
+                    answered = True
                     yield feed
         except NetError as error:
+            if batched and not answered and not isinstance(error, RequestRefused):
+                self._mute.add(member.id)
             if isinstance(error, RequestRefused) and error.refused.reason is Reason.GONE:
                 raise LogGone(f"{member.name}: {error.refused.message}") from error
             self.demote(member)

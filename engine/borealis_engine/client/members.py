@@ -165,9 +165,9 @@ class Members:
         """Return log as requests.read_log_bytes does."""
         return await requests.read_log_bytes(self._endpoint, self.member(id), start=start, upto=upto, epoch=epoch)
 
-    def subscribe(self, id: MemberId, *, start: Lsn) -> AsyncGenerator[m.Feed, None]:
+    def subscribe(self, id: MemberId, *, start: Lsn, batched: bool = False) -> AsyncGenerator[m.Feed, None]:
         """See requests.subscribe; wrap in contextlib.aclosing."""
-        return requests.subscribe(self._endpoint, self.member(id), start=start)
+        return requests.subscribe(self._endpoint, self.member(id), start=start, batched=batched)
 
     def get_image(self, id: MemberId, image: str) -> AsyncGenerator[m.ImageData, None]:
         """Return an image as requests.get_image does."""

@@ -4,6 +4,7 @@ Every function takes the whole answer or raises, so the connection serves the ne
 node or the network can do wrong.
 """
 
+import io
 from collections.abc import Awaitable, Callable
 
 from borealis_engine.client.requests import STORE_S, expect
@@ -29,6 +30,13 @@ async def get_blob(
     wanted = request.size or piece.size - request.offset
     if at != request.offset + wanted:
         raise Disconnected(f"{at - request.offset} bytes of blob {request.blob} came instead of {wanted}")
+
+
+async def get_ranges(conversation: Conversation, request: m.GetRanges) -> list[bytes]:
+    """Return the bytes of each range. Whether they are right is for the caller to check."""
+    await conversation.send(request)
+    answer = io.BytesIO(expect(await conversation.receive(), m.BlobData).data)
+    return [answer.read(size) for _, size in request.ranges]
 
 
 async def has_blob(conversation: Conversation, blob: str) -> bool:

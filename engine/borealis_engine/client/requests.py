@@ -55,14 +55,16 @@ async def read_log_bytes(endpoint: Endpoint, member: Member, *, start: Lsn, upto
     return b"".join([piece.data async for piece in read_log(endpoint, member, start=start, upto=upto, epoch=epoch)])
 
 
-async def subscribe(endpoint: Endpoint, member: Member, *, start: Lsn) -> AsyncGenerator[m.Feed, None]:
+async def subscribe(
+    endpoint: Endpoint, member: Member, *, start: Lsn, batched: bool = False
+) -> AsyncGenerator[m.Feed, None]:
     """Follow the log from `start` up to D for as long as the caller iterates.
 
     An empty Feed comes at least each second. After a Feed with a new history the bytes may go on at a lower LSN (the
     new leader's start); within a history they are contiguous. Disconnected when the node is silent or gone.
     """
     async with converse(endpoint, member) as conversation:
-        await conversation.send(m.Subscribe(start=start))
+        await conversation.send(m.Subscribe(start=start, batched=batched))
         while True:
             yield expect(await conversation.receive(FEED_SILENCE_S), m.Feed)
 

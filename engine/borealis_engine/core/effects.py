@@ -118,10 +118,14 @@ class ServeLog:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServeFeed:
-    """Send the log from `start` to `Node.readable` as `Feed`, and more after each `Readable`, until `conn` closes."""
+    """Send the log from `start` to `Node.readable` as `Feed`, and more after each `Readable`, until `conn` closes.
+
+    No `Readable` comes for a `batched` feed: the shell looks from time to time.
+    """
 
     conn: Conn
     start: Lsn
+    batched: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -182,9 +182,13 @@ class Subscribe:
 
     A reader must leave a node whose last epoch is older than the one that the reader knows. Below its D such a node may
     still hold part of a record that recovery has cut off, where the reader already has other bytes.
+
+    A `batched` feed is for those whom no client waits for. It comes ten times a second, and costs a commit nothing. A
+    node of an older release ends the connection.
     """
 
     start: Lsn
+    batched: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -252,6 +256,20 @@ class GetBlob:
     size: int = 0
 
 
+MAX_RANGES = 1024  # of one `GetRanges`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetRanges:
+    """Ask for several parts of `blob`, each an offset and a size, of at most 1 MiB together.
+
+    One `BlobData` has them all, in this order. A node of an older release ends the connection.
+    """
+
+    blob: str
+    ranges: tuple[tuple[int, int], ...]
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Publish:
     """Tell the node that the stored blob `manifest` is the manifest of an image. `Published` answers.
@@ -299,7 +317,7 @@ class StandbyFeedback:
 
 
 PageRequest: TypeAlias = (  # what concerns pages and no log
-    PutBlob | GetBlob | Publish | ListImages | HotPages | StandbyFeedback
+    PutBlob | GetBlob | GetRanges | Publish | ListImages | HotPages | StandbyFeedback
 )
 
 
@@ -485,6 +503,7 @@ Message: TypeAlias = (
     | Retain
     | PutBlob
     | GetBlob
+    | GetRanges
     | Publish
     | ListImages
     | HotPages

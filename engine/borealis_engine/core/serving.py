@@ -32,7 +32,7 @@ class Serving:
     ) -> None:
         self._pipe, self._mark, self._images, self._emit, self._refuse = pipe, mark, images, emit, refuse
         self._uploads: dict[str, set[fx.Conn]] = {}  # by image: connections that wait for ImageStored
-        self.feeds: set[fx.Conn] = set()  # connections of readers that follow the log here
+        self.feeds: set[fx.Conn] = set()  # connections of readers that follow the log here, commit by commit
         self.salvages = False  # whether the node answers reads although it is out of service
 
     def salvage(self, durable: DurableState) -> None:
@@ -61,8 +61,8 @@ class Serving:
         match message:
             case m.Read():
                 self._read(conn, message)
-            case m.Subscribe(start=start):
-                self._subscribe(conn, start)
+            case m.Subscribe(start=start, batched=batched):
+                self._subscribe(conn, start, batched=batched)
             case m.GetImage(image=image):
                 if image in self._images:
                     self._emit(fx.ServeImage(conn=conn, image=image))
@@ -71,11 +71,12 @@ class Serving:
             case m.PutImage():
                 self._put_image(conn, message)
 
-    def _subscribe(self, conn: fx.Conn, start: Lsn) -> None:
+    def _subscribe(self, conn: fx.Conn, start: Lsn, *, batched: bool) -> None:
         held = self._pipe.held
         if start == NOWHERE or (held.history and start >= held.start):
-            self.feeds.add(conn)
-            self._emit(fx.ServeFeed(conn=conn, start=start))
+            if not batched:
+                self.feeds.add(conn)
+            self._emit(fx.ServeFeed(conn=conn, start=start, batched=batched))
         elif held.history and held.floor:
             self._refuse_dropped(conn, start)
         else:

@@ -201,13 +201,17 @@ class Attached:
             await self._server.stop(grace)
 
     async def stop(self) -> None:
-        """Stop PostgreSQL immediately, close the feed and delete the directory. A second call does nothing."""
+        """Do what `aclose` does, and delete the directory. A second call does nothing."""
+        await self.aclose()
+        await asyncio.to_thread(directory.discard, self.data)
+
+    async def aclose(self) -> None:
+        """Stop PostgreSQL immediately, and close the feed. A second call does nothing."""
         if self._watch is not None:
             self._watch.cancel()
             await asyncio.gather(self._watch, return_exceptions=True)
         await self.halt()
         await self._stack.aclose()
-        await asyncio.to_thread(directory.discard, self.data)
 
     def _require_memory(self, arguments: Sequence[str]) -> None:
         """Raise ServerDied if the user's parameters need more memory than there is.

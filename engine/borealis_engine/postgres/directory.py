@@ -48,6 +48,7 @@ def complete(
     """Make the files of an image in `data` a standby that follows the newest timeline at or below `durable`."""
     data.chmod(0o700)
     (data / STANDBY_SIGNAL).touch()
+    (data / "postgresql.auto.conf").touch()  # each process would log at each reload that it is missing
     configure(data, configuration, account=None)
     write_access(data)
     refuse_base_backup(data, binaries.major)

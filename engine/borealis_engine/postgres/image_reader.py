@@ -4,10 +4,11 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import chain, islice
 from typing import Final, TypeAlias, TypeVar
 
 from borealis_engine.proto.manifest import Manifest, Piece
-from borealis_engine.proto.pages import EXTENT, PAGE, Layer, unpack_pages
+from borealis_engine.proto.pages import EXTENT, PAGE, Layer, list_pages, unpack_pages
 from borealis_engine.proto.pieces import PieceRun, join_pieces
 from borealis_engine.proto.tree import FileTree, LargeFile, count_pages, find_live, parse_bucket
 
@@ -46,15 +47,15 @@ async def read_tree(manifest: Manifest, read: Read) -> FileTree:
     )
 
 
-async def read_pieces(pieces: Iterable[Piece], read: Read) -> dict[Piece, bytes]:
-    """Return the content of all pieces."""
+async def read_pieces(pieces: Iterable[Piece], read: Read, parallel: int = PARALLEL) -> dict[Piece, bytes]:
+    """Return the content of all pieces, of which `parallel` are read at a time."""
     found: dict[Piece, bytes] = {}
 
     async def keep(run: PieceRun) -> None:
         data = await read(run.whole)
         found.update((piece, bytes(part)) for piece, part in _split(run, data))
 
-    await each_in_parallel(join_pieces(pieces, RUN), keep)
+    await each_in_parallel(join_pieces(pieces, RUN), keep, parallel)
     return found
 
 
@@ -93,7 +94,7 @@ def _visit_all(parts: Sequence[tuple[Placement, memoryview]], visit: Visit) -> N
 def _stretches(placement: Placement, data: memoryview) -> Iterator[Stretch]:
     """Yield the live pages of a layer. Neighbours in one chunk come together."""
     pages, start = placement.layer.pages, placement.extent * EXTENT
-    numbers = [number for number in range(pages.bit_length()) if pages >> number & 1]
+    numbers = list_pages(pages)
     for first, content in unpack_pages(data, pages):
         view, of_chunk = memoryview(content), numbers[first : first + len(content) // PAGE]
         for begin, end in find_neighbours(of_chunk, placement.live):
@@ -118,18 +119,21 @@ def _split(run: PieceRun, data: bytes) -> Iterator[tuple[Piece, memoryview]]:
         at += piece.size
 
 
-async def each_in_parallel(items: Iterable[Item], work: Callable[[Item], Awaitable[None]]) -> None:
-    """Call `work` for every item, `PARALLEL` at a time. Raise its first error."""
+async def each_in_parallel(
+    items: Iterable[Item], work: Callable[[Item], Awaitable[None]], parallel: int = PARALLEL
+) -> None:
+    """Call `work` for every item, `parallel` at a time. Raise its first error."""
     left = iter(items)
 
-    async def work_through() -> None:
-        for item in left:
+    async def work_through(first: Item) -> None:
+        for item in chain([first], left):
             await work(item)
 
-    tasks = [asyncio.create_task(work_through()) for _ in range(PARALLEL)]
+    tasks = [asyncio.create_task(work_through(first)) for first in list(islice(left, parallel))]
     try:
         await asyncio.gather(*tasks)
-    finally:
+    except BaseException:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+        raise

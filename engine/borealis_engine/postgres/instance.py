@@ -67,6 +67,7 @@ POLITE_S: Final = 5.0  # seconds for PostgreSQL to end its sessions after DRAIN_
 class Instance(Lives):
     """A reader that becomes the writer when it is asked to. The comments say which fields `_end` resets."""
 
+    HAS_CLIENTS: ClassVar[bool] = True
     LAZILY: ClassVar[bool] = True
 
     def __init__(
@@ -204,6 +205,7 @@ class Instance(Lives):
         for as long as they hear that it is read. So they lose it only if this process was silent for long, or all
         places of a blob were damaged.
         """
+        await self._serving.wait()  # until then, replay needs the processor and the storage nodes
         began, missing = time.monotonic(), faults.left
         with suppress(BlobUnavailable, ManifestMalformed, OSError):  # PostgreSQL asks for them if it needs them
             await faults.fetch_hot(parse_hot_pages(await recall_hot_pages(self._members)))

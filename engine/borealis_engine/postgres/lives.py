@@ -2,7 +2,7 @@
 
 Invariants:
 - The status names a role only once the instance has it.
-- At the end of a life PostgreSQL is stopped first, and its directory is deleted before the next life begins.
+- At the end of a life PostgreSQL is stopped first, and then its directory is deleted. No life uses it again.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.volume import Lsn, VolumeConfig, format_lsn
 from borealis_engine.core.fault_detection import MemberHealth
 from borealis_engine.core.messages import History
-from borealis_engine.postgres import timelines
+from borealis_engine.postgres import directory, timelines
 from borealis_engine.postgres.attached import Attached, Site
 from borealis_engine.postgres.counters import Counters
 from borealis_engine.postgres.errors import PostgresError
@@ -36,7 +36,7 @@ from borealis_engine.postgres.process import choose_grace
 from borealis_engine.postgres.progress import ProgressText
 from borealis_engine.postgres.settings import ServerConfiguration
 from borealis_engine.postgres.sql import Session
-from borealis_engine.postgres.starting_image import InitialImage, StartingImage
+from borealis_engine.postgres.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.postgres.tuning import Tuning
 from borealis_engine.proto.image import Image
 from borealis_engine.transport.tls import Tls
@@ -67,6 +67,7 @@ class Lives:
     fields. The comments say which fields `_end` resets.
     """
 
+    HAS_CLIENTS: ClassVar[bool] = False  # whether somebody waits for each commit, and for the next life
     LAZILY: ClassVar[bool] = False  # whether PostgreSQL starts before all pages of its image are there
 
     def __init__(
@@ -74,7 +75,7 @@ class Lives:
         settings: Settings | None = None,
     ) -> None:  # fmt: skip
         self._site, self._identity, self._members, self._on_change = site, identity, members, on_change
-        self._source = NearestLogSource(members, zone=identity.zone)
+        self._source = NearestLogSource(members, zone=identity.zone, batched=not self.HAS_CLIENTS)
         # `_become` sets these three. `_message` says why the instance is in its role.
         self._role, self._ready, self._message = Role.STARTING, False, ""
         # `_served`: this life has served its purpose; reset when the next one begins. `_leaving`: SIGTERM came; never
@@ -91,6 +92,8 @@ class Lives:
         # See `_accompany`; `_end` cancels them
         self._companions: list[asyncio.Task[None]] = []
         self._given_up = asyncio.Event()  # set when a commit has stopped waiting for the volume; `_end` clears it
+        self._deletion: asyncio.Task[None] | None = None  # of the last directory, which takes a second for each GB
+        self._serving = asyncio.Event()  # set once the instance is ready; `_end` clears it
         self._attached: Attached | None = None  # this life's PostgreSQL; None before it starts
 
     @property
@@ -169,6 +172,7 @@ class Lives:
                     async with asyncio.timeout(AGAIN_S * 2**unserved):
                         await stopping.wait()
             if stopping.is_set() or not expected or unserved >= VAIN:
+                await self._await_deletion()
                 return stopping.is_set()
 
     async def _live_once(self, stopping: asyncio.Event) -> bool:
@@ -211,16 +215,24 @@ class Lives:
         await self._detach()
 
     async def _detach(self) -> None:
-        """Stop PostgreSQL and all that runs beside it, and delete the directory."""
+        """Stop PostgreSQL and all that runs beside it, and begin to delete the directory."""
         self._choice.release()
         for task in self._companions:
             task.cancel()
         await asyncio.gather(*self._companions, return_exceptions=True)
         if self._attached is not None:
-            await self._attached.stop()
+            await self._attached.aclose()
+            await self._await_deletion()
+            self._deletion = asyncio.create_task(asyncio.to_thread(directory.discard, self._attached.data))
         self._attached, self._companions, self._following = None, [], Following()
         self._given_up.clear()
+        self._serving.clear()
         self._tuning.forget()
+
+    async def _await_deletion(self) -> None:
+        if self._deletion is not None:
+            await asyncio.shield(self._deletion)
+            self._deletion = None
 
     # --- parts of a life ------------------------------------------------------------------------------------------
 
@@ -261,6 +273,8 @@ class Lives:
     async def _start(
         self, image: StartingImage, history: History, durable: Lsn, configuration: ServerConfiguration
     ) -> Attached:
+        if not (self.HAS_CLIENTS and isinstance(image, LaterImage) and image.fits(self._site.data, configuration)):
+            await self._await_deletion()
         self._site.clear_sockets()
         self._progress = ProgressText(time.monotonic())
         self._become(Role.ATTACHING, f"from image {image.name[:12]} and the log from {format_lsn(image.log_start)} on")
@@ -338,5 +352,6 @@ class Lives:
         self._role, self._ready, self._message = role, ready, message
         self._served = self._served or ready
         if ready:
+            self._serving.set()
             self._choice.release_log()
         self._on_change()

@@ -10,22 +10,23 @@ import asyncio
 import errno
 import logging
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
-from borealis_engine.postgres.image_reader import Read
+from borealis_engine.postgres.image_reader import Read, Stretch
 from borealis_engine.postgres.missing_pages import ANSWER, QUESTION, MissingPages
-from borealis_engine.postgres.page_reader import PageReader
+from borealis_engine.postgres.page_reader import PageReader, Wanted
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT_PAGES, PAGE
 from borealis_engine.proto.tree import FileTree, count_extents
 
 log = logging.getLogger(__name__)
-HINTS: Final = 16  # fetches under way for pages that PostgreSQL is going to read; more hints are ignored
+HINTS: Final = 4096  # pages that PostgreSQL is going to read, and that wait for their fetch; more hints are ignored
+BATCH: Final = 256  # of these, so many are fetched at once
 STEP: Final = 256  # pages that the background fetches at once
-LOCKS: Final = 64
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
 
 
@@ -55,9 +56,9 @@ class PageFaults:
         self._missing, self._tree, self._read = missing, tree, read
         self._serving = False  # within `serve`, which ends all tasks
         self._reader = PageReader(tree, read)
-        self._locks = [asyncio.Lock() for _ in range(LOCKS)]  # by extent, so that no page is fetched twice
-        self._tasks = set[asyncio.Task[None]]()  # conversations with PostgreSQL's processes, and `_probe`
-        self._expected = set[asyncio.Task[bool]]()  # for pages that they are going to read
+        self._locked: dict[tuple[str, int], asyncio.Event] = {}  # extents in work, and what says that this has ended
+        self._tasks = set[asyncio.Task[None]]()  # conversations with PostgreSQL, `_fetch_expected` and `_probe`
+        self._expected = asyncio.Queue[tuple[str, int]](HINTS)  # file and number of pages that it is going to read
 
     @property
     def left(self) -> int:
@@ -88,12 +89,13 @@ class PageFaults:
         server = await asyncio.start_unix_server(self._accept, socket)
         socket.chmod(0o666)
         self._serving = True
+        self._tasks.add(asyncio.create_task(self._fetch_expected()))
         try:
             yield
         finally:
             self._serving = False
             server.close()
-            tasks = (*self._tasks, *self._expected)
+            tasks = tuple(self._tasks)
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
@@ -134,11 +136,22 @@ class PageFaults:
 
     async def evict(self, path: str, extent: int) -> int:
         """Do what `MissingPages.evict` does, while no page of the extent is fetched."""
-        async with self._lock(path, extent):
+        async with self._lock([(path, extent)]):
             return await asyncio.to_thread(self._missing.evict, path, extent)
 
-    def _lock(self, path: str, extent: int) -> asyncio.Lock:
-        return self._locks[hash((path, extent)) % LOCKS]
+    @asynccontextmanager
+    async def _lock(self, extents: Collection[tuple[str, int]]) -> AsyncIterator[list[tuple[str, int]]]:
+        """Lock those of the extents that are free, at least one, so that no page is fetched twice. Yield them."""
+        while not (free := [extent for extent in extents if extent not in self._locked]):
+            await self._locked[next(iter(extents))].wait()
+        ended = asyncio.Event()
+        self._locked |= dict.fromkeys(free, ended)
+        try:
+            yield free
+        finally:
+            for extent in free:
+                del self._locked[extent]
+            ended.set()
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
@@ -165,11 +178,22 @@ class PageFaults:
             writer.write(ANSWER.pack(0 if done else errno.EIO))
 
     def _expect(self, path: str, first: int, count: int) -> None:
-        """Fetch pages that PostgreSQL is going to read."""
-        if len(self._expected) < HINTS:
-            task = asyncio.create_task(self._try(path, first, count))
-            self._expected.add(task)
-            task.add_done_callback(self._expected.discard)
+        """Note pages that PostgreSQL is going to read."""
+        with suppress(asyncio.QueueFull):
+            for page in range(first, first + count):
+                self._expected.put_nowait((path, page))
+
+    async def _fetch_expected(self) -> None:
+        """Fetch expected pages until cancelled. Those that are announced during one fetch make up the next one."""
+        while True:
+            batch, wanted = [await self._expected.get()], defaultdict[tuple[str, int], int](int)
+            batch += (self._expected.get_nowait() for _ in range(min(self._expected.qsize(), BATCH - 1)))
+            for path, page in batch:
+                wanted[path, page // EXTENT_PAGES] |= 1 << page % EXTENT_PAGES
+            with suppress(BlobUnavailable, ManifestMalformed, OSError):  # the read meets the error, and reports it
+                if self.await_room is not None:
+                    await self.await_room()
+                await self._fetch_together(wanted)
 
     async def _try(self, path: str, first: int, count: int) -> bool:
         """Fetch what is missing of so many pages. Return False if that does not work."""
@@ -189,16 +213,26 @@ class PageFaults:
 
     async def fetch_pages(self, path: str, extent: int, pages: int) -> None:
         """Fetch what is missing of some pages of one extent, given as bits."""
-        async with self._lock(path, extent):
-            wanted = self._missing.of(path, extent) & pages & (1 << self._reader.count(path, extent)) - 1
-            if not wanted:
-                return
-            try:
-                stretches = await self._reader.read(path, extent, wanted)
-            except BlobUnavailable as error:
-                self._report(path, extent, wanted, error)
-                raise
-            await asyncio.to_thread(self._missing.fill, path, stretches)
+        try:
+            await self._fetch_together({(path, extent): pages})
+        except BlobUnavailable as error:
+            self._report(path, extent, pages, error)
+            raise
+
+    async def _fetch_together(self, wanted: Wanted) -> None:
+        """Fetch what is missing of pages of any extents, with few requests."""
+        left = dict(wanted)
+        while left:
+            async with self._lock(left) as locked:
+                if missing := self._find_missing({extent: left.pop(extent) for extent in locked}):
+                    await asyncio.to_thread(self._write, await self._reader.read(missing))
+
+    def _find_missing(self, wanted: Wanted) -> Wanted:
+        return {extent: missing for extent, pages in wanted.items() if (missing := pages & self._missing.of(*extent))}
+
+    def _write(self, files: Mapping[str, Iterable[Stretch]]) -> None:
+        for path, stretches in files.items():
+            self._missing.fill(path, stretches)
 
     def _report(self, path: str, extent: int, pages: int, error: BlobUnavailable) -> None:
         """Keep the first error for as long as its pages cannot be had."""
@@ -213,7 +247,7 @@ class PageFaults:
         while self.error:
             await asyncio.sleep(PROBE_S)
             with suppress(BlobUnavailable, ManifestMalformed):
-                await self._reader.read(path, extent, self._missing.of(path, extent) & pages)
+                await self._reader.read(self._find_missing({(path, extent): pages}))
                 self.error = ""
 
 

@@ -1,14 +1,21 @@
 """Reads single pages of an image. A page costs one chunk of a blob, and once the table of the layer that has it."""
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
-from typing import Final
+from itertools import islice
+from typing import Final, TypeAlias
 
-from borealis_engine.postgres.image_reader import Read, Stretch, find_neighbours, read_pieces
+from borealis_engine.core.messages import MAX_RANGES
+from borealis_engine.postgres.image_reader import Placement, Read, Stretch, find_neighbours, read_pieces
 from borealis_engine.proto.manifest import Piece
 from borealis_engine.proto.pages import EXTENT, PAGE, find_chunks, unpack_chunk
 from borealis_engine.proto.tree import FileTree, count_pages, find_live
 
+Wanted: TypeAlias = Mapping[tuple[str, int], int]  # pages as bits, by file and number of the extent
+_Chunk: TypeAlias = tuple[
+    Placement, Piece, Sequence[int]
+]  # its layer, its place in a blob, and the numbers of its pages
 FILES: Final = 64  # lists of extents that are kept unpacked
 TABLES: Final = 4096  # of chunks that are kept, of 1 KiB each
 
@@ -21,33 +28,42 @@ class PageReader:
         self._extents = lru_cache(maxsize=FILES)(tree.extents)
         self._tables: dict[Piece, bytes] = {}  # the oldest first
 
-    async def read(self, path: str, extent: int, pages: int) -> Iterator[Stretch]:
-        """Return the content of pages of an extent, given as bits, and of those that lie in the same chunks.
+    async def read(self, wanted: Wanted) -> dict[str, Iterator[Stretch]]:
+        """Return for each file the content of the wanted pages, and of those that lie in the same chunks.
 
         They are unpacked one by one. Raise ManifestMalformed, now or then, if the image is malformed. `read` raises its
         own errors.
         """
-        found: dict[Piece, tuple[Sequence[int], int]] = {}  # for each chunk its pages, and which of them count
-        for layer, live in find_live(self._extents(path)[extent], self.count(path, extent)):
-            if live & pages:
-                for chunk, numbers in find_chunks(await self._table(layer.table), layer, live & pages):
-                    found[chunk] = numbers, live
-        texts = await read_pieces(found, self._read)
-        return (
-            (extent * EXTENT + numbers[begin] * PAGE, content[begin * PAGE : end * PAGE])
-            for chunk, (numbers, live) in found.items()
-            for content in [memoryview(unpack_chunk(texts[chunk], len(numbers)))]
-            for begin, end in find_neighbours(numbers, live)
-        )
+        layers = [
+            (Placement(path=path, extent=extent, layer=layer, live=live), layer.table, live & pages)
+            for (path, extent), pages in sorted(wanted.items())
+            for layer, live in find_live(self._extents(path)[extent], self.count(path, extent))
+            if live & pages
+        ]
+        tables = await self._read_tables({table for _, table, _ in layers})
+        chunks = defaultdict[str, list[_Chunk]](list)
+        for placement, table, pages in layers:
+            chunks[placement.path] += (
+                (placement, *each) for each in find_chunks(tables[table], placement.layer, pages)
+            )
+        texts = await read_pieces((piece for each in chunks.values() for _, piece, _ in each), self._read, MAX_RANGES)
+        return {path: _unpack(each, texts) for path, each in chunks.items()}
 
     def count(self, path: str, extent: int) -> int:
         """Return how many pages an extent has."""
         return count_pages(self._files[path].size, extent)
 
-    async def _table(self, table: Piece) -> bytes:
-        if table not in self._tables:
-            data = await self._read(table)
-            if len(self._tables) >= TABLES:
-                del self._tables[next(iter(self._tables))]
-            self._tables[table] = data
-        return self._tables[table]
+    async def _read_tables(self, tables: set[Piece]) -> dict[Piece, bytes]:
+        known = {table: self._tables[table] for table in tables if table in self._tables}
+        fresh = await read_pieces(tables - known.keys(), self._read, MAX_RANGES)
+        self._tables |= fresh
+        for table in list(islice(self._tables, max(0, len(self._tables) - TABLES))):
+            del self._tables[table]
+        return known | fresh
+
+
+def _unpack(chunks: Sequence[_Chunk], texts: Mapping[Piece, bytes]) -> Iterator[Stretch]:
+    for placement, piece, numbers in chunks:
+        content = memoryview(unpack_chunk(texts[piece], len(numbers)))
+        for begin, end in find_neighbours(numbers, placement.live):
+            yield placement.extent * EXTENT + numbers[begin] * PAGE, content[begin * PAGE : end * PAGE]

@@ -70,6 +70,7 @@ DEFAULTS: Final[Mapping[str, str]] = {  # defaults that differ from PostgreSQL's
     "log_checkpoints": "off",
     "checkpoint_warning": "0",  # it would advise a larger max_wal_size
     "ssl_min_protocol_version": "TLSv1.2",
+    "maintenance_io_concurrency": "512",  # replay announces so many pages ahead, and the agent fetches them together
 }
 WAL_SIZE: Final = "max_wal_size"  # users may set a smaller one
 SLOT_LIMIT: Final = "max_slot_wal_keep_size"  # users set it for their own slots

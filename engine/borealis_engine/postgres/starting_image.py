@@ -100,16 +100,17 @@ class LaterImage:
 
     async def write_files(self, data: Path, progress: OnProgress, configuration: ServerConfiguration) -> None:
         """Read all blobs from the storage nodes, several at once."""
-        wanted, disk, size = (
-            _is_needed_at_once if self._lazily else _is_any,
-            DiskRoom.of(data),
-            self.manifest.point.size,
-        )
-        self.outgrows_disk = self._lazily and disk.free < size + disk.reserve(size, configuration)
+        wanted = _is_needed_at_once if self._lazily else _is_any
+        self.outgrows_disk = self._lazily and not self.fits(data, configuration)
         reserve = not (self.outgrows_disk or self.stays_sparse)
         self.tree = await restore(self.manifest, data, self.read, progress, wanted, reserve=reserve)
         later = {path: file for path, file in self.tree.files.items() if not wanted(file)}
         self.later = replace(self.tree, files=later) if later else None
+
+    def fits(self, folder: Path, configuration: ServerConfiguration) -> bool:
+        """Return whether the disk of a folder has room for all pages now."""
+        disk, size = DiskRoom.of(folder), self.manifest.point.size
+        return disk.free >= size + disk.reserve(size, configuration)
 
 
 def _is_any(file: FileEntry) -> bool:

@@ -19,6 +19,7 @@ Buffer: TypeAlias = bytes | bytearray | memoryview
 _SIZE: Final = struct.Struct(">I")
 _ENTRY: Final = struct.Struct(">QQ")
 _COUNT: Final = struct.Struct(">I")
+_RANGE: Final = struct.Struct(">QI")  # offset and size
 _MARK: Final = struct.Struct(">Id")  # index of the entry, and time of its backtrack
 # In the count of a history: marks of backtracks follow it. A release without them refuses it rather than drop them.
 _MARKED: Final = 1 << 31
@@ -139,6 +140,15 @@ def _read_reason(body: memoryview, at: int) -> tuple[m.Reason | None, int]:
     return (m.Reason(body[at]) if body[at] else None), at + 1
 
 
+def _write_last_flag(flag: bool) -> bytes:
+    """Return a flag that ends a body. It is left out unless it is set, so that older releases read the rest."""
+    return b"\1" if flag else b""
+
+
+def _read_last_flag(body: memoryview, at: int) -> tuple[bool, int]:
+    return (True, at + 1) if at < len(body) and body[at] == 1 else (False, at)
+
+
 def _write_names(names: tuple[str, ...]) -> bytes:
     return _COUNT.pack(len(names)) + b"".join(map(_write_text, names))
 
@@ -150,6 +160,18 @@ def _read_names(body: memoryview, at: int) -> tuple[tuple[str, ...], int]:
         name, at = _read_text(body, at)
         names.append(name)
     return tuple(names), at
+
+
+def _write_ranges(ranges: tuple[tuple[int, int], ...]) -> bytes:
+    return _COUNT.pack(len(ranges)) + b"".join(_RANGE.pack(*each) for each in ranges)
+
+
+def _read_ranges(body: memoryview, at: int) -> tuple[tuple[tuple[int, int], ...], int]:
+    (count,) = _COUNT.unpack_from(body, at)
+    start, end = at + _COUNT.size, at + _COUNT.size + count * _RANGE.size
+    if count > m.MAX_RANGES or end > len(body):
+        raise ProtocolError(f"{count} ranges are too many")
+    return tuple(_RANGE.iter_unpack(body[start:end])), end
 
 
 def _write_images(images: tuple[m.HeldImage, ...]) -> bytes:
@@ -173,7 +195,9 @@ _HISTORY: Final = Varying(write=_write_history, read=_read_history)
 _POSITION: Final = Varying(write=_write_position, read=_read_position)
 _MAYBE_HISTORY: Final = Varying(write=_write_maybe_history, read=_read_maybe_history)
 _REASON: Final = Varying(write=_write_reason, read=_read_reason)
+_LAST_FLAG: Final = Varying(write=_write_last_flag, read=_read_last_flag)
 _NAMES: Final = Varying(write=_write_names, read=_read_names)
+_RANGES: Final = Varying(write=_write_ranges, read=_read_ranges)
 _IMAGES: Final = Varying(write=_write_images, read=_read_images)
 
 
@@ -190,7 +214,7 @@ LAYOUTS: Final[dict[int, Layout]] = {
     4: _row(m.Append, "QQQQQ", "epoch", "stream", "lsn", "durable", "beat", data=True),
     5: _row(m.Resign, "Q?", "epoch", "void", owner=_TEXT),
     6: _row(m.Read, "QQQ", "epoch", "start", "upto"),
-    7: _row(m.Subscribe, "Q", "start"),
+    7: _row(m.Subscribe, "Q", "start", batched=_LAST_FLAG),
     8: _row(m.PutImage, "QQ", "size", "offset", image=_TEXT, data=True),
     9: _row(m.GetImage, image=_TEXT),
     10: _row(m.Retain, "QQQQ", "epoch", "stream", "revision", "floor", images=_NAMES),
@@ -200,6 +224,7 @@ LAYOUTS: Final[dict[int, Layout]] = {
     14: _row(m.ListImages, using=_TEXT, reading=_TEXT),
     15: _row(m.HotPages, pages=_TEXT),
     16: _row(m.StandbyFeedback, "Q", "xmin", instance=_TEXT),
+    17: _row(m.GetRanges, blob=_TEXT, ranges=_RANGES),
     32: _row(m.PreVoteReply, "Q?Q", "epoch", "granted", "promised", reason=_REASON, position=_POSITION),
     33: _row(m.Promise, "Q?Q", "epoch", "granted", "promised", position=_POSITION),
     34: _row(m.EpochBegun, "QQ", "epoch", "flush"),

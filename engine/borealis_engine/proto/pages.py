@@ -7,6 +7,7 @@ of their own: each can be read alone as a `Piece`.
 """
 
 import struct
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
@@ -69,13 +70,22 @@ def find_chunks(table: bytes, layer: Layer, pages: int) -> Iterator[tuple[Piece,
 
     `table` is the content of `layer.table`.
     """
-    numbers = [number for number, bit in enumerate(reversed(f"{layer.pages:b}")) if bit == "1"]
-    offset = layer.piece.offset + len(table)
-    for first, (size, crc) in zip(range(0, len(numbers), CHUNK_PAGES), _ENTRY.iter_unpack(table), strict=True):
-        of_chunk = numbers[first : first + CHUNK_PAGES]
-        if any(pages >> number & 1 for number in of_chunk):
-            yield Piece(blob=layer.piece.blob, offset=offset, size=size, crc=crc), of_chunk
-        offset += size
+    numbers, entries = list_pages(layer.pages), struct.unpack(f"<{len(table) // 4}I", table)
+    for chunk in dict.fromkeys(bisect_left(numbers, page) // CHUNK_PAGES for page in list_pages(pages & layer.pages)):
+        offset = layer.piece.offset + len(table) + sum(entries[: 2 * chunk : 2])
+        piece = Piece(blob=layer.piece.blob, offset=offset, size=entries[2 * chunk], crc=entries[2 * chunk + 1])
+        yield piece, numbers[chunk * CHUNK_PAGES : (chunk + 1) * CHUNK_PAGES]
+
+
+def list_pages(pages: int) -> Sequence[int]:
+    """Return the numbers of pages that are given as bits, in ascending order."""
+    if not pages & pages + 1:  # all from the first one on, as in most layers
+        return range(pages.bit_length())
+    numbers = []
+    while pages:
+        numbers.append(pages.bit_length() - 1)
+        pages ^= 1 << numbers[-1]
+    return numbers[::-1]
 
 
 def unpack_chunk(data: bytes | memoryview, pages: int) -> bytes:

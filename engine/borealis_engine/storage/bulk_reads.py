@@ -21,6 +21,7 @@ from borealis_engine.store.member import Store
 from borealis_engine.transport.stream import Stream
 
 FEED_SILENCE_S: Final = 1.0  # an empty Feed says that the node lives
+BATCH_S: Final = 0.1  # between two pieces of a batched feed that has caught up
 
 
 class ReadsHost(NodeLock, Protocol):
@@ -139,16 +140,25 @@ class BulkReads:
             stream.send_bulk(Feed(lsn=sent, durable=upto, data=data, history=history if history != told else None))
             told, sent = history, Lsn(sent + len(data))
             if sent >= upto:
-                self._await_news(stream, upto, told)
+                self._await_news(stream, upto, told, batched=effect.batched)
 
-    def _await_news(self, stream: Stream, upto: Lsn, told: object) -> None:
+    def _await_news(self, stream: Stream, upto: Lsn, told: object, *, batched: bool) -> None:
         """Wait until there is something to send, at most until it is time to say that the node lives."""
         node = self._shell.node
-        with self._shell.lock:
-            self._shell.changed.wait_for(
-                lambda: node.readable != upto or node.feed_history != told or node.unfit or not stream.open,
-                FEED_SILENCE_S,
-            )
+
+        def has_news() -> bool:
+            return node.readable != upto or node.feed_history != told or bool(node.unfit) or not stream.open
+
+        if not batched:
+            with self._shell.lock:
+                self._shell.changed.wait_for(has_news, FEED_SILENCE_S)
+            return
+        until = time.monotonic() + FEED_SILENCE_S
+        while time.monotonic() < until:
+            time.sleep(BATCH_S)
+            with self._shell.lock:
+                if has_news():
+                    return
 
     def _image(self, effect: ServeImage, stream: Stream) -> None:
         store = self._shell.store

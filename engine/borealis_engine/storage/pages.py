@@ -17,6 +17,7 @@ from borealis_engine.core.messages import (
     BlobData,
     BlobStored,
     GetBlob,
+    GetRanges,
     HotPages,
     ImageList,
     ListImages,
@@ -26,6 +27,7 @@ from borealis_engine.core.messages import (
     Reason,
     StandbyFeedback,
 )
+from borealis_engine.proto.frames import PIECE
 from borealis_engine.storage.catchup_throttle import BULK, CatchupThrottle
 from borealis_engine.storage.damage import DamageReport, StoredBlob
 from borealis_engine.storage.inputs import NodeLock, refusal
@@ -94,9 +96,7 @@ class Pages:
         match effect.request:
             case PutBlob() as piece:
                 return self._put((effect.conn, piece.blob), piece)
-            case GetBlob() as request:
-                if request.size == 1 and stream.role != ROLE_STORAGE:  # a maker asks whether it has to bring it
-                    self.inventory.hear(request.blob)
+            case GetBlob() | GetRanges() as request:
                 self._send(request, stream)
                 return None
             case Publish(manifest=manifest, complete=complete):
@@ -167,16 +167,28 @@ class Pages:
 
     # --- reads -----------------------------------------------------------------------------------------------------
 
-    def _send(self, request: GetBlob, stream: Stream) -> None:
-        """Send a range. A whole blob is verified, and its last piece is withheld if it is damaged."""
+    def _send(self, request: GetBlob | GetRanges, stream: Stream) -> None:
+        """Send bytes of a blob. A whole blob is verified, and its last piece is withheld if it is damaged."""
         try:
-            self._send_pieces(request, stream)
+            if isinstance(request, GetRanges):
+                self._send_ranges(request, stream)
+            else:
+                self._send_pieces(request, stream)
         except DiskCorrupt as error:
             self._shell.metrics.corrupt.inc()
             self._shell.on_damage(StoredBlob(request.blob), error)
             raise
 
+    def _send_ranges(self, request: GetRanges, stream: Stream) -> None:
+        if sum(size for _, size in request.ranges) > PIECE:
+            stream.close(f"ranges have at most {PIECE} bytes together")
+            return
+        blob, data = request.blob, self._blobs.read_ranges(request.blob, request.ranges)
+        stream.send_bulk(BlobData(blob=blob, size=self._blobs.size(blob), offset=0, data=data, last=True))
+
     def _send_pieces(self, request: GetBlob, stream: Stream) -> None:
+        if request.size == 1 and stream.role != ROLE_STORAGE:  # a maker asks whether it has to bring it
+            self.inventory.hear(request.blob)
         blob, at, size = request.blob, request.offset, self._blobs.size(request.blob)
         end = at + request.size if request.size else size
         digest = hashlib.sha256() if (at, end) == (0, size) else None

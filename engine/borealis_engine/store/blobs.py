@@ -15,7 +15,7 @@ import itertools
 import json
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Final
@@ -123,17 +123,21 @@ class Blobs:
         The bytes are not verified; whoever asks for them knows their checksum. Raise BlobUnknown if the blob is not
         here or has no such range, and DiskCorrupt if it cannot be read.
         """
+        return self.read_ranges(blob, [(offset, self.size(blob) - offset if size < 0 else size)])
+
+    def read_ranges(self, blob: str, ranges: Sequence[tuple[int, int]]) -> bytes:
+        """Do what `read` does for several offsets and sizes, and join the bytes."""
         length = self.size(blob)
-        size = length - offset if size < 0 else size
-        if offset < 0 or size < 0 or offset + size > length:
-            raise BlobUnknown(f"blob {blob} has {length} bytes, not {size} from {offset} on")
+        for offset, size in ranges:
+            if offset < 0 or size < 0 or offset + size > length:
+                raise BlobUnknown(f"blob {blob} has {length} bytes, not {size} from {offset} on")
         with self._reading(blob):
             file = self._disk.open(self._file(blob))
             try:
-                data = file.read(size, offset)
+                data = b"".join([file.read(size, offset) for offset, size in ranges])
             finally:
                 file.close()
-        if len(data) < size:
+        if len(data) < sum(size for _, size in ranges):
             raise DiskCorrupt(f"blob {blob} is cut short")
         return data
 

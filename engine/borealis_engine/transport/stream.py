@@ -20,6 +20,7 @@ from borealis_engine.core.messages import (
     Envelope,
     GetBlob,
     GetImage,
+    GetRanges,
     ListImages,
     Message,
     PreVote,
@@ -37,7 +38,7 @@ SEND_WAIT_S: Final = 0.2  # seconds that a small message waits behind another on
 CHUNK: Final = 256 * 1024  # bytes taken from the socket at once
 # All that a storage node has to say to another one
 OF_MEMBERS: Final = (Read, GetImage, GetBlob, ListImages, Refused)
-OF_GUESTS: Final = (Subscribe, GetImage, GetBlob, ListImages, PreVote)  # the last one binds nobody
+OF_GUESTS: Final = (Subscribe, GetImage, GetBlob, GetRanges, ListImages, PreVote)  # the last one binds nobody
 RECORD: Final = 16 * 1024  # bytes of a TLS record
 
 

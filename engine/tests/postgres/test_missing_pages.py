@@ -21,7 +21,7 @@ from borealis_engine.postgres.settings import LocalSettings, ServerConfiguration
 from borealis_engine.postgres.starting_image import LaterImage
 from borealis_engine.postgres.testing import MemoryImages
 from borealis_engine.postgres.write_notes import LIBRARY
-from borealis_engine.proto.manifest import ImagePoint, parse_manifest
+from borealis_engine.proto.manifest import ImagePoint, Piece, parse_manifest
 from borealis_engine.proto.pages import PAGE
 
 OPERATIONS = int(os.environ.get("FILE_OPERATIONS", "2000"))  # of each process
@@ -112,6 +112,39 @@ async def test_hot_pages_come_first_and_no_others(tmp_path: Path) -> None:
     assert faults.await_room.await_count == 8
     assert missing.of("base/5/0", 0) & hot == 0
     assert 2 <= before - missing.left <= 2 * 3 * 8  # whole chunks come, of each of the three images
+
+
+async def test_announced_pages_are_fetched_together(tmp_path: Path) -> None:
+    """More hints come before them than a socket holds."""
+    image = await make_image(tmp_path / "made", tmp_path / "spool", random.Random(1))
+    lazy, reading, most = tmp_path / "lazy", set[Piece](), 0
+    lazy.mkdir()
+    await image.write_files(lazy, lambda done, size: None, CONFIGURATION)
+    assert image.later is not None
+
+    async def read(piece: Piece) -> bytes:
+        nonlocal most
+        reading.add(piece)
+        await asyncio.sleep(0)
+        most = max(most, len(reading))
+        reading.discard(piece)
+        return await image.read(piece)
+
+    missing, room = MissingPages(lazy, image.later.files, sockets=tmp_path), asyncio.Event()
+    faults, pages = PageFaults(missing, image.later, read), range(0, 1024, 16)
+    faults.await_room = AsyncMock(side_effect=room.wait)
+    script = (
+        "import os, sys; file = os.open(sys.argv[1], os.O_RDONLY)\n"
+        f"for page in [0] * 1000 + list({pages}): os.posix_fadvise(file, page * 8192, 8192, os.POSIX_FADV_WILLNEED)"
+    )
+    async with faults.serve(), asyncio.timeout(60):
+        command = (sys.executable, "-c", script, lazy / "base/5/0")
+        process = await asyncio.create_subprocess_exec(*command, env={**os.environ, **missing.environment})
+        assert await process.wait() == 0
+        room.set()
+        while missing.of("base/5/0", 0) & sum(1 << page for page in pages):  # noqa: ASYNC110 - shared memory
+            await asyncio.sleep(0.01)
+    assert most >= len(pages) // 2
 
 
 async def keep_evicting(faults: PageFaults, evicted: list[int]) -> None:

@@ -30,6 +30,8 @@ SAMPLES: list[m.Message] = [
     m.Resign(epoch=Epoch(7), owner="agent", void=True),
     m.Read(epoch=Epoch(0), start=Lsn(1), upto=Lsn(2)),
     m.Subscribe(start=Lsn(77)),
+    m.Subscribe(start=Lsn(77), batched=True),
+    m.GetRanges(blob="ab", ranges=((1 << 33, 2), (0, 1))),
     m.PutImage(image="ff", size=10, offset=5, data=b"12345"),
     m.GetImage(image="ff"),
     m.Retain(epoch=Epoch(7), stream=3, revision=5, floor=Lsn(1 << 24), images=("aa", "bb")),

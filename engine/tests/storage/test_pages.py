@@ -8,21 +8,25 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from borealis_engine.client import connections, publication
+from borealis_engine.client import connections, hedging, publication
 from borealis_engine.client.errors import BlobUnavailable, ImageVoid
-from borealis_engine.client.images import READS, ImageClient
+from borealis_engine.client.images import READS, ImageClient, order_sources
 from borealis_engine.client.members import Members
-from borealis_engine.client.page_requests import put_blob
+from borealis_engine.client.page_requests import get_ranges, put_blob
 from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.volume import Lsn, Member
-from borealis_engine.core.messages import Message
+from borealis_engine.core.messages import MAX_RANGES, GetBlob, GetRanges, Message
 from borealis_engine.core.placement import places
 from borealis_engine.core.retention import Retention
+from borealis_engine.proto import bodies
+from borealis_engine.proto.manifest import Piece
 from borealis_engine.store.blobs import file_of, stored_blobs
 from borealis_engine.store.disk import ReadOnlyDisk
 from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.pages import SEGMENT, FakeImage, fake_image
 from borealis_engine.transport.dial import Conversation, converse, dial
+from borealis_engine.transport.errors import NetError
+from crc32c import crc32c
 
 pytestmark = pytest.mark.slow  # six nodes for each test
 
@@ -72,6 +76,45 @@ async def test_an_image_is_published_read_and_lies_on_its_places(
     lists = await client.list_images()
     assert len(lists) == 6
     assert all([each.manifest for each in known.images] == [image.name] for known in lists.values())
+
+
+async def test_small_pieces_share_a_request_and_come_alone_if_that_fails(
+    nodes: StorageNodes, client: ImageClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    image, sent = fake_image(tmp_path, 4 * MIB), Counter[type]()
+    [(blob, path)] = image.fresh.items()
+    await client.publish(image.manifest, image.fresh)
+    content = path.read_bytes()
+
+    async def send(conversation: Conversation, message: Message) -> None:
+        sent[type(message)] += 1
+        await SEND(conversation, message)
+
+    async def read(count: int, size: int) -> tuple[int, int]:
+        """Read pieces at once. Return how many requests had several of them, and how many had one."""
+        sent.clear()
+        parts = {at: content[at : at + size] for at in range(0, 2 * size * count, 2 * size)}
+        pieces = [Piece(blob=blob, offset=at, size=size, crc=crc32c(part)) for at, part in parts.items()]
+        assert await asyncio.gather(*map(client.read, pieces)) == list(parts.values())
+        return sent[GetRanges], sent[GetBlob]
+
+    monkeypatch.setattr(Conversation, "send", send)
+    monkeypatch.setattr(hedging, "SILENCE_S", DEADLINE_S)
+    assert await read(MAX_RANGES + 2, 100) == await read(32, MIB // 16) == (2, 0)
+    nearest = nodes.config.members.index(order_sources(blob, nodes.config, zone="zone-a")[0])
+    with file(nodes, nearest, blob).open("r+b") as damaged:
+        damaged.write(b"rot")
+    assert 0 < (await read(100, 100))[1] < 10
+    monkeypatch.setitem(bodies.LAYOUTS, 31, bodies.LAYOUTS[bodies.TYPES[GetRanges]])
+    monkeypatch.setitem(bodies.TYPES, GetRanges, 31)  # no node knows it, as if all were of an older release
+    assert (await read(100, 100))[1] >= 100
+    monkeypatch.undo()
+    endpoint = Members(tls=nodes.tls(ROLE_INSTANCE), identity="greedy", config=nodes.config).endpoint
+    holder = next(each for each in places(blob, nodes.config) if each.zone != "zone-a")
+    for ranges in (((0, MIB), (0, 1)), ((0, 1),) * (MAX_RANGES + 1), ((4 * MIB, 1),)):
+        async with converse(endpoint, holder) as conversation:
+            with pytest.raises(NetError):
+                await get_ranges(conversation, GetRanges(blob=blob, ranges=ranges))
 
 
 async def converged(nodes: StorageNodes, *images: FakeImage, numbers: Iterable[int] = range(6)) -> None:

@@ -10,11 +10,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from borealis_engine.client.log_source import NearestLogSource
 from borealis_engine.contract.status import StorageState
 from borealis_engine.contract.volume import Epoch, Generation, Lsn, VolumeConfig
 from borealis_engine.core.effects import Elected, Fenced, LeaseLost
+from borealis_engine.core.messages import Message, Subscribe
 from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.driver import DEADLINE_S, WAL_END, WAL_START
+from borealis_engine.transport.dial import Conversation
 from borealis_engine.transport.errors import Disconnected, RequestRefused
 
 pytestmark = pytest.mark.slow  # six processes for each test
@@ -124,11 +127,31 @@ async def test_after_a_resignation_the_next_need_not_wait(tmp_path: Path) -> Non
             await second.wait_elected()
 
 
-async def test_a_feed_follows_d_over_a_change_of_leader(nodes: StorageNodes) -> None:
+async def test_a_node_that_knows_no_batched_feed_is_asked_for_a_plain_one(
+    nodes: StorageNodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    send, asked = Conversation.send, list[bool]()
+
+    async def as_to_an_older_node(conversation: Conversation, message: Message) -> None:
+        if isinstance(message, Subscribe):
+            asked.append(message.batched)
+            if message.batched:
+                conversation.close()
+        await send(conversation, message)
+
+    async with WriterDriver(nodes) as writer, asyncio.timeout(DEADLINE_S):
+        await writer.append_when_elected(b"one")
+        monkeypatch.setattr(Conversation, "send", as_to_an_older_node)
+        await NearestLogSource(writer.members, zone="zone-a", batched=True).find_durable()
+        assert asked == [True] * 6 + [False]
+
+
+@pytest.mark.parametrize("batched", [False, True])
+async def test_a_feed_follows_d_over_a_change_of_leader(nodes: StorageNodes, batched: bool) -> None:
     async with WriterDriver(nodes) as first:
         await first.append_when_elected(b"one")
         member = nodes.config.members[2].id
-        async with aclosing(first.members.subscribe(member, start=Lsn(0))) as feed:
+        async with aclosing(first.members.subscribe(member, start=Lsn(0), batched=batched)) as feed:
             got, histories = b"", []
             async for piece in feed:
                 assert not piece.data or piece.lsn + len(piece.data) <= piece.durable

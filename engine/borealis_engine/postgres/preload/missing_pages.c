@@ -103,11 +103,16 @@ static int connect_agent(int anew) {
   return line;
 }
 
-static int exchange(int line, const struct question *question) { /* 0, EIO from the agent, or -1: nobody answers */
+static int tell(int line, const struct question *question) { /* whether all of it was sent */
   ssize_t done;
   do done = send(line, question, sizeof *question, MSG_NOSIGNAL);
   while (done < 0 && errno == EINTR);
-  if (done != sizeof *question) return -1;
+  return done == sizeof *question;
+}
+
+static int exchange(int line, const struct question *question) { /* 0, EIO from the agent, or -1: nobody answers */
+  if (!tell(line, question)) return -1;
+  ssize_t done;
   int32_t answer;
   do done = recv(line, &answer, sizeof answer, MSG_WAITALL);
   while (done < 0 && errno == EINTR);
@@ -173,8 +178,8 @@ void expect_pages(uint64_t inode, uint64_t start, uint64_t end) {
   if (look_at(inode, first, last) != ABSENT) return;
   struct question question = ask_for(inode, first, last, EXPECT);
   int line = connect_agent(0);
-  if (line >= 0 && send(line, &question, sizeof question, MSG_NOSIGNAL | MSG_DONTWAIT) != sizeof question)
-    connect_agent(1); /* a hint too few does no harm, half a question would */
+  /* This waits while the socket is full: replay announces hundreds of pages at once, and each lost hint would stop it */
+  if (line >= 0 && !tell(line, &question)) connect_agent(1);
 }
 
 /* --- for writing: claim, call, settle */
