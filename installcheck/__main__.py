@@ -2,7 +2,7 @@
 
 The suites need a superuser, a role that Borealis gives to no user. The cluster therefore runs this machine's PostgreSQL
 with an `initdb` that creates one more role; everything else is as users have it. The last line is `N passed, N failed,
-N skipped`. The exit status is 1 if a test failed or if the writer changed during the run.
+N skipped`. The exit status is 1 if a test failed, or if the writer changed or got all pages during the run.
 """
 
 import os
@@ -21,20 +21,14 @@ from borealis_engine.postgres.account import Account, choose_account, own
 from borealis_engine.postgres.binaries import Binaries, find_binaries
 from borealis_local.local_cluster import LocalCluster
 
-from installcheck.image_start import lead_from_image
-from installcheck.source import Suites, Unavailable, fetch
+from installcheck.image_start import CLONE, count_missing, start_lazily
+from installcheck.source import Suites, Unavailable, fetch, unpack
 
 PLACES: Final = ("/var/tmp", tempfile.gettempdir())  # the one with more free space is used
 ROOM: Final = 8 << 30  # bytes: the suites took 4 GB at most, and storage nodes keep a reserve
 SUITE_S: Final = 420.0
 ROLE: Final = "installcheck"  # a name that starts with `regress` would be the suite's own
 READERS: Final = 1  # the reader replays everything that the suites write
-MANIFEST: Final = """\
-apiVersion: borealis.dev/v1alpha1
-kind: DBCluster
-metadata: {name: quickstart}
-spec: {engine: postgresql, readers: 1, databaseName: app, storage: {size: 50Gi}}
-"""
 INITDB: Final = """\
 #!/bin/sh
 set -e
@@ -66,7 +60,8 @@ def main() -> None:
         binaries = find_binaries(os.environ)
         try:
             check_room(free(place))
-            suites = fetch(place, binaries)
+            tarball = os.environ.get("PG_SOURCE")
+            suites = unpack(Path(tarball), place, binaries) if tarball else fetch(place, binaries)
         except Unavailable as reason:
             say(f"left out: PostgreSQL's suites cannot be had here: {reason}")
             say("0 passed, 0 failed, 2 skipped")
@@ -126,14 +121,14 @@ def _run(place: Path, binaries: Binaries, suites: Suites) -> tuple[int, int]:
     password = secrets.token_hex(16)
     env = {"PG_BIN": str(write_programs(place, binaries, password))}
     local = LocalCluster(state=place / "state", scratch=place, env=env)
-    (place / "cluster.yaml").write_text(MANIFEST)
     try:
-        local.borealis("local", "up", "--file", str(place / "cluster.yaml"))
-        local.until(lambda: local.healthy(READERS), "the cluster did not become whole")
-        say(f"the writer started from the image at {lead_from_image(local, READERS)}")
+        start_lazily(local, READERS)
         epoch = local.status()["epoch"]
         found = [_suite(name, local, binaries, suites, place, password) for name in ("regress", "isolation")]
         local.until(lambda: local.healthy(READERS), "the cluster is not whole after the suites")
+        say(f"PostgreSQL {binaries.version}; the writer still lacks {(missing := count_missing(local))} pages")
+        if not missing:
+            found.append((0, 1))
         if local.status()["epoch"] != epoch:
             say(f"the writer changed: epoch {epoch} at first, {local.status()['epoch']} at last")
             for name, text in _instance_logs(place):
@@ -188,7 +183,7 @@ def _command(
     name: str, source: Path, output: Path, suites: Suites, binaries: Binaries, local: LocalCluster
 ) -> Sequence[str]:  # fmt: skip
     """Return the command line that PostgreSQL's `make installcheck-parallel` uses."""
-    address = local.borealis("local", "uri").rpartition("@")[2].partition("/")[0]
+    address = local.borealis("local", "uri", "--cluster", CLONE).rpartition("@")[2].partition("/")[0]
     host, _, port = address.partition(":")
     program = "pg_regress" if name == "regress" else "pg_isolation_regress"
     schedule = "parallel_schedule" if name == "regress" else "isolation_schedule"

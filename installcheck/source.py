@@ -1,4 +1,4 @@
-"""The suites of the installed PostgreSQL, from Debian's source package of the same version.
+"""The suites of the installed PostgreSQL, from Debian's source package of the same version, or from PG_SOURCE.
 
 They are downloaded for each run and not kept; apt's lists of sources go to a directory of the run. Only the scripts,
 their expected output and one library are used from the source, because the programs that run them are in PostgreSQL's
@@ -40,18 +40,24 @@ def fetch(place: Path, binaries: Binaries) -> Suites:
     """Download and unpack the suites into `place`; Unavailable if this machine cannot."""
     package = f"postgresql-{binaries.major}"
     installed = _said(["dpkg-query", "--show", "--showformat=${Version}", package], place)
-    programs = binaries.directory.parent / "lib" / "pgxs"
-    if not (programs / SUITES[0] / "pg_regress").exists():
-        raise Unavailable(f"{programs} has no pg_regress")
     apt = _apt(place, package)
     _run([*apt, "source", "--download-only", f"{package}={installed}"], place)
     _run(["apt-get", "download", f"postgresql-server-dev-{binaries.major}={installed}"], place)
-    source, headers = place / "source", place / "headers"
-    source.mkdir()
-    tarball = _one(place, "*.orig.tar.*")
-    _unpack(tarball, source)
+    headers = place / "headers"
     _run(["dpkg-deb", "-x", str(_one(place, "postgresql-server-dev-*.deb")), str(headers)], place)
-    libraries = _libraries(place, source, headers, binaries)
+    include = headers / f"usr/include/postgresql/{binaries.major}/server"
+    return unpack(_one(place, "*.orig.tar.*"), place, binaries, include)
+
+
+def unpack(tarball: Path, place: Path, binaries: Binaries, include: Path | None = None) -> Suites:
+    """Take the suites from PostgreSQL's source. `include` has the server's headers, unless they are installed."""
+    programs, source = binaries.directory.parent / "lib" / "pgxs", place / "source"
+    if not (programs / SUITES[0] / "pg_regress").exists():
+        raise Unavailable(f"{programs} has no pg_regress")
+    include = include or Path(_said([binaries.path("pg_config"), "--includedir-server"], place))
+    source.mkdir()
+    _extract(tarball, source)
+    libraries = _libraries(place, source, include, binaries)
     regress, isolation = (source / suite for suite in SUITES)
     deviations.write(regress, binaries.major)
     return Suites(regress=regress, isolation=isolation, libraries=libraries, programs=programs)
@@ -99,7 +105,7 @@ def _apt(place: Path, package: str) -> Sequence[str]:
     return apt
 
 
-def _unpack(tarball: Path, source: Path) -> None:
+def _extract(tarball: Path, source: Path) -> None:
     """Unpack only the suites, without the tarball's top folder."""
     with tarfile.open(tarball) as archive:
         for member in archive:
@@ -108,13 +114,12 @@ def _unpack(tarball: Path, source: Path) -> None:
                 archive.extract(member, source, filter="data")
 
 
-def _libraries(place: Path, source: Path, headers: Path, binaries: Binaries) -> Path:
+def _libraries(place: Path, source: Path, include: Path, binaries: Binaries) -> Path:
     """Compile the suite's library and link contrib's libraries beside it; return their directory."""
     libraries = place / "libraries"
     libraries.mkdir()
     for name in LIBRARIES:
         (libraries / name).symlink_to(binaries.directory.parent / "lib" / name)
-    include = headers / f"usr/include/postgresql/{binaries.major}/server"
     compiler = ["cc", "-O2", "-shared", "-fPIC", f"-I{include}", "-o", str(libraries / "regress.so")]
     _run([*compiler, str(source / SUITES[0] / "regress.c")], place)
     return libraries

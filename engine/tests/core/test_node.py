@@ -226,6 +226,13 @@ def test_readers_get_nothing_above_d_and_donors_only_their_epoch(member: Harness
     assert ServeFeed(conn=Conn(1), start=Lsn(1130)) in member.give(m.Subscribe(start=Lsn(1130)))
 
 
+def test_commits_do_nothing_for_a_batched_feed(member: Harness) -> None:
+    assert ServeFeed(conn=Conn(1), start=Lsn(0), batched=True) in member.give(m.Subscribe(start=Lsn(0), batched=True))
+    assert not member.node.feeding
+    member.give(m.Subscribe(start=Lsn(0)))
+    assert member.node.serving.feeds
+
+
 def test_a_reader_of_log_below_the_floor_learns_that_it_is_gone_for_good(member: Harness) -> None:
     """It attaches again. Where there was never such log, it asks on: another member may have it."""
     below = m.Subscribe(start=Lsn(999))
