@@ -840,6 +840,13 @@ spec:
                   items:
                     description: Name of a DBCluster.
                     type: string
+                snapshots:
+                  description: Retained Snapshots that only this cluster's volume keeps. Its deletion waits for them.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: Name of a Snapshot.
+                    type: string
                 durableLsn:
                   description: Position in the log up to which all is durable; refreshed once a minute.
                   type: string

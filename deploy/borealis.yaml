@@ -984,6 +984,13 @@ spec:
                   items:
                     description: Name of a DBCluster.
                     type: string
+                snapshots:
+                  description: Retained Snapshots that only this cluster's volume keeps. Its deletion waits for them.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: Name of a Snapshot.
+                    type: string
                 durableLsn:
                   description: Position in the log up to which all is durable; refreshed once a minute.
                   type: string
@@ -1639,6 +1646,8 @@ spec:
 # Source: borealis/templates/deletionprotection.yaml
 # The API server refuses to delete a DBCluster whose spec.deletionProtection is true, alone or in a collection, also while
 # the operator is down. A deletion of the namespace still deletes everything else in it: protect namespaces by RBAC.
+# It also refuses a deletion in the foreground while clones or Snapshots need the volume: the garbage collector would delete
+# pods and disks at once, whatever finalizers the DBCluster has (docs/decisions/053).
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -1656,6 +1665,14 @@ spec:
         resources: [dbclusters]
         operations: [DELETE]
         scope: Namespaced
+  variables:
+    - name: foreground   # a request that names no propagation policy gets the one of the object's finalizer
+      expression: >-
+        has(request.options.propagationPolicy) ? (request.options.propagationPolicy == "Foreground")
+        : (has(oldObject.metadata.finalizers) && "foregroundDeletion" in oldObject.metadata.finalizers)
+    - name: needed   # the operator writes no empty lists
+      expression: >-
+        has(oldObject.status) && (has(oldObject.status.clones) || has(oldObject.status.snapshots))
   validations:
     - expression: >-
         !has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection
@@ -1666,6 +1683,13 @@ spec:
         "spec.deletionProtection is true; to delete this database with all its data, first run: kubectl patch dbcluster "
         + oldObject.metadata.name + " --namespace " + oldObject.metadata.namespace
         + " --type=merge --patch '{\"spec\":{\"deletionProtection\":false}}'"
+    - expression: >-
+        !(variables.foreground && variables.needed)
+      reason: Forbidden
+      message: >-
+        clones or Snapshots need this cluster's disks (status.clones, status.snapshots), which a deletion in the foreground
+        would destroy at once; delete them first, or use --cascade=background (Argo CD: propagation policy background),
+        which waits for them
 ---
 # Source: borealis/templates/deletionprotection.yaml
 apiVersion: admissionregistration.k8s.io/v1

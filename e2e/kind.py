@@ -46,6 +46,13 @@ class Kind:
             return str(failed)
         raise AssertionError(f"not refused: kubectl {' '.join(arguments)}\n{stdin or ''}")
 
+    def expect_no_foreground_deletion(self, name: str) -> None:
+        """Require that Kubernetes refuses to delete a DBCluster in the foreground, and names the remedy."""
+        for dry_run in ("server", "none"):  # a broken policy fails the first, and destroys nothing
+            options = ("--cascade=foreground", "--wait=false", f"--dry-run={dry_run}")
+            said = self.expect_refusal("delete", "dbcluster", name, *options)
+            assert "--cascade=background" in said, said
+
     def pause(self, node: str) -> None:
         """Freeze a Kubernetes node with all its processes."""
         run("docker", "pause", node)

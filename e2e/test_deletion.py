@@ -28,9 +28,12 @@ def test_snapshot_holds_deletion_up(scenario: Scenario, cluster: Kind, client: C
         assert _position(status["lsn"]) >= before, f"{status['lsn']} is before what was committed"
         assert status["restorable"]
         assert status["epoch"] == quickstart.status()["epoch"]
+        assert SNAPSHOT in quickstart.status()["snapshots"]
+        cluster.expect_no_foreground_deletion(quickstart.name)
         cluster.kubectl("delete", "dbcluster", quickstart.name, "--wait=false")
         condition = quickstart.wait_for_condition("SnapshotsExist", "True", timeout=60)
         assert SNAPSHOT in condition["message"], condition
+        cluster.expect_no_foreground_deletion(quickstart.name)  # a second request can change the propagation policy
         ledger.wait_for_commits(200, timeout=60)
         assert _available(cluster) == status, "a Snapshot moved"
     ledger.audit(scenario)

@@ -66,8 +66,10 @@ def test_clone_under_load(scenario: Scenario, cluster: Kind, client: ClientPod, 
     assert ask(client, twin.url(), SUM) == ask(client, shop.url(), SUM)
     assert shop.status()["clones"] == [twin.name]
     assert twin.status()["source"]["images"]
+    cluster.expect_no_foreground_deletion(shop.name)
     twin.patch_spec({"source": {"mode": "copy"}})
     wait_until("the source is free", lambda: not shop.status().get("clones"), timeout=120)
+    cluster.kubectl("delete", "dbcluster", shop.name, "--cascade=foreground", "--wait=false", "--dry-run=server")
     cluster.kubectl("delete", "dbcluster", twin.name, "--timeout=120s", timeout=130)
 
 

@@ -33,8 +33,9 @@ engine:
 # Names for sizes of instances (spec.instance.dbInstanceClass); empty: db.small to db.4xlarge. A table here replaces all.
 instanceClasses: {}      # db.tiny: {cpu: 250m, memory: 512Mi}
 
-# The API server refuses to delete a DBCluster whose spec.deletionProtection is true. The policy is cluster-scoped: enable it
-# in one release of each Kubernetes cluster.
+# The API server refuses to delete a DBCluster whose spec.deletionProtection is true, and to delete one in the foreground
+# while clones or Snapshots need its disks. The policy is cluster-scoped: enable it in one release of each
+# Kubernetes cluster.
 deletionProtectionPolicy:
   enabled: true
 

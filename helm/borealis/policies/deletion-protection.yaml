@@ -1,5 +1,7 @@
 # The API server refuses to delete a DBCluster whose spec.deletionProtection is true, alone or in a collection, also while
 # the operator is down. A deletion of the namespace still deletes everything else in it: protect namespaces by RBAC.
+# It also refuses a deletion in the foreground while clones or Snapshots need the volume: the garbage collector would delete
+# pods and disks at once, whatever finalizers the DBCluster has (docs/decisions/053).
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -17,6 +19,14 @@ spec:
         resources: [dbclusters]
         operations: [DELETE]
         scope: Namespaced
+  variables:
+    - name: foreground   # a request that names no propagation policy gets the one of the object's finalizer
+      expression: >-
+        has(request.options.propagationPolicy) ? (request.options.propagationPolicy == "Foreground")
+        : (has(oldObject.metadata.finalizers) && "foregroundDeletion" in oldObject.metadata.finalizers)
+    - name: needed   # the operator writes no empty lists
+      expression: >-
+        has(oldObject.status) && (has(oldObject.status.clones) || has(oldObject.status.snapshots))
   validations:
     - expression: >-
         !has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection
@@ -27,6 +37,13 @@ spec:
         "spec.deletionProtection is true; to delete this database with all its data, first run: kubectl patch dbcluster "
         + oldObject.metadata.name + " --namespace " + oldObject.metadata.namespace
         + " --type=merge --patch '{\"spec\":{\"deletionProtection\":false}}'"
+    - expression: >-
+        !(variables.foreground && variables.needed)
+      reason: Forbidden
+      message: >-
+        clones or Snapshots need this cluster's disks (status.clones, status.snapshots), which a deletion in the foreground
+        would destroy at once; delete them first, or use --cascade=background (Argo CD: propagation policy background),
+        which waits for them
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -35,6 +35,7 @@ class AdmissionRequest:
     old: Object | None
     subresource: str = ""
     dry_run: bool = False
+    propagation: str = ""  # the policy that a deletion names
     space: Object | None = None  # the Namespace object of a namespaced object
 
 
@@ -192,6 +193,7 @@ def _context(request: AdmissionRequest) -> dict[str, Any]:
         "name": request.name,
         "namespace": request.namespace,
         "dryRun": request.dry_run,
+        "options": {"propagationPolicy": request.propagation} if request.propagation else {},
         "userInfo": USER,
     }
     return {

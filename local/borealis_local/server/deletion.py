@@ -24,7 +24,7 @@ class DeleteOptions:
     """Options of a DELETE request, from its body or query."""
 
     grace: int | None = None
-    propagation: str = "Background"
+    propagation: str = ""  # empty: that of the object's finalizers, or else Background
     uid: str = ""
     version: str = ""
     dry_run: bool = False
@@ -34,8 +34,8 @@ class DeleteOptions:
     def parse(cls, raw: dict[str, Any]) -> "DeleteOptions":
         """Read a DeleteOptions object; ApiError 400 on an unknown propagation policy."""
         wanted = raw.get("preconditions") or {}
-        propagation = raw.get("propagationPolicy") or ("Orphan" if raw.get("orphanDependents") else "Background")
-        if propagation not in ("Background", "Foreground", "Orphan"):
+        propagation = raw.get("propagationPolicy") or ("Orphan" if raw.get("orphanDependents") else "")
+        if propagation not in ("", "Background", "Foreground", "Orphan"):
             raise bad_request(f'invalid propagationPolicy: "{propagation}"')
         grace = raw.get("gracePeriodSeconds")
         return cls(
@@ -75,6 +75,7 @@ def _admission_request(resource: Resource, live: Object, options: DeleteOptions)
         object=None,
         old=live,
         dry_run=options.dry_run,
+        propagation=options.propagation,
     )
 
 
@@ -114,6 +115,8 @@ def _finalizers(resource: Resource, held: list[str], options: DeleteOptions) -> 
     extra = {"Foreground": [FOREGROUND], "Orphan": [ORPHAN]}.get(options.propagation, [])
     if resource.kind == "CustomResourceDefinition":
         extra = [CRD_CLEANUP]
+    if options.propagation:  # it replaces the one that the object had
+        held = [f for f in held if f in extra or f not in (FOREGROUND, ORPHAN)]
     return [*held, *(f for f in extra if f not in held)]
 
 

@@ -2,15 +2,18 @@
 
 import copy
 import json
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
 import pytest
 from borealis_local.cli.assets import directory, documents
 from borealis_local.control.cleanup import Cleanup
+from borealis_local.control.garbage import GarbageCollector
 from borealis_local.errors import ApiError
 from borealis_local.server.api import CONTROL
 from borealis_local.server.deletion import DeleteOptions
+from borealis_local.server.store import Key
 from borealis_local.server.writes import MERGE
 from borealis_local.testing import MemoryApi
 
@@ -201,6 +204,35 @@ def test_others_can(protected: bool | None) -> None:
     api = protecting()
     cluster(api, protected=protected)
     api.remove("DBCluster", "q", api="borealis.dev/v1alpha1")
+
+
+@pytest.mark.parametrize(
+    ("status", "finalizers", "propagation", "allowed"),
+    [
+        ({"clones": ["test"]}, [], "Foreground", False),
+        ({"snapshots": ["monday"]}, [], "Foreground", False),
+        ({"clones": ["test"]}, ["foregroundDeletion"], "", False),
+        ({"clones": ["test"]}, ["foregroundDeletion"], "Background", True),
+        ({"clones": ["test"]}, [], "", True),
+        ({"epoch": 1}, [], "Foreground", True),
+        (None, [], "Foreground", True),
+    ],
+    ids=["clone", "snapshot", "by finalizer", "background", "default", "not needed", "new"],
+)
+async def test_the_garbage_collector_gets_no_part_of_a_needed_volume(
+    status: dict[str, Any] | None, finalizers: list[str], propagation: str, allowed: bool
+) -> None:
+    api, version = protecting(), "borealis.dev/v1alpha1"
+    made = api.make("DBCluster", "q", api=version, spec={}, metadata={"finalizers": ["a.b/operator", *finalizers]})
+    if status:
+        api.store.put(Key(api.kind(version, "DBCluster").store, "default", "q"), {**made, "status": status})
+    owner = {"apiVersion": version, "kind": "DBCluster", "name": "q", "uid": made["metadata"]["uid"]}
+    api.make("ConfigMap", "q-volume", metadata={"ownerReferences": [owner]})
+    with nullcontext() if allowed else pytest.raises(ApiError, match=r"status\.clones.*--cascade=background"):
+        api.remove("DBCluster", "q", api=version, propagation=propagation)
+    for _ in range(2):  # the first pass marks the dependents, and the second removes them
+        await GarbageCollector(api).sync()
+    assert (api.find("ConfigMap", "q-volume") is None) == (allowed and propagation == "Foreground")
 
 
 async def test_a_namespace_waits_for_what_a_policy_protects() -> None:

@@ -2,6 +2,9 @@
 
 The wait ends for good with the first deletion of a part. A Snapshot that is made after that comes too late, and no pass
 makes anything again.
+
+A deletion in the foreground cannot wait, so the chart's admission policy refuses it by `status.clones` and
+`status.snapshots`. These name a clone before its loan, and a Snapshot before it is available (decision 053).
 """
 
 from collections.abc import Iterator, Sequence
@@ -80,7 +83,7 @@ def delete_snapshots(snapshots: Sequence[Snapshot]) -> Iterator[Delete]:
 def begin_removal(status: Raw) -> dict[str, object]:
     """Return what the status must say before the first part is deleted."""
     rest = [c for c in status.get("conditions") or () if c["type"] not in (WAITS, CLONES)]
-    return {"status": DELETING, "conditions": rest} if _waits(status) else {"status": DELETING}
+    return {"status": DELETING, "clones": None, "snapshots": None, **({"conditions": rest} if _waits(status) else {})}
 
 
 def _waits(status: Raw) -> bool:

@@ -12,7 +12,7 @@ from borealis_operator.api.fields import timestamp
 from borealis_operator.api.names import master_name, reader_service, readers_selector, writer_service
 from borealis_operator.plan.access.report import access_conditions
 from borealis_operator.plan.cluster.assessment import Assessment
-from borealis_operator.plan.cluster.deletion import clone_conditions, deletion_conditions
+from borealis_operator.plan.cluster.deletion import clone_conditions, deletion_conditions, holding_snapshots
 from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, FAILING_OVER, decide_phase
 from borealis_operator.plan.cluster.running import pods_condition
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
@@ -84,6 +84,7 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         **render_restorable_times(a.instances.backup),
         "source": render_source_status(facts),
         "clones": [clone.name for clone in facts.own_clones] or None,
+        "snapshots": list(holding_snapshots(facts.snapshots, cluster.status.raw)) or None,
         "storageNodes": render_storage_nodes(a.storage),
         "conditions": stamp_conditions(
             sorted(_conditions(a, trouble), key=lambda c: ORDER.index(c["type"])),

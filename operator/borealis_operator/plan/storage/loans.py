@@ -19,8 +19,10 @@ def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
     """Return the images that this volume keeps for clones. A storage node of an older release would drop them."""
     needy = {clone.uid for clone in facts.clones}
     loans = {loan for loan in config.loans if loan.clone in needy}
+    # Only the written status protects a clone from a deletion in the foreground (decision 053).
+    protected = [clone for clone in facts.own_clones if clone.name in (facts.cluster.status.raw.get("clones") or ())]
     if all(status.protocol >= PROTOCOL for pod in facts.storage_pods if (status := pod.storage_status)):
-        loans |= {LentImage(clone=clone.uid, image=image) for clone in facts.own_clones for image in clone.images}
+        loans |= {LentImage(clone=clone.uid, image=image) for clone in protected for image in clone.images}
     return tuple(sorted(loans))
 
 

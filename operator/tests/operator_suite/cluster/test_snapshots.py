@@ -248,6 +248,22 @@ async def test_a_snapshot_that_is_not_taken_yet_holds_too(running: Stage) -> Non
     assert await remover(running).held(KEY)
 
 
+@pytest.mark.parametrize("deleted", [False, True], ids=["lives on", "deleted"])
+async def test_the_status_names_a_snapshot_before_it_is_taken_and_until_it_goes(running: Stage, deleted: bool) -> None:
+    """The admission policy reads the status, and the operator may die at any write."""
+    seen = list[tuple[str, object]]()
+    running.kube.on_write = lambda verb, kind, name: seen.append((kind, running.status.get("snapshots")))
+    declare(running)
+    await running.settle()
+    assert next(named for kind, named in seen if kind == "Snapshot") == ["before"]
+    running.kube.remove("Snapshot", KEY.namespace, "before")
+    if deleted:
+        delete(running)
+        await run_removal(running)
+    await running.settle()
+    assert "snapshots" not in running.status
+
+
 async def test_a_snapshot_that_is_on_its_way_out_holds_nothing(running: Stage) -> None:
     declare(running)
     await running.settle()

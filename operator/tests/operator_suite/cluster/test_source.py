@@ -225,3 +225,16 @@ async def test_a_source_keeps_image_and_volume_until_its_clone_is_independent(ru
     assert not await remover.held(KEY)
     put(running, "DBCluster", "young", spec={"source": {"cluster": KEY.name}})
     assert await remover.held(KEY), "a clone holds its source before its first pass"
+
+
+async def test_the_status_names_a_clone_before_its_loan(running: Stage) -> None:
+    """The admission policy reads the status, and the operator may die at any write."""
+    needy, seen = {"cluster": KEY.name, "images": ["lent"]}, set[tuple[bool, bool]]()
+    put(running, "DBCluster", "test", spec={"source": {"cluster": KEY.name}}, status={"source": needy})
+    running.kube.on_write = lambda *_: seen.add(("clones" in running.status, bool(volume_of(running).lent)))
+    await running.settle()
+    assert volume_of(running).lent
+    assert (False, True) not in seen
+    running.kube.remove("DBCluster", KEY.namespace, "test")
+    await running.settle()
+    assert "clones" not in running.status
