@@ -123,21 +123,10 @@ class BackupOrigin:
             raise ImageNotMade(str(error)) from error
 
     async def _find_log(self) -> LogUntil:
-        backups = await self._find_backups()
-        reached, point = list[tuple[Contents, Restorable]](), self.point
-        for contents in backups:
-            await contents.read()
-            if (chosen := await self._choose(contents)) is not None:
-                reached.append((contents, chosen))
-            # Two clusters of one name may have had the same LSN. The last commits are those of the newest one
-            if point.lsn is None and (reached or point.time is None):
-                break
-        if len(reached) != 1:
-            raise ImageNotMade(await self._explain(backups, several=bool(reached)))
-        self.chosen = contents, chosen = reached[0]
+        self.chosen = contents, chosen = await choose_backup(await self._find_backups(), self.point)
         await self._require_master(contents)
         spans, history = contents.find_log(chosen), await contents.history()
-        return LogUntil(BackupLog(contents, spans, history), history, point.lsn or chosen.end)
+        return LogUntil(BackupLog(contents, spans, history), history, self.point.lsn or chosen.end)
 
     async def _find_backups(self) -> list[Contents]:
         """Return the backup of the cluster with the place's uid; without one, those of all others of the name."""
@@ -152,36 +141,6 @@ class BackupOrigin:
                 " borealis-storage backup ls shows what is there"
             )
         return found
-
-    async def _choose(self, contents: Contents) -> Restorable | None:
-        """Return the newest image from which the point can be reached, or None if there is none."""
-        found, lsn, at = contents.find_restorable(), self.point.lsn, self.point.time
-        if lsn is not None:
-            found = [each for each in found if each.image.end <= lsn <= each.end]
-        elif at is not None:
-            found = [each for each in found if each.image.made_at <= at.timestamp()]
-            if found and at.timestamp() > await contents.find_completion(found[-1]):
-                return None
-            found = [each for each in found if each.end == found[-1].end]  # older ones end before the time
-        else:
-            found = [each for each in found if each.end == contents.end]
-        blobs = await contents.list_blobs()
-        return next((each for each in reversed(found) if blobs.issuperset(each.image.places)), None)
-
-    async def _explain(self, backups: Sequence[Contents], *, several: bool) -> str:
-        """Say why the point cannot be reached, and what can."""
-        ranges = list[str]()
-        for contents in backups:
-            await contents.read()
-            ranges += await _describe(contents)
-        if not ranges:
-            return "the backup has no whole image yet"
-        has = f"It has {' and '.join(ranges)}"
-        if several:
-            return f"several clusters of this name have had that LSN: name a time, or spec.source.backup.uid. {has}"
-        if self.point.lsn is None and self.point.time is None:
-            return f"the last commits in the backup have no whole image yet: name a time in spec.source. {has}"
-        return f"the backup does not reach the point. {has}; {OUTSIDE}"
 
     async def _require_master(self, contents: Contents) -> None:
         master = (await contents.about()).master_username
@@ -216,6 +175,56 @@ class BackupOrigin:
 
     async def aclose(self) -> None:
         """Do nothing: the store needs no farewell."""
+
+
+async def choose_backup(backups: Sequence[Contents], point: Point) -> tuple[Contents, Restorable]:
+    """Return the backup that reaches the point, and the image to begin with. `backups` come newest first.
+
+    ImageNotMade says what they reach instead. StoreFailed and ObjectMalformed pass through.
+    """
+    reached = list[tuple[Contents, Restorable]]()
+    for contents in backups:
+        await contents.read()
+        if (chosen := await _find_image(contents, point)) is not None:
+            reached.append((contents, chosen))
+        # Two clusters of one name may have had the same LSN. The last commits are those of the newest one
+        if point.lsn is None and (reached or point.time is None):
+            break
+    if len(reached) != 1:
+        raise ImageNotMade(await _explain(backups, point, several=bool(reached)))
+    return reached[0]
+
+
+async def _find_image(contents: Contents, point: Point) -> Restorable | None:
+    """Return the newest image from which the point can be reached, or None if there is none."""
+    found, lsn, at = contents.find_restorable(), point.lsn, point.time
+    if lsn is not None:
+        found = [each for each in found if each.image.end <= lsn <= each.end]
+    elif at is not None:
+        found = [each for each in found if each.image.made_at <= at.timestamp()]
+        if found and at.timestamp() > await contents.find_completion(found[-1]):
+            return None
+        found = [each for each in found if each.end == found[-1].end]  # older ones end before the time
+    else:
+        found = [each for each in found if each.end == contents.end]
+    blobs = await contents.list_blobs()
+    return next((each for each in reversed(found) if blobs.issuperset(each.image.places)), None)
+
+
+async def _explain(backups: Sequence[Contents], point: Point, *, several: bool) -> str:
+    """Say why the point cannot be reached, and what can."""
+    ranges = list[str]()
+    for contents in backups:
+        await contents.read()
+        ranges += await _describe(contents)
+    if not ranges:
+        return "the backup has no whole image yet"
+    has = f"It has {' and '.join(ranges)}"
+    if several:
+        return f"several clusters of this name have had that LSN: name a time, or spec.source.backup.uid. {has}"
+    if point.lsn is None and point.time is None:
+        return f"the last commits in the backup have no whole image yet: name a time in spec.source. {has}"
+    return f"the backup does not reach the point. {has}; {OUTSIDE}"
 
 
 async def _read_patiently(store: ObjectStore, name: str, piece: Piece) -> bytes:

@@ -149,19 +149,26 @@ def _find_spec(client: ApiClient, namespace: str, cluster: str) -> Object:
 
 
 async def _plan_spec(store: StoreAccess, cluster: str, moment: datetime | None) -> Object:
-    """Return the spec of the new cluster. Of several clusters with one name, the last before `moment` counts."""
+    """Return the spec of the new cluster. Its source has a uid, because several clusters may have had the name."""
     from borealis_engine.backup.contents import find_backups
     from borealis_engine.backup.object_store import ObjectStore, StoreFailed
+    from borealis_engine.backup.origin import choose_backup
+    from borealis_engine.client.errors import ImageNotMade
+    from borealis_engine.postgres.origin import Point
     from borealis_engine.proto.backup import ObjectMalformed
 
     try:
-        abouts = [await each.about() for each in await find_backups(ObjectStore(store.url, store.keys), cluster)]
+        backups = await find_backups(ObjectStore(store.url, store.keys), cluster)
+        if not backups:
+            raise CommandError(f'{store.url} has no backup of a cluster "{cluster}": see `borealis backup ls`')
+        contents, _ = await choose_backup(backups, Point(time=moment))
+        about = await contents.about()
     except (StoreFailed, ObjectMalformed) as error:
         raise CommandError(str(error)) from error
-    if not abouts:
-        raise CommandError(f'{store.url} has no backup of a cluster "{cluster}": see `borealis backup ls`')
-    about = next((each for each in abouts if moment is None or each.began_at <= moment.timestamp()), abouts[-1])
-    place = {"url": store.url, "cluster": cluster, **({"secret": {"name": store.secret}} if store.secret else {})}
+    except ImageNotMade as error:
+        raise CommandError(f"{error}. --to sets spec.source.time") from error
+    secret = {"secret": {"name": store.secret}} if store.secret else {}
+    place = {"url": store.url, "cluster": cluster, "uid": about.uid, **secret}
     return {
         **{key: store.spec[key] for key in INHERITED if key in store.spec},
         "engineVersion": str(about.major),

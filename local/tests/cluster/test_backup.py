@@ -96,7 +96,7 @@ def test_a_deleted_cluster_comes_back_from_its_backup_and_from_a_snapshot(health
         healthy.borealis("backup", "restore", "quickstart", "quickstart")
     with pytest.raises(AssertionError, match=r"borealis: .*the backup does not reach the point. It has"):
         healthy.borealis("backup", "restore", "quickstart", "early", "--to", "-1d")
-    healthy.borealis("local", "delete", "dbcluster", "early")
+    assert "early" not in healthy.borealis("local", "get", "dbcluster")
     for rounds in range(2):  # the second time from the restored cluster's own backup, in the same place
         delete(healthy)
         if rounds:
