@@ -10,6 +10,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn, Pin, VolumeConfig, parse_lsn
 
+from borealis_operator.api.clone import Clone
 from borealis_operator.api.snapshot import Snapshot
 
 PREFIX: Final = "Snapshot/"
@@ -36,13 +37,23 @@ def wanted_pins(snapshots: Sequence[Snapshot], config: VolumeConfig | None) -> t
 
 def backup_pin_name(snapshot: Snapshot) -> str:
     """Return the name of a Snapshot in the backup. No other one ever has it, and it fits into the name of a file."""
-    return f"{snapshot.name[:100]}_{snapshot.uid}"
+    return _backup_prefix(snapshot.name) + snapshot.uid
 
 
-def wanted_backup_pins(snapshots: Sequence[Snapshot], config: VolumeConfig) -> tuple[Pin, ...]:
-    """Return what the backup is to keep: the Snapshots whose position is final."""
+def _backup_prefix(snapshot: str) -> str:
+    return f"{snapshot[:100]}_"
+
+
+def wanted_backup_pins(snapshots: Sequence[Snapshot], clones: Sequence[Clone], config: VolumeConfig) -> tuple[Pin, ...]:
+    """Return what the backup is to keep: the Snapshots whose position is final.
+
+    The pin of a deleted Snapshot stays while one of `clones` is being restored from it.
+    """
     taken = (snapshot for snapshot in snapshots if snapshot.status.get("status") == "available" or snapshot.backup)
-    return _find_pins(taken, config.backup_pins or (), backup_pin_name)
+    present, read = config.backup_pins or (), tuple(_backup_prefix(each.snapshot) for each in clones if each.snapshot)
+    pins = {pin.name: pin for pin in present if pin.name.startswith(read)}
+    pins |= {pin.name: pin for pin in _find_pins(taken, present, backup_pin_name)}
+    return tuple(pins[name] for name in sorted(pins))
 
 
 def _find_pins(

@@ -75,6 +75,22 @@ async def test_a_snapshot_stays_where_it_is_until_it_is_deleted(saved: Stage) ->
     assert config(saved).pins == config(saved).backup_pins == ()
 
 
+async def test_the_store_keeps_a_deleted_snapshot_until_its_restore_ends(saved: Stage) -> None:
+    for name in ("before", "before-that"):
+        declare(saved, name)
+    await saved.settle()
+    await store(saved)
+    put(saved, "DBCluster", "restored", spec={"source": {"snapshot": "before"}})
+    put(saved, "DBCluster", "stranger", spec={"source": SHARED})
+    for name in saved.named("Snapshot"):
+        saved.kube.remove("Snapshot", KEY.namespace, name)
+    await saved.settle()
+    assert [pin.name.partition("_")[0] for pin in config(saved).backup_pins or ()] == ["before"]
+    saved.kube.objects["DBCluster", KEY.namespace, "restored"]["status"] = {"epoch": 1}
+    await saved.settle()
+    assert config(saved).backup_pins == ()
+
+
 async def test_a_schedule_keeps_the_newest_snapshots_and_nothing_on_the_volume(saved: Stage) -> None:
     change(saved, backup=HOURLY)
     for _ in range(3):
