@@ -686,7 +686,7 @@ spec:
               type: object
               properties:
                 status:
-                  description: creating, available, failing-over or deleting.
+                  description: creating, available, failing-over, backtracking or deleting.
                   type: string
                 observedGeneration:
                   description: Generation of the spec that this status speaks of.

@@ -15,11 +15,11 @@ from prometheus_client.registry import Collector
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.fields import Raw, section
 from borealis_operator.plan.cluster.measures import Measures
-from borealis_operator.plan.cluster.phase import AVAILABLE, CREATING, DELETING, FAILING_OVER
+from borealis_operator.plan.cluster.phase import AVAILABLE, CREATING, DELETING, OUTAGES
 
 PREFIX: Final = "borealis_operator_cluster_"
 LABELS: Final = ("dbcluster_namespace", "dbcluster")
-PHASES: Final = (CREATING, AVAILABLE, FAILING_OVER, DELETING)
+PHASES: Final = (CREATING, AVAILABLE, *OUTAGES, DELETING)
 GAUGES: Final[Mapping[str, str]] = {
     "epoch": "Epoch of the last writer known.",
     "readers_ready": "Readers in service.",

@@ -15,7 +15,7 @@ from borealis_operator.plan.actions import Action, Announce, AskPromotion, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.condition_events import condition_events
-from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, FAILING_OVER, begin_failover, failover_events
+from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, OUTAGES, begin_failover, failover_events
 from borealis_operator.plan.cluster.snapshot_schedule import schedule_steps
 from borealis_operator.plan.cluster.status import render_status, status_patch
 from borealis_operator.plan.cluster.stored_snapshots import stored_snapshot_steps
@@ -102,7 +102,7 @@ def _restore_labels(facts: Facts) -> Iterator[Action]:
 
 def _decide_delay(a: Assessment, *, acted: bool) -> float:
     facts = a.facts
-    if facts.writer is None and facts.cluster.status.phase in (AVAILABLE, FAILING_OVER, DELETING):
+    if facts.writer is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
         return URGENT_S
     if any(backtrack.is_open for backtrack in facts.backtracks):
         return BUSY_S

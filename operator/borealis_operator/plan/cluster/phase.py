@@ -3,28 +3,36 @@
 from collections.abc import Iterator
 from typing import Final
 
+from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
-from borealis_operator.plan.facts import Pod
+from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.failover import Hold
 
 CREATING: Final = "creating"
 AVAILABLE: Final = "available"
 FAILING_OVER: Final = "failing-over"
+BACKTRACKING: Final = "backtracking"
 DELETING: Final = "deleting"
+OUTAGES: Final = (FAILING_OVER, BACKTRACKING)
 
 
-def decide_phase(before: str, epoch: int, writer: Pod | None, *, database_set: bool) -> str:
+def name_outage(facts: Facts) -> str:
+    """Return the phase that the cluster has between two writers."""
+    return BACKTRACKING if any(each.is_open and each.phase == APPLYING for each in facts.backtracks) else FAILING_OVER
+
+
+def decide_phase(before: str, epoch: int, writer: Pod | None, *, database_set: bool, outage: str = FAILING_OVER) -> str:
     """Return the phase of a cluster that is not being deleted; `epoch` is that of the last writer known, 0 for none.
 
     A writer whose pod is about to end in a switchover does not make the cluster available again.
     """
     status = writer.instance_status if writer else None
-    leaving = writer is not None and writer.terminating and before == FAILING_OVER
+    leaving = writer is not None and writer.terminating and before in OUTAGES
     ready = status is not None and status.ready and not leaving
     if before in ("", CREATING):
         return AVAILABLE if ready and database_set else CREATING
-    return AVAILABLE if ready else FAILING_OVER if epoch else CREATING
+    return AVAILABLE if ready else outage if epoch else CREATING
 
 
 def begin_failover(a: Assessment) -> Iterator[Action]:
@@ -34,7 +42,7 @@ def begin_failover(a: Assessment) -> Iterator[Action]:
         return
     lost = f"{before.writer or 'the writer'} of epoch {before.epoch} is gone"
     yield Announce(reason="FailoverStarted", message=f"{lost}; {a.instances.vacancy}", warning=True)
-    body = {"status": {"status": FAILING_OVER}}
+    body = {"status": {"status": name_outage(a.facts)}}
     yield Patch(kind="DBCluster", name=a.facts.cluster.name, body=body, status=True)
 
 
@@ -49,5 +57,5 @@ def failover_events(a: Assessment) -> Iterator[Announce]:
         yield Announce(reason="WriterElected", message=message)
     elif status.epoch > before.epoch:
         yield Announce(reason="FailoverCompleted", message=f"{message}, after epoch {before.epoch}")
-    elif before.phase == FAILING_OVER and not writer.terminating:
+    elif before.phase in OUTAGES and not writer.terminating:
         yield Announce(reason="FailoverCancelled", message=f"{writer.name} still writes in epoch {status.epoch}")

@@ -13,7 +13,7 @@ from borealis_operator.api.names import master_name, reader_service, readers_sel
 from borealis_operator.plan.access.report import access_conditions
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.deletion import clone_conditions, deletion_conditions, holding_snapshots
-from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, FAILING_OVER, decide_phase
+from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, OUTAGES, decide_phase, name_outage
 from borealis_operator.plan.cluster.running import pods_condition
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts
@@ -60,7 +60,8 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
     """Return the status of the DBCluster as it should now be; `trouble` is what the pass could not do."""
     facts, cluster, writer = a.facts, a.facts.cluster, a.facts.writer
     epoch = writer.instance_status.epoch if writer and writer.instance_status else 0
-    phase = decide_phase(cluster.status.phase, cluster.status.epoch, writer, database_set=a.access.database_set)
+    before, outage = cluster.status, name_outage(facts)
+    phase = decide_phase(before.phase, before.epoch, writer, database_set=a.access.database_set, outage=outage)
     used = a.storage.space.used
     return {
         "status": DELETING if cluster.deleting else phase,
@@ -112,7 +113,7 @@ def _ready_condition(a: Assessment, writer: Condition) -> Condition:
     """Say whether applications can connect as the master user and write."""
     if writer["status"] == "False":
         return condition("Ready", False, writer["reason"], writer["message"])
-    was_up = a.facts.cluster.status.phase in (AVAILABLE, FAILING_OVER, DELETING)
+    was_up = a.facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING)
     if not a.access.database_set and not was_up:
         status = a.facts.writer.instance_status if a.facts.writer else None
         fault = f": {status.access}" if status and status.access else ""
