@@ -1,6 +1,6 @@
 """Decides whether a reader is fit for clients, and whether it follows the volume. Pure.
 
-Invariant: a reader that has taken all log offered to it, but stays on an older timeline, attaches again, because
+Invariant: a reader that has replayed all log offered to it, but stays on an older timeline, attaches again, because
 nothing else moves it to the new one. Silent storage nodes are no reason to give a reader up.
 """
 
@@ -61,17 +61,17 @@ class Watch:
         self.caught_up = False  # never reset: a reader stays fit for clients
         # The position to reach. A newer epoch replaces it.
         self._durable, self._epoch = durable, epoch
-        self._progress = (Lsn(-1), Lsn(-1))  # `passed` and `scanned` at the last look
+        self._progress = (Lsn(-1), Lsn(-1), Lsn(-1))  # `passed`, `scanned` and `replay` at the last look
         # Since when PostgreSQL takes no log on an older timeline; None while it is well
         self._astray_since: float | None = None
 
     def observe(self, seen: Sight, *, now: float) -> None:
         """Take the reader's present state.
 
-        Raise AttachFailed if PostgreSQL has taken no log on an older timeline for FOLLOW_S.
+        Raise AttachFailed if PostgreSQL has taken and replayed no log on an older timeline for FOLLOW_S.
         """
-        grown = (seen.passed, seen.scanned) != self._progress
-        self._progress = (seen.passed, seen.scanned)
+        grown = (seen.passed, seen.scanned, seen.replay) != self._progress
+        self._progress = (seen.passed, seen.scanned, seen.replay)
         if seen.epoch > self._epoch:
             self._epoch, self._durable = seen.epoch, seen.durable
         to_last_end = seen.scanned >= self._durable and seen.replay >= seen.whole

@@ -71,6 +71,12 @@ def test_a_long_record_that_is_only_scanned_yet_is_log_on_the_way() -> None:
         watch.observe(sight(newest=7, heard_at=second, scanned=1000 + second), now=second)
 
 
+def test_slow_replay_of_an_older_timeline_is_no_reason_to_attach_again() -> None:
+    watch = begin(100)
+    for second in range(20):
+        watch.observe(sight(newest=7, heard_at=second, replay=second), now=second)
+
+
 def astray(now: float, **more: int) -> tuple[Sight, float]:
     return sight(newest=7, heard_at=now, **more), now
 
