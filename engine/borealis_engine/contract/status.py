@@ -142,7 +142,7 @@ class InstanceStatus(JsonValue):
     missing_pages: int = 0  # of its image, which are not on its disk yet
     fetch_error: str = ""  # a file whose missing pages no storage node gives, and why; empty if there is none
     image_lsn: int = 0  # where the newest image begins that this writer or materializer knows to be complete
-    disk_needed: int = 0  # bytes, if its disk is too small for this materializer, which copies the whole database
+    disk_needed: int = 0  # bytes, if its disk does not hold what this materializer needs for one image
     retained: str = ""  # what holds the log back, as the writer sees it, such as a Snapshot; empty if nothing does
     backup: BackupStatus | None = None  # of a materializer that makes one
     backtrack: BacktrackStatus | None = None  # the last one that this instance was asked for as the writer

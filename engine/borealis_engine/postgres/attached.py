@@ -23,7 +23,7 @@ from borealis_engine.core.messages import History
 from borealis_engine.postgres import directory
 from borealis_engine.postgres.account import Account, make_private, own, own_name, require_reachable
 from borealis_engine.postgres.binaries import Binaries
-from borealis_engine.postgres.errors import AttachFailed, CommandFailed, PlaceUnusable, ServerDied
+from borealis_engine.postgres.errors import AttachFailed, CommandFailed, DiskTooSmall, PlaceUnusable, ServerDied
 from borealis_engine.postgres.feed import FeedServer, System
 from borealis_engine.postgres.memory import shortage
 from borealis_engine.postgres.missing_pages import MissingPages
@@ -168,7 +168,7 @@ class Attached:
         self.faults = PageFaults(missing, later, image.read)
         if not await asyncio.to_thread(missing.is_heeded, postgres, account):
             if missing.evicts:
-                raise AttachFailed(
+                raise DiskTooSmall(
                     f"the database is larger than the disk, and PostgreSQL cannot load {LIBRARY} here: "
                     "enlarge the disk of the instances (spec.instance.scratch)"
                 )

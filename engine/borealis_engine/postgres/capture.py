@@ -4,6 +4,7 @@ Invariant: while `Capture.capture` runs, PostgreSQL is stopped, or its replay is
 changes all the same, the capture fails.
 """
 
+import asyncio
 import os
 import shutil
 from collections.abc import Callable, Iterable, Mapping
@@ -13,16 +14,16 @@ from typing import Final
 
 from borealis_engine.postgres.blob_usage import BlobUsage, find_used, find_whole
 from borealis_engine.postgres.blob_writer import BlobWriter
-from borealis_engine.postgres.changes import find_changes, settle
+from borealis_engine.postgres.changes import ChangedPages, find_changes, settle
 from borealis_engine.postgres.errors import CaptureFailed
 from borealis_engine.postgres.image_files import ImageFiles, find_files
 from borealis_engine.postgres.image_reader import Read, Stretch, read_tree, visit_pages
-from borealis_engine.postgres.page_copier import Fetch
+from borealis_engine.postgres.lazy_files import COMPLETE, LazyFiles
 from borealis_engine.postgres.tree_writer import TreeWriter
-from borealis_engine.postgres.write_notes import WriteNotes
+from borealis_engine.postgres.write_notes import WriteNotes, WrittenPages
 from borealis_engine.proto.manifest import ImagePoint, Manifest, render_manifest
 from borealis_engine.proto.pages import PAGE
-from borealis_engine.proto.tree import FileTree, LargeFile
+from borealis_engine.proto.tree import FileTree, LargeFile, count_extents
 
 # Bytes of half-empty blobs that an image writes anew, beside as many as the last one has written
 EMPTY_AT_LEAST: Final = 64 << 20
@@ -34,17 +35,6 @@ class Captured:
 
     manifest: bytes
     blobs: Mapping[str, Path]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LazyFiles:
-    """Files that may lack pages. A fetch changes their times, so only PostgreSQL's marks say what it has written."""
-
-    paths: frozenset[str]
-    fetch: Fetch
-
-
-COMPLETE: Final = LazyFiles(paths=frozenset(), fetch=lambda *_: None)
 
 
 class Capture:
@@ -81,19 +71,24 @@ class Capture:
         again what was not published. Raise CaptureFailed if the directory changes meanwhile. With `tidy`, what is left
         in half-empty blobs is written anew.
         """
-        seen = self._look()
-        times = settle(seen.files)  # first: so a later write shows in the times
         written = self._notes.read() if self._notes and self._notes.used else None
         if written is None or written.full:
             self.copy_whole(*self._lazy.paths)
+        if self._lazy.paths and self._lazy.is_complete():
+            self._trust_times()
+        seen = self._look()
+        times = settle(seen.files)  # before the copy: so a later write shows in the times
         budget = EMPTY_AT_LEAST + self._written
         emptied = self._usage.choose_emptied(budget=budget, largest=largest_blob) if tidy else frozenset()
         writer = BlobWriter(self._spool, largest_blob)
         try:
             changes = find_changes(self._times, seen.files, written)
+            for path in self._lazy.paths & changes.keys() & self._tree.files.keys():
+                changes[path] = self._without_missing(path, changes[path])
             moving = {user for user in self._usage.users(emptied) if isinstance(user, str)} & seen.files.keys()
             tree = TreeWriter(self._data, self._tree, seen, writer, self._fetch).write(changes, emptied, moving)
             _require_same(seen, self._look())
+            self._require_same_marks(written, seen)
         except BaseException:
             writer.abandon()
             raise
@@ -114,7 +109,7 @@ class Capture:
             self._unpublished.pop(blob, None)
 
     def copy_whole(self, *paths: str) -> None:
-        """Have the next image copy all pages of these files, whatever their times and marks say."""
+        """Have the next image copy all pages of these files that are here, whatever their times and marks say."""
         for path in paths:
             self._times.pop(path, None)
 
@@ -123,6 +118,23 @@ class Capture:
         for path in self._lazy.paths & seen.files.keys():
             seen.files[path] = seen.files[path]._replace(changed_ns=0)
         return seen
+
+    def _trust_times(self) -> None:
+        """Let the times of lazy files count from now on: no fetch changes them any more."""
+        files = find_files(self._data).files
+        for path in self._lazy.paths & self._times.keys() & files.keys():
+            self._times[path] = self._times[path]._replace(changed_ns=files[path].changed_ns)
+        self._lazy = COMPLETE
+
+    def _without_missing(self, path: str, changed: ChangedPages) -> ChangedPages:
+        """Return the changed pages that are here. The last image has the missing ones as they are."""
+        return lambda extent: changed(extent) & ~self._lazy.missing(path, extent)
+
+    def _require_same_marks(self, before: WrittenPages | None, seen: ImageFiles) -> None:
+        """Raise CaptureFailed if PostgreSQL has written further pages, which the times of lazy files do not show."""
+        inodes = (times.inode for times in seen.files.values())
+        if self._notes and before and before.differs(self._notes.read(), inodes):
+            raise CaptureFailed("a file changed while an image was made")
 
     def _fetch(self, path: str, extent: int, pages: int) -> None:
         if path in self._lazy.paths:
@@ -165,11 +177,13 @@ def _require_same(before: ImageFiles, after: ImageFiles) -> None:
 
 
 async def compare(
-    manifest: Manifest, data: Path, read: Read, wanted: Callable[[str], bool] = lambda path: True
-) -> tuple[str, ...]:
+    manifest: Manifest, data: Path, read: Read, wanted: Callable[[str], bool] = lambda path: True,
+    lazy: LazyFiles = COMPLETE,
+) -> tuple[str, ...]:  # fmt: skip
     """Return the differences between an image and a directory in which nothing writes, one line for each file.
 
-    The content of those files is compared whose path is `wanted`. Raise ManifestMalformed if the image is malformed.
+    The content of those files is compared whose path is `wanted`, apart from missing pages. Raise ManifestMalformed
+    if the image is malformed.
     """
     tree, seen = await read_tree(manifest, read), find_files(data)
     alone = (tree.directories ^ seen.directories) | (tree.files.keys() ^ seen.files.keys())
@@ -188,5 +202,7 @@ async def compare(
                         differences[path] = f"pages from {offset // PAGE} on differ"
 
     looked_at = {path: file for path, file in tree.files.items() if wanted(path)}
-    await visit_pages(replace(tree, files=looked_at), read, look, lambda pages: None)
+    extents = ((path, n) for path in lazy.paths & looked_at.keys() for n in range(count_extents(looked_at[path].size)))
+    holes = await asyncio.to_thread(lambda: {extent: lazy.find_holes(*extent) for extent in extents})
+    await visit_pages(replace(tree, files=looked_at), read, look, lambda pages: None, lambda *at: holes.get(at, 0))
     return tuple(f"{path}: {differences[path]}" for path in sorted(differences))

@@ -5,9 +5,11 @@ PostgresError
 ├── PlaceUnusable      a directory from the environment is unusable; the message names the variable
 ├── CommandFailed      initdb, postgres --single or another program of PostgreSQL failed
 ├── AttachFailed       a data directory cannot be made from the image and the log, or does not follow
+│   ├── DiskTooSmall   the disk does not hold what PostgreSQL needs to start
 │   └── StandbyClosed  it follows, but admits no session before a transaction ends, or it is promoted
 ├── CaptureFailed      no image can be made of a data directory as it is
 │   └── DirectoryDamaged   a page has a wrong checksum: the directory has to be made anew
+├── DirectorySpent     a materializer gives up its directory, and goes on from its newest image
 ├── ServerDied         PostgreSQL ended, or did not answer in time
 │   └── SessionLost    an agent's session was ended or cancelled; a new one tells whether PostgreSQL runs
 ├── PromotionFailed    the instance cannot become the writer
@@ -35,6 +37,10 @@ class AttachFailed(PostgresError):
     """A data directory cannot be made from the image and the log, or its PostgreSQL does not follow the volume."""
 
 
+class DiskTooSmall(AttachFailed):
+    """The disk does not hold what PostgreSQL needs to start."""
+
+
 class StandbyClosed(AttachFailed):
     """PostgreSQL follows, but admits no session before a transaction of the writer ends, or it is promoted."""
 
@@ -45,6 +51,10 @@ class CaptureFailed(PostgresError):
 
 class DirectoryDamaged(CaptureFailed):
     """A page of a data directory has a wrong checksum. The volume has a good one."""
+
+
+class DirectorySpent(PostgresError):
+    """A materializer gives up its directory, and goes on from its newest image."""
 
 
 class ServerDied(PostgresError):

@@ -5,6 +5,7 @@ the next part. After a round all files were compared.
 """
 
 import os
+import random
 import time
 import zlib
 from collections.abc import Mapping
@@ -16,6 +17,7 @@ from crc32c import crc32c
 
 from borealis_engine.postgres.capture import Captured, compare
 from borealis_engine.postgres.errors import CaptureFailed
+from borealis_engine.postgres.lazy_files import COMPLETE, LazyFiles
 from borealis_engine.proto.manifest import Piece, parse_manifest
 
 
@@ -41,10 +43,10 @@ A_PART: Final = Scrutiny(every=600.0, size=512 << 20)
 class ImageProof:
     """The comparisons of one directory with its images."""
 
-    def __init__(self, data: Path, images: PieceReader, scrutiny: Scrutiny) -> None:
-        self._data, self._images, self._scrutiny = data, images, scrutiny
+    def __init__(self, data: Path, images: PieceReader, scrutiny: Scrutiny, lazy: LazyFiles = COMPLETE) -> None:
+        self._data, self._images, self._scrutiny, self._lazy = data, images, scrutiny, lazy
         self._looked_at = time.monotonic()  # when the last comparison ended
-        self._part = 0  # number of the next part
+        self._part = random.getrandbits(32)  # number of the next part; a directory may not last for a whole round
 
     @property
     def due(self) -> bool:
@@ -58,7 +60,7 @@ class ImageProof:
         part, self._part = self._part % parts, self._part + 1
         found = await compare(
             manifest, self._data, SpoolReader(captured.blobs, self._images).read,
-            lambda path: zlib.crc32(path.encode()) % parts == part,
+            lambda path: zlib.crc32(path.encode()) % parts == part, self._lazy,
         )  # fmt: skip
         self._looked_at = time.monotonic()
         return found

@@ -3,7 +3,7 @@
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, islice
 from typing import Final, TypeAlias, TypeVar
 
@@ -59,14 +59,18 @@ async def read_pieces(pieces: Iterable[Piece], read: Read, parallel: int = PARAL
     return found
 
 
-async def visit_pages(tree: FileTree, read: Read, visit: Visit, progress: Callable[[int], None]) -> None:
+async def visit_pages(
+    tree: FileTree, read: Read, visit: Visit, progress: Callable[[int], None],
+    without: Callable[[str, int], int] = lambda path, extent: 0,
+) -> None:  # fmt: skip
     """Call `visit` with the content of every file, in no order and on several threads at once.
 
-    `progress` gets the number of pages that were visited.
+    `progress` gets the number of pages that were visited. `without` returns the pages to leave out, as bits.
     """
     placements = defaultdict[Piece, list[Placement]](list)
     for placement in find_placements(tree):
-        placements[placement.layer.piece].append(placement)
+        if live := placement.live & ~without(placement.path, placement.extent):
+            placements[placement.layer.piece].append(replace(placement, live=live))
 
     async def fetch(run: PieceRun) -> None:
         data = await read(run.whole)

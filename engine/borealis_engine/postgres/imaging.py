@@ -5,6 +5,7 @@ fails or dies on the way costs the work on one image, and the next one contains 
 """
 
 import asyncio
+import errno
 import logging
 import time
 from collections.abc import Callable, Mapping
@@ -24,6 +25,7 @@ from borealis_engine.postgres.counters import ImageCounters
 from borealis_engine.postgres.errors import CaptureFailed, DirectoryDamaged
 from borealis_engine.postgres.image_choice import newest_usable
 from borealis_engine.postgres.image_proof import ImageProof, Scrutiny
+from borealis_engine.postgres.lazy_files import find_lazy_files
 from borealis_engine.postgres.replay_rate import MIB, ReplayRate
 from borealis_engine.postgres.restartpoint import make_restartpoint, read_last_commit, replay_paused
 from borealis_engine.postgres.sql import Session
@@ -67,13 +69,16 @@ class Imaging:
         config: Callable[[], VolumeConfig], counters: ImageCounters, *, scrutiny: Scrutiny,
         renew: Callable[[], Capture],
     ) -> None:  # fmt: skip
-        """`renew` makes another capture of the same directory, whose first image has every page."""
+        """`renew` makes another capture of the same directory, whose first image has every page that is here."""
         self.newest: HeldImage | None = None  # the newest image that is known to be complete
         self.trouble = ""  # why the last attempt failed; empty once an image was cut
+        self.saved = False  # the last image of this directory was published, and nothing is known to be wrong with it
+        self.overflowed = False  # the last capture failed because the disk was full
+        self._early = False  # that of the last `look`
         self._attached, self._images, self._rate = attached, images, rate
         self._config, self._counters = config, counters
         self._capture, self._renew = capture, renew
-        self._proof = ImageProof(attached.data, images, scrutiny)
+        self._proof = ImageProof(attached.data, images, scrutiny, find_lazy_files(attached))
         self._rest, self._rests = Rest(), False  # whether the log rests
         self._again_at = 0.0  # no attempt before this time
         self._publishing: asyncio.Task[None] | None = None  # one image at a time is on its way
@@ -84,12 +89,18 @@ class Imaging:
         """Return where replay of the newest image begins, or the beginning of the log if there is none."""
         return self.newest.redo if self.newest else self._attached.feed.history[0].start
 
-    async def look(self, connection: Session, replayed: Lsn) -> None:
-        """Cut an image if one is due. It is published in the background.
+    @property
+    def is_publishing(self) -> bool:
+        """Return whether an image is on its way."""
+        return self._publishing is not None
 
-        Raise ImageVoid if the volume can never take the last one, and DirectoryDamaged if a page has rotted here. Then
-        the instance has to attach again.
+    async def look(self, connection: Session, replayed: Lsn, *, early: bool = False) -> None:
+        """Cut an image if one is due, or with `early` as soon as one can be made. It is published in the background.
+
+        Raise ImageVoid if the volume can never take the last one, DirectoryDamaged if a page has rotted here, and
+        BlobUnavailable if a missing page cannot be had. Then the instance has to attach again.
         """
+        self._early = early
         self._rests = self._rest.observe(time.monotonic(), replayed)
         if self._publishing is not None:
             if self._publishing.done():
@@ -109,6 +120,7 @@ class Imaging:
             except (CaptureFailed, OSError, TimeoutError) as error:
                 self._counters.failed += 1
                 self._again_at = time.monotonic() + FAILED_S
+                self.overflowed = isinstance(error, OSError) and error.errno == errno.ENOSPC
                 self.trouble = f"no image could be made: {str(error) or 'replay does not stand still'}"
                 log.warning("%s", self.trouble)
 
@@ -120,6 +132,7 @@ class Imaging:
         """
         try:
             publishing.result()
+            self.saved = True
         except BlobsLost as error:
             self._counters.failed += 1
             log.error("%s; the next image has every page", error)
@@ -144,7 +157,7 @@ class Imaging:
 
         One that begins in the same segment as the last one would free no log.
         """
-        most = most_log(self._config(), self._rate.value)
+        most = 0 if self._early else most_log(self._config(), self._rate.value)
         if self._rests:
             most = min(most, WORTHWHILE)
         return replayed - self.redo > max(most, self._attached.image.segment_size)
@@ -161,6 +174,7 @@ class Imaging:
                 size = sum(path.stat().st_size for path in captured.blobs.values())
                 image = CutImage(point=point, captured=captured, size=size, paused=time.monotonic() - began)
                 self._publishing, self.trouble = asyncio.create_task(self._publish(image)), ""
+                self.saved = self.overflowed = False
         finally:
             self._rate.interrupt()
 
@@ -182,11 +196,13 @@ class Imaging:
         """Capture an image, and compare it with the directory if that is due.
 
         If they differ, a change was missed, perhaps in an earlier image already. The directory is what PostgreSQL has
-        replayed, so another image is made, with all its pages.
+        replayed, so another image is made, with all its pages. An early image may be the only one of its directory, so
+        it is always compared.
         """
         captured = await self._capture_once(point)
-        if not self._proof.due or not await self._differs(captured, whole=False):
+        if not (self._proof.due or self._early) or not await self._differs(captured, whole=False):
             return captured
+        self.saved = False
         self._capture = await self._in_thread(self._renew)
         captured = await self._capture_once(point)
         if await self._differs(captured, whole=True):

@@ -16,7 +16,7 @@ from functools import partial
 from typing import ClassVar, Final
 
 from borealis_engine.client.borrowing import copy_borrowed
-from borealis_engine.client.errors import BlobAbsent, BlobUnavailable, Cause, ImageNotMade, LeadershipEnded
+from borealis_engine.client.errors import BlobUnavailable, Cause, ImageNotMade, LeadershipEnded
 from borealis_engine.client.hot_pages import recall_hot_pages
 from borealis_engine.client.leadership import Leadership
 from borealis_engine.client.members import Members
@@ -43,6 +43,7 @@ from borealis_engine.postgres.missing_pages import is_available
 from borealis_engine.postgres.origin import OpenOrigin
 from borealis_engine.postgres.page_eviction import PageEviction
 from borealis_engine.postgres.page_faults import PageFaults
+from borealis_engine.postgres.page_filling import fill_pages, stays_sparse
 from borealis_engine.postgres.process import choose_grace
 from borealis_engine.postgres.promotion import promote_closed, stay_standby
 from borealis_engine.postgres.provision import Provision
@@ -59,7 +60,6 @@ log = logging.getLogger(__name__)
 DRAIN_S: Final = 2.0  # seconds; a reader serves on after SIGTERM until endpoints no longer send clients to it
 # Seconds that a stopped writer's pod stays: it refuses connections, while a missing address would not answer at all
 LINGER_S: Final = 2.0
-AGAIN_S: Final = 1.0  # seconds until missing pages are asked for again after an error
 RESTORE_S: Final = 5.0  # seconds until the source is read again after an error
 POLITE_S: Final = 5.0  # seconds for PostgreSQL to end its sessions after DRAIN_S
 
@@ -68,7 +68,6 @@ class Instance(Lives):
     """A reader that becomes the writer when it is asked to. The comments say which fields `_end` resets."""
 
     HAS_CLIENTS: ClassVar[bool] = True
-    LAZILY: ClassVar[bool] = True
 
     def __init__(
         self, site: Site, identity: InstanceIdentity, members: Members, on_change: Callable[[], None],
@@ -199,30 +198,12 @@ class Instance(Lives):
         return attached
 
     async def _fetch_pages(self, attached: Attached, faults: PageFaults) -> None:
-        """Fetch the hot pages, and then all that are missing, unless the disk is small or a clone copies on write.
-
-        If the storage nodes have lost some, and there is a newer image, stop PostgreSQL. Storage nodes keep an image
-        for as long as they hear that it is read. So they lose it only if this process was silent for long, or all
-        places of a blob were damaged.
-        """
+        """Fetch the hot pages, and then all that are missing, unless the disk is small or a clone copies on write."""
         await self._serving.wait()  # until then, replay needs the processor and the storage nodes
-        began, missing = time.monotonic(), faults.left
         with suppress(BlobUnavailable, ManifestMalformed, OSError):  # PostgreSQL asks for them if it needs them
             await faults.fetch_hot(parse_hot_pages(await recall_hot_pages(self._members)))
-        if faults.evicts or self._members.config.copy_on_write:
-            return
-        while faults.left:
-            try:
-                await faults.fill()
-            except (BlobUnavailable, ManifestMalformed, OSError) as error:
-                log.warning("%d pages cannot be fetched now: %s", faults.left, error)
-                if isinstance(error, BlobAbsent) and await self._choice.is_replaced(attached.feed.history):
-                    log.error("the next attempt begins with a newer image")
-                    await attached.halt()
-                    return
-                await asyncio.sleep(AGAIN_S)
-        log.info("fetched the last of %d pages after %.1f s", missing, time.monotonic() - began)
-        self._choice.release_pages()
+        if not stays_sparse(faults, self._members.config):
+            await fill_pages(attached, faults, self._choice)
 
     async def _prepare(self, attached: Attached) -> None:
         """Have PostgreSQL answer only while it has the lease, if it is the writer."""

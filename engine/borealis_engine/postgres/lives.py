@@ -27,6 +27,7 @@ from borealis_engine.core.messages import History
 from borealis_engine.postgres import directory, timelines
 from borealis_engine.postgres.attached import Attached, Site
 from borealis_engine.postgres.counters import Counters
+from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.postgres.errors import PostgresError
 from borealis_engine.postgres.following import Following
 from borealis_engine.postgres.image import open_image
@@ -68,7 +69,6 @@ class Lives:
     """
 
     HAS_CLIENTS: ClassVar[bool] = False  # whether somebody waits for each commit, and for the next life
-    LAZILY: ClassVar[bool] = False  # whether PostgreSQL starts before all pages of its image are there
 
     def __init__(
         self, site: Site, identity: InstanceIdentity, members: Members, on_change: Callable[[], None],
@@ -86,7 +86,7 @@ class Lives:
         self.counters = Counters()
         self._images = ImageClient(members, zone=identity.zone)
         # Holds an image until the instance is ready, or has all pages
-        self._choice = ImageChoice(self._images, self._initial_image, lazily=self.LAZILY and is_available())
+        self._choice = ImageChoice(self._images, self._initial_image, lazily=is_available())
         # How far the present step of attaching has come, and when the status last said so
         self._progress, self._told_at = ProgressText(0.0), 0.0
         # See `_accompany`; `_end` cancels them
@@ -94,6 +94,7 @@ class Lives:
         self._given_up = asyncio.Event()  # set when a commit has stopped waiting for the volume; `_end` clears it
         self._deletion: asyncio.Task[None] | None = None  # of the last directory, which takes a second for each GB
         self._serving = asyncio.Event()  # set once the instance is ready; `_end` clears it
+        self._disk_at_failure: DiskRoom | None = None  # when the last start failed, before its directory was deleted
         self._attached: Attached | None = None  # this life's PostgreSQL; None before it starts
 
     @property
@@ -295,6 +296,7 @@ class Lives:
             await self._prepare(attached)
             await attached.start(pass_on, lambda: loop.call_soon_threadsafe(self._given_up.set))
         except (PostgresError, VolumeError):
+            self._disk_at_failure = DiskRoom.of(self._site.data)
             await attached.stop()
             self._attached = None
             raise

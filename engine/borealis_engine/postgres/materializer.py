@@ -1,14 +1,16 @@
 """The materializer: a standby without clients that turns the log into images.
 
 Invariant: it owns nothing. It is never promoted, and whenever it dies, freezes or fails, another one goes on from the
-newest image that counts.
+newest image that counts. It needs no copy of the database: it starts without pages, as instances do (decision 052).
 """
 
 import asyncio
+import logging
 import shutil
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -22,9 +24,13 @@ from borealis_engine.postgres.account import make_private
 from borealis_engine.postgres.attached import Attached, Site
 from borealis_engine.postgres.capture import Capture
 from borealis_engine.postgres.disk_room import DiskRoom
+from borealis_engine.postgres.errors import DirectorySpent, DiskTooSmall, PostgresError
 from borealis_engine.postgres.image_proof import A_PART, Scrutiny
 from borealis_engine.postgres.imaging import Imaging
+from borealis_engine.postgres.lazy_files import find_lazy_files
 from borealis_engine.postgres.lives import OBSERVE_S, InstanceIdentity, Lives
+from borealis_engine.postgres.materializer_disk import DiskUse, Remedy, decide_remedy, is_full
+from borealis_engine.postgres.page_filling import fill_pages, stays_sparse
 from borealis_engine.postgres.process import read_schedule
 from borealis_engine.postgres.replay_rate import ReplayRate, ReplayWork
 from borealis_engine.postgres.restartpoint import resume_replay
@@ -33,6 +39,7 @@ from borealis_engine.postgres.sql import Session, persist, rows
 from borealis_engine.postgres.starting_image import LaterImage, StartingImage
 from borealis_engine.postgres.write_notes import WriteNotes
 
+log = logging.getLogger(__name__)
 WATCH_S: Final = 1.0  # seconds between two looks at whether an image is due
 _STARTUP: Final = "select pid from pg_stat_activity where backend_type = 'startup'"
 
@@ -45,7 +52,7 @@ class Backup(Protocol):
         """Return how far the backup reaches."""
 
     async def run(self, is_ready: Callable[[], bool]) -> None:
-        """Make the backup until cancelled. `is_ready` says whether the materializer has its copy of the database."""
+        """Make the backup until cancelled. `is_ready` says whether the materializer has taken its room on the disk."""
 
 
 class Materializer(Lives):
@@ -65,13 +72,15 @@ class Materializer(Lives):
         self._rate = rate or ReplayRate()  # outlives each life: the machine stays the same
         self._scratch: Path | None = None  # holds the notes of what PostgreSQL writes, and new blobs
         self._imaging: Imaging | None = None  # None until PostgreSQL has started
-        self._database = 0  # bytes of the last image that it has copied, or tried to
+        self._began, self._free_at_start = 0.0, 0  # when this life's directory was laid out, and bytes free then
+        self._sparse = False  # this life's directory lacks pages, and does not get them in the background
+        self._disk_needed = 0  # bytes, if the disk is too small; outlives each life, until an image is published
 
     @property
     def status(self) -> InstanceStatus:
         """Return the status for the operator."""
         backup, imaging = self._backup.status if self._backup else None, self._imaging
-        status = replace(super().status, disk_needed=self._find_disk_needed(), backup=backup)
+        status = replace(super().status, disk_needed=self._disk_needed, backup=backup)
         if imaging is None:
             return status
         redo = imaging.newest.redo if imaging.newest else 0
@@ -88,22 +97,22 @@ class Materializer(Lives):
             backing_up.cancel()
             await asyncio.gather(backing_up, return_exceptions=True)
 
-    def _find_disk_needed(self) -> int:
-        """Return twice the size of the disk if it is almost full, or twice that of the database if it does not fit."""
-        disk = DiskRoom.of(self._site.data)
-        if disk.free >= disk.size // 5 and self._database <= disk.size * 4 // 5:
-            return 0
-        return 2 * max(disk.size, self._database)
-
     async def _start(
         self, image: StartingImage, history: History, durable: Lsn, configuration: ServerConfiguration
     ) -> Attached:
-        self._database = image.manifest.point.size if isinstance(image, LaterImage) else 0
-        return await super()._start(image, history, durable, replace(configuration, makes_images=True))
+        if isinstance(image, LaterImage):
+            image.stays_sparse = self._members.config.copy_on_write
+        try:
+            return await super()._start(image, history, durable, replace(configuration, makes_images=True))
+        except PostgresError as error:
+            if isinstance(error, DiskTooSmall) or (self._disk_at_failure and is_full(self._disk_at_failure)):
+                self._ask_for_disk()
+            raise
 
     async def _live(self) -> None:
         history, durable = await self._find_volume()
         attached = await self._attach(history, durable)
+        self._sparse = attached.faults is not None and stays_sparse(attached.faults, self._members.config)
         self._following.begin(attached.feed)
         await persist(self._site.sql_address, lambda connection: self._work(attached, connection))
 
@@ -115,13 +124,20 @@ class Materializer(Lives):
         notes, image = WriteNotes(scratch / "notes"), attached.image
         attached.variables = notes.environment
         tree = image.tree if isinstance(image, LaterImage) else None
+        lazy = find_lazy_files(attached)
+        capture = partial(Capture, attached.data, scratch / "spool", notes=notes)
 
-        def capture(whole: bool) -> Capture:
-            return Capture(attached.data, scratch / "spool", base=None if whole else tree, notes=notes)
+        def renew() -> Capture:
+            if tree is None or lazy.is_complete():
+                return capture()
+            renewed = capture(base=tree, lazy=lazy)  # only that image has the missing pages
+            renewed.copy_whole(*tree.files)
+            return renewed
 
+        self._began, self._free_at_start = time.monotonic(), DiskRoom.of(attached.data).free
         self._imaging = Imaging(
-            attached, await asyncio.to_thread(capture, False), self._images, self._rate, lambda: self._members.config,
-            self.counters.images, scrutiny=self._scrutiny, renew=lambda: capture(True),
+            attached, await asyncio.to_thread(capture, base=tree, lazy=lazy), self._images, self._rate,
+            lambda: self._members.config, self.counters.images, scrutiny=self._scrutiny, renew=renew,
         )  # fmt: skip
 
     async def _work(self, attached: Attached, connection: Session) -> None:
@@ -131,21 +147,53 @@ class Materializer(Lives):
         [(startup,)] = await rows(connection, _STARTUP)
         while True:
             await self._observe_replay(attached, connection)
-            replayed = self._following.progress.replay
-            running, queued = read_schedule(int(str(startup)))
-            backlog = max(0, attached.feed.whole - replayed)
-            self._rate.observe(
-                ReplayWork(replayed=replayed, backlog=backlog, at=time.monotonic(), running=running, queued=queued)
-            )
+            self._measure_rate(attached, int(str(startup)))
             if not self._ready and self._following.caught_up:
                 await self._imaging.learn_newest()
                 self._become(Role.MATERIALIZER, "", ready=True)
-            if self._ready:
-                await self._imaging.look(connection, replayed)
+                if attached.faults is not None and not self._sparse:
+                    self._accompany(fill_pages(attached, attached.faults, self._choice))
+            early = self._keep_room(self._imaging) is not Remedy.NONE
+            if self._ready or early or self._imaging.is_publishing:  # a long backlog may need images on the way
+                await self._imaging.look(connection, self._following.progress.replay, early=early)
             await self._pause(seconds=WATCH_S if self._ready else OBSERVE_S)
             attached.require_following()
 
+    def _measure_rate(self, attached: Attached, startup: int) -> None:
+        """Note the work of the startup process. While pages are missing, only its processor time counts.
+
+        Waiting for pages would look like slow replay. Images would follow each other, and hold replay up further.
+        """
+        replayed, (running, queued) = self._following.progress.replay, read_schedule(startup)
+        backlog = 0 if attached.faults and attached.faults.left else max(0, attached.feed.whole - replayed)
+        self._rate.observe(
+            ReplayWork(replayed=replayed, backlog=backlog, at=time.monotonic(), running=running, queued=queued)
+        )
+
+    def _keep_room(self, imaging: Imaging) -> Remedy:
+        """Return what the disk needs. Raise DirectorySpent if that is a new directory."""
+        use = DiskUse(
+            disk=DiskRoom.of(self._site.data), free_at_start=self._free_at_start, age_s=time.monotonic() - self._began,
+            sparse=self._sparse, publishing=imaging.is_publishing, saved=imaging.saved, overflowed=imaging.overflowed,
+        )  # fmt: skip
+        if use.saved:
+            self._served, self._disk_needed = True, 0
+        remedy = decide_remedy(use)
+        if remedy in (Remedy.FREE_DISK, Remedy.RELEASE_IMAGE):
+            raise DirectorySpent(remedy.value)
+        if remedy is Remedy.LARGER_DISK:
+            self._ask_for_disk()
+        return remedy
+
+    def _ask_for_disk(self) -> None:
+        if not self._disk_needed:
+            log.warning("%s (spec.instance.scratch)", Remedy.LARGER_DISK.value)
+            self._disk_needed = 2 * DiskRoom.of(self._site.data).size
+            self._on_change()
+
     async def _end(self, reason: str, cause: Cause) -> None:
+        if self._imaging is not None and not self._imaging.saved and is_full(DiskRoom.of(self._site.data)):
+            self._ask_for_disk()
         await super()._end(reason, cause)
         await self._clear()
 

@@ -81,6 +81,10 @@ class PageFaults:
         for path, file in self._tree.files.items():
             yield from ((path, extent) for extent in range(count_extents(file.size)))
 
+    def missing(self, path: str, extent: int) -> int:
+        """Return the pages of an extent that are missing and that nobody is writing, as bits. Threads may call it."""
+        return self._missing.of(path, extent)
+
     @asynccontextmanager
     async def serve(self) -> AsyncIterator[None]:
         """Answer PostgreSQL's processes during the block."""

@@ -26,10 +26,11 @@ from borealis_engine.core.history import branch_start
 from borealis_engine.postgres import timelines
 from borealis_engine.postgres.account import make_private
 from borealis_engine.postgres.attached import Attached, Site
-from borealis_engine.postgres.capture import Capture, Captured, LazyFiles
+from borealis_engine.postgres.capture import Capture, Captured
 from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.postgres.errors import PostgresError, ServerDied
 from borealis_engine.postgres.feed import FeedServer, System
+from borealis_engine.postgres.lazy_files import find_lazy_files
 from borealis_engine.postgres.origin import Origin
 from borealis_engine.postgres.promotion import promote, promote_closed
 from borealis_engine.postgres.replay_rate import ASSUMED
@@ -165,20 +166,15 @@ async def _locate(at: datetime, image: StartingImage, source: LogUntil) -> Lsn:
 
 async def _lay_out(attached: Attached, scratch: Path, *, shares_blobs: bool) -> Capture:
     """Create the directory, and return what makes images of it."""
-    image, loop = attached.image, asyncio.get_running_loop()
+    image = attached.image
     if not shares_blobs or not isinstance(image, LaterImage):
         await attached.lay_out()
         return Capture(attached.data, scratch / "spool")
-
-    def fetch(path: str, extent: int, pages: int) -> None:
-        assert attached.faults is not None
-        asyncio.run_coroutine_threadsafe(attached.faults.fetch_pages(path, extent, pages), loop).result()
-
     image.stays_sparse = True
     await attached.lay_out()
     notes = WriteNotes(scratch / "notes")
     attached.variables = notes.environment
-    lazy = LazyFiles(paths=frozenset(image.later.files if image.later else ()), fetch=fetch)
+    lazy = find_lazy_files(attached)
     return await asyncio.to_thread(Capture, attached.data, scratch / "spool", base=image.tree, notes=notes, lazy=lazy)
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from borealis_engine.postgres.disk_room import DiskRoom
-from borealis_engine.postgres.errors import AttachFailed
+from borealis_engine.postgres.errors import AttachFailed, DiskTooSmall
 from borealis_engine.postgres.image_reader import Read, Stretch, read_tree, visit_pages
 from borealis_engine.proto.manifest import Manifest, ManifestMalformed
 from borealis_engine.proto.pages import PAGE
@@ -47,7 +47,7 @@ async def restore(
 def _require_room(size: int, data: Path) -> None:
     free = DiskRoom.of(data).free
     if free < size:
-        raise AttachFailed(
+        raise DiskTooSmall(
             f"the database has {size >> 20} MiB, and {data} has room for {free >> 20} MiB: "
             "enlarge the disk of the instances (spec.instance.scratch)"
         )

@@ -7,7 +7,7 @@ counts as written.
 
 import mmap
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +36,11 @@ class WrittenPages:
     def knows(self, inode: int) -> bool:
         """Return whether anything of a file is marked, and the marks are all there are."""
         return not self.full and _key(inode, 0) >> 12 in self._inodes
+
+    def differs(self, other: "WrittenPages", inodes: Iterable[int]) -> bool:
+        """Return whether any of some files has other marks in `other`."""
+        changed = {key >> 12 for key, _ in self._marks.items() ^ other._marks.items()}
+        return any(_key(inode, 0) >> 12 in changed for inode in inodes)
 
     def of(self, inode: int, extent: int) -> int:
         """Return the pages of an extent that were written, as bits."""

@@ -3,11 +3,14 @@
 import os
 import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.postgres.capture import Capture, LazyFiles, compare
+from borealis_engine.postgres.capture import Capture, compare
+from borealis_engine.postgres.errors import CaptureFailed
+from borealis_engine.postgres.lazy_files import COMPLETE, LazyFiles
 from borealis_engine.postgres.missing_pages import is_available
 from borealis_engine.postgres.page_copier import find_runs
 from borealis_engine.postgres.restore import restore
@@ -24,8 +27,12 @@ POINT = ImagePoint(
 WRITE = "import os, sys\nfor path in sys.argv[1:]: os.pwrite(os.open(path, os.O_RDWR), b'x' * 8192, 8192)"
 
 
-@pytest.mark.parametrize(("marks", "copied"), [(True, 1), (False, 40)], ids=["with marks", "without"])
-async def test_what_is_copied_is_fetched_first(tmp_path: Path, marks: bool, copied: int) -> None:
+@pytest.mark.parametrize(
+    ("marks", "missing", "copied"),
+    [(True, 0, 1), (False, 0, 40), (False, 0xFFFFC, 4)],
+    ids=["with marks", "without, while all pages are on their way", "missing pages have not changed"],
+)
+async def test_what_is_copied_is_fetched_first(tmp_path: Path, marks: bool, missing: int, copied: int) -> None:
     whole, lazy, images, fetched = tmp_path / "whole", tmp_path / "lazy", MemoryImages(), list[int]()
     whole.mkdir()
     lazy.mkdir()
@@ -41,7 +48,8 @@ async def test_what_is_copied_is_fetched_first(tmp_path: Path, marks: bool, copi
             for start, size in find_runs(pages):
                 os.pwrite(file.fileno(), (whole / path).read_bytes()[start : start + size], start)
 
-    notes, files = WriteNotes(tmp_path / "notes"), LazyFiles(paths=frozenset(tree.files), fetch=fetch)
+    notes = WriteNotes(tmp_path / "notes")
+    files = LazyFiles(paths=frozenset(tree.files), fetch=fetch, missing=lambda *_: missing, is_complete=lambda: False)
     capture = Capture(lazy, tmp_path / "spool", base=tree, notes=notes, lazy=files)
     fetch("read", 0, 1)
     command = [sys.executable, "-c", WRITE, lazy / "written", whole / "written"]
@@ -50,3 +58,29 @@ async def test_what_is_copied_is_fetched_first(tmp_path: Path, marks: bool, copi
     await images.publish(second.manifest, second.blobs)
     assert await compare(parse_manifest(second.manifest), whole, images.read) == ()
     assert sum(fetched[1:]) == copied
+
+
+def test_a_write_into_a_lazy_file_fails_the_capture(tmp_path: Path) -> None:
+    file, notes = tmp_path / "data" / "file", WriteNotes(tmp_path / "notes")
+    file.parent.mkdir()
+    for path in (file, tmp_path / "other"):
+        path.write_bytes(bytes(4 * PAGE))
+
+    def write(path: Path) -> None:
+        subprocess.run([sys.executable, "-c", WRITE, path], env={**os.environ, **notes.environment}, check=True)
+
+    write(tmp_path / "other")
+    lazy = replace(COMPLETE, paths=frozenset({"file"}), fetch=lambda *_: write(file), is_complete=lambda: False)
+    with pytest.raises(CaptureFailed, match="changed while"):
+        Capture(file.parent, tmp_path / "spool", notes=notes, lazy=lazy).capture(POINT, largest_blob=1 << 22)
+
+
+def test_the_times_of_lazy_files_count_once_all_pages_are_there(tmp_path: Path) -> None:
+    file = tmp_path / "data" / "file"
+    file.parent.mkdir()
+    file.write_bytes(os.urandom(PAGE))
+    capture = Capture(file.parent, tmp_path / "spool", lazy=replace(COMPLETE, paths=frozenset({"file"})))
+    capture.published(capture.capture(POINT, largest_blob=1 << 22))
+    assert not capture.capture(POINT, largest_blob=1 << 22).blobs
+    file.write_bytes(os.urandom(PAGE))
+    assert capture.capture(POINT, largest_blob=1 << 22).blobs

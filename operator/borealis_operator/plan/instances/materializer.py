@@ -24,7 +24,7 @@ from borealis_operator.plan.instances.pod_replacement import find_certain_loss, 
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.pods import render_materializer_pod
 
-SILENT_S: Final = 60.0  # nothing is urgent, and a new pod has to copy the whole database
+SILENT_S: Final = 60.0  # nothing is urgent, and a new pod has to fetch its pages again
 CPU: Final = "50m"  # half of what the smallest instance reserves, so that clients come first
 MEMORY: Final = "2Gi"  # at most
 GIB: Final = 1 << 30
@@ -71,7 +71,7 @@ def _judge(facts: Facts, pod: Pod) -> str:
 
 
 def _choose_scratch(facts: Facts, present: Iterable[Pod]) -> Scratch:
-    """Return the volume for the data directory: that of instances, or a larger one, for it has the whole database.
+    """Return the volume for the data directory: that of instances, or a larger one if an image needs that.
 
     The pods that are there say whether theirs is too small. It never becomes smaller again.
     """

@@ -125,7 +125,7 @@ async def test_another_one_takes_its_place(busy: Stage, harm: Callable[[Stage, d
         assert f"{old['spec']['nodeName']}.local" in str(new["spec"]["affinity"]["nodeAffinity"])
 
 
-async def test_it_gets_a_larger_volume_than_instances_once_the_database_outgrows_theirs(busy: Stage) -> None:
+async def test_it_gets_a_larger_volume_than_instances_once_it_asks_for_one(busy: Stage) -> None:
     change(busy, instance={"scratch": {"size": "50Gi"}})
     await busy.settle()
     (pod,) = makers(busy)
