@@ -455,7 +455,7 @@ class HeldImage:
     redo: Lsn  # replay begins here
     end: Lsn  # the image is consistent once the log up to here is replayed
     made_at: float  # seconds since 1970
-    replay_rate: float  # bytes of log a second that its maker replayed
+    replay_rate: float  # bytes of log a second that a new instance replays, as its maker expects
     complete: bool  # all its blobs were on their places
     unused: float  # seconds since an instance last said that it attaches to it
 

@@ -5,6 +5,7 @@ directory ever opens read-write except by promotion.
 """
 
 import array
+import asyncio
 import errno
 import fcntl
 import os
@@ -128,6 +129,23 @@ def discard(data: Path) -> None:
     """
     (data / STANDBY_SIGNAL).unlink(missing_ok=True)
     shutil.rmtree(data, ignore_errors=True)
+
+
+class Trash:
+    """Deletes directories in the background, one at a time. That takes most of a second for each GB."""
+
+    def __init__(self) -> None:
+        self._deleting: asyncio.Task[None] | None = None
+
+    async def put(self, data: Path) -> None:
+        """Begin to delete a directory, once the last one is gone."""
+        await self.wait_empty()
+        self._deleting = asyncio.create_task(asyncio.to_thread(discard, data))
+
+    async def wait_empty(self) -> None:
+        """Wait until the last directory is gone."""
+        if self._deleting is not None:
+            await asyncio.shield(self._deleting)
 
 
 def spread(parent: Path) -> None:

@@ -29,7 +29,8 @@ from borealis_engine.postgres.lazy_files import find_lazy_files
 from borealis_engine.postgres.replay_rate import MIB, ReplayRate
 from borealis_engine.postgres.restartpoint import make_restartpoint, read_last_commit, replay_paused
 from borealis_engine.postgres.sql import Session
-from borealis_engine.proto.manifest import ImagePoint, Piece
+from borealis_engine.postgres.starting_image import LaterImage
+from borealis_engine.proto.manifest import ImagePoint, Piece, parse_manifest
 
 T = TypeVar("T")
 log = logging.getLogger(__name__)
@@ -74,6 +75,8 @@ class Imaging:
         self.trouble = ""  # why the last attempt failed; empty once an image was cut
         self.saved = False  # the last image of this directory was published, and nothing is known to be wrong with it
         self.overflowed = False  # the last capture failed because the disk was full
+        image = attached.image
+        self._database = image.manifest.point.size if isinstance(image, LaterImage) else 0  # bytes of the last image
         self._early = False  # that of the last `look`
         self._attached, self._images, self._rate = attached, images, rate
         self._config, self._counters = config, counters
@@ -157,10 +160,15 @@ class Imaging:
 
         One that begins in the same segment as the last one would free no log.
         """
-        most = 0 if self._early else most_log(self._config(), self._rate.value)
+        most = 0 if self._early else most_log(self._config(), self._cold_rate)
         if self._rests:
             most = min(most, WORTHWHILE)
         return replayed - self.redo > max(most, self._attached.image.segment_size)
+
+    @property
+    def _cold_rate(self) -> float:
+        """Return how fast an instance replays that starts from the last image."""
+        return self._rate.without_pages(database=self._database, seconds=self._config().replay_target)
 
     async def _cut(self, connection: Session) -> None:
         began = time.monotonic()
@@ -171,6 +179,7 @@ class Imaging:
                     return  # the writer makes a checkpoint soon
                 point = self._describe(*stands, await read_last_commit(connection))
                 captured = await self._capture_proven(point)
+                self._database = parse_manifest(captured.manifest).point.size
                 size = sum(path.stat().st_size for path in captured.blobs.values())
                 image = CutImage(point=point, captured=captured, size=size, paused=time.monotonic() - began)
                 self._publishing, self.trouble = asyncio.create_task(self._publish(image)), ""
@@ -189,7 +198,7 @@ class Imaging:
             end=end,
             size=0,  # the capture counts it
             made_at=max(time.time(), committed_at),  # this machine's clock may be behind that of the writer
-            replay_rate=self._rate.value,
+            replay_rate=self._cold_rate,
         )
 
     async def _capture_proven(self, point: ImagePoint) -> Captured:

@@ -92,7 +92,7 @@ class Lives:
         # See `_accompany`; `_end` cancels them
         self._companions: list[asyncio.Task[None]] = []
         self._given_up = asyncio.Event()  # set when a commit has stopped waiting for the volume; `_end` clears it
-        self._deletion: asyncio.Task[None] | None = None  # of the last directory, which takes a second for each GB
+        self._trash = directory.Trash()
         self._serving = asyncio.Event()  # set once the instance is ready; `_end` clears it
         self._disk_at_failure: DiskRoom | None = None  # when the last start failed, before its directory was deleted
         self._attached: Attached | None = None  # this life's PostgreSQL; None before it starts
@@ -173,7 +173,7 @@ class Lives:
                     async with asyncio.timeout(AGAIN_S * 2**unserved):
                         await stopping.wait()
             if stopping.is_set() or not expected or unserved >= VAIN:
-                await self._await_deletion()
+                await self._trash.wait_empty()
                 return stopping.is_set()
 
     async def _live_once(self, stopping: asyncio.Event) -> bool:
@@ -223,17 +223,11 @@ class Lives:
         await asyncio.gather(*self._companions, return_exceptions=True)
         if self._attached is not None:
             await self._attached.aclose()
-            await self._await_deletion()
-            self._deletion = asyncio.create_task(asyncio.to_thread(directory.discard, self._attached.data))
+            await self._trash.put(self._attached.data)
         self._attached, self._companions, self._following = None, [], Following()
         self._given_up.clear()
         self._serving.clear()
         self._tuning.forget()
-
-    async def _await_deletion(self) -> None:
-        if self._deletion is not None:
-            await asyncio.shield(self._deletion)
-            self._deletion = None
 
     # --- parts of a life ------------------------------------------------------------------------------------------
 
@@ -275,7 +269,7 @@ class Lives:
         self, image: StartingImage, history: History, durable: Lsn, configuration: ServerConfiguration
     ) -> Attached:
         if not (self.HAS_CLIENTS and isinstance(image, LaterImage) and image.fits(self._site.data, configuration)):
-            await self._await_deletion()
+            await self._trash.wait_empty()
         self._site.clear_sockets()
         self._progress = ProgressText(time.monotonic())
         self._become(Role.ATTACHING, f"from image {image.name[:12]} and the log from {format_lsn(image.log_start)} on")

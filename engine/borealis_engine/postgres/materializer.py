@@ -41,6 +41,7 @@ from borealis_engine.postgres.write_notes import WriteNotes
 
 log = logging.getLogger(__name__)
 WATCH_S: Final = 1.0  # seconds between two looks at whether an image is due
+_READS: Final = "select prefetch from pg_stat_recovery_prefetch"
 _STARTUP: Final = "select pid from pg_stat_activity where backend_type = 'startup'"
 
 
@@ -147,7 +148,7 @@ class Materializer(Lives):
         [(startup,)] = await rows(connection, _STARTUP)
         while True:
             await self._observe_replay(attached, connection)
-            self._measure_rate(attached, int(str(startup)))
+            await self._measure_rate(attached, connection, int(str(startup)))
             if not self._ready and self._following.caught_up:
                 await self._imaging.learn_newest()
                 self._become(Role.MATERIALIZER, "", ready=True)
@@ -159,15 +160,23 @@ class Materializer(Lives):
             await self._pause(seconds=WATCH_S if self._ready else OBSERVE_S)
             attached.require_following()
 
-    def _measure_rate(self, attached: Attached, startup: int) -> None:
+    async def _measure_rate(self, attached: Attached, connection: Session, startup: int) -> None:
         """Note the work of the startup process. While pages are missing, only its processor time counts.
 
         Waiting for pages would look like slow replay. Images would follow each other, and hold replay up further.
         """
         replayed, (running, queued) = self._following.progress.replay, read_schedule(startup)
         backlog = 0 if attached.faults and attached.faults.left else max(0, attached.feed.whole - replayed)
+        [(reads,)] = await rows(connection, _READS)
         self._rate.observe(
-            ReplayWork(replayed=replayed, backlog=backlog, at=time.monotonic(), running=running, queued=queued)
+            ReplayWork(
+                replayed=replayed,
+                backlog=backlog,
+                at=time.monotonic(),
+                running=running,
+                queued=queued,
+                reads=int(str(reads)),
+            )
         )
 
     def _keep_room(self, imaging: Imaging) -> Remedy:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_engine.contract.volume import Lsn
+from borealis_engine.proto.pages import CHUNK_PAGES, PAGE
 
 MIB: Final = 1 << 20
 ASSUMED: Final = 16.0 * MIB  # bytes a second until enough was measured, or a published image says more
@@ -11,6 +12,9 @@ LEAST: Final = 4.0 * MIB  # bytes a second: one huge record looks like slow repl
 ENOUGH: Final = 4 * MIB  # bytes of log that make a measurement
 MEMORY: Final = 256 * MIB  # bytes of log after which what was measured before counts half
 BACKLOG: Final = 1 * MIB  # bytes; with so much log to replay, a standby does not wait for log
+FETCH_S: Final = 0.0002  # for a chunk of pages, if an instance fetches many together (decision 051)
+READS_MEMORY: Final = 8 * MIB  # bytes of log after which earlier reads count half: scattered changes write little
+LEAST_COLD: Final = 1.0 * MIB  # bytes a second: reads of neighbours share a fetch, but each counts as one
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -22,6 +26,7 @@ class ReplayWork:
     at: float  # seconds of a monotonic clock
     running: float  # seconds on a processor
     queued: float  # seconds of waiting for a processor
+    reads: int = 0  # pages that the log named, and that were not in its buffers
 
 
 class ReplayRate:
@@ -31,6 +36,7 @@ class ReplayRate:
         """`assumed` counts until `enough` bytes were replayed."""
         self._assumed, self._enough = assumed, enough
         self._bytes, self._seconds = 0.0, 0.0
+        self._reads, self._read_for = 0.0, 0.0  # pages, and the bytes of log that needed them
         self._last: ReplayWork | None = None  # None after `interrupt`
 
     @property
@@ -39,6 +45,17 @@ class ReplayRate:
         if self._bytes < self._enough or self._seconds <= 0:
             return self._assumed
         return max(self._bytes / self._seconds, LEAST)
+
+    def without_pages(self, *, database: int, seconds: float) -> float:
+        """Return the rate of a new instance in its first `seconds`. It has to fetch each page that this standby reads.
+
+        It fetches none twice, so a small `database` (bytes) costs little.
+        """
+        if self._bytes < self._enough or not self._reads:
+            return self.value
+        one_by_one = 1 / (1 / self.value + FETCH_S * self._reads / max(self._read_for, READS_MEMORY))
+        after_all = self.value * (1 - FETCH_S * database / (CHUNK_PAGES * PAGE) / seconds)
+        return max(one_by_one, after_all, LEAST_COLD)
 
     def interrupt(self) -> None:
         """Do not count the time until the next `observe`: replay is paused."""
@@ -57,5 +74,8 @@ class ReplayRate:
         waited = work.queued - last.queued
         self._bytes += work.replayed - last.replayed
         self._seconds += work.at - last.at - waited if busy else work.running - last.running
+        kept = 0.5 ** ((work.replayed - last.replayed) / READS_MEMORY)
+        self._reads = kept * self._reads + max(0, work.reads - last.reads)
+        self._read_for = kept * self._read_for + work.replayed - last.replayed
         if self._bytes > MEMORY:
             self._bytes, self._seconds = self._bytes / 2, self._seconds / 2

@@ -61,3 +61,14 @@ def test_one_huge_record_does_not_make_a_standby_look_slow_for_long() -> None:
     rate.observe(behind)
     rate.observe(replace(behind, replayed=Lsn(5 * MIB), at=60.0, running=1.0))
     assert rate.value == LEAST
+
+
+def test_scattered_changes_of_a_large_database_count_with_their_fetches() -> None:
+    rate = ReplayRate()
+    rate.observe(START)
+    rate.observe(replace(START, replayed=Lsn(10 * MIB), running=0.1, reads=24_500))
+    assert rate.value == 100 * MIB
+    assert round(rate.without_pages(database=100 << 30, seconds=5) / MIB, 1) == 2
+    assert rate.without_pages(database=100 * MIB, seconds=5) > 90 * MIB, "all of it is fetched in a moment"
+    rate.observe(replace(START, replayed=Lsn(110 * MIB), running=1.1, reads=24_500))
+    assert rate.without_pages(database=100 << 30, seconds=5) > 90 * MIB, "a load that reads nothing has followed"
