@@ -158,6 +158,7 @@ def _writing(bench: PgBench, database: Database) -> Iterator[None]:
 def remove_reader(cluster: Cluster) -> None:
     """Have no reader, and wait until the last one is gone."""
     cluster.scale(0)
+    cluster.until(lambda: len(cluster.instances()) == 1, "the reader is not deleted")  # it may never have been ready
     cluster.until(lambda: cluster.whole(0) and not cluster.has_ending_pods(), "the reader does not go")
 
 

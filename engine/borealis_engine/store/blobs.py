@@ -134,6 +134,8 @@ class Blobs:
         with self._reading(blob):
             file = self._disk.open(self._file(blob))
             try:
+                for offset, size in ranges[1:]:  # a disk serves many reads at once several times as fast
+                    file.prefetch(size, offset)
                 data = b"".join([file.read(size, offset) for offset, size in ranges])
             finally:
                 file.close()

@@ -43,6 +43,9 @@ class File(Protocol):
     def read(self, size: int, offset: int) -> bytes:
         """Read up to `size` bytes at `offset`. The result is shorter only at the end of the file."""
 
+    def prefetch(self, size: int, offset: int) -> None:
+        """Begin to read into the page cache, and do not wait for it."""
+
     def read_through(self, size: int, offset: int) -> bytes:
         """Read as `read` does, but from the device where possible, and leave no page in the page cache."""
 
@@ -153,6 +156,11 @@ class RealFile:
                 break
             data += more
         return data
+
+    def prefetch(self, size: int, offset: int) -> None:
+        """Begin to read into the page cache."""
+        if size:  # 0 would stand for the rest of the file
+            os.posix_fadvise(self._fd, offset, size, os.POSIX_FADV_WILLNEED)
 
     def read_through(self, size: int, offset: int) -> bytes:
         """Read what the device holds. Clean pages leave the page cache before and after (POSIX_FADV_DONTNEED)."""

@@ -255,6 +255,9 @@ class FakeFile:
             raise OSError(errno.EIO, "input/output error")
         return bytes(self._inode.cached[offset : offset + size])
 
+    def prefetch(self, size: int, offset: int) -> None:
+        """Do nothing: this disk has no device behind it."""
+
     def read_through(self, size: int, offset: int) -> bytes:
         """Read from the cache: this disk has no device behind it."""
         return self.read(size, offset)

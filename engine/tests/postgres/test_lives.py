@@ -1,9 +1,11 @@
 """The life cycle of an instance: what ends its process, what begins the next life, and how a reader leaves."""
 
 import asyncio
+import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.client.errors import Cause, LeadershipEnded
@@ -11,8 +13,8 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.contract.volume import Generation, VolumeConfig
+from borealis_engine.postgres import directory, provision
 from borealis_engine.postgres import lives as module
-from borealis_engine.postgres import provision
 from borealis_engine.postgres.attached import Site
 from borealis_engine.postgres.errors import PostgresError, ServerDied
 from borealis_engine.postgres.instance import Instance
@@ -86,6 +88,24 @@ async def test_whoever_is_asked_to_stop_begins_no_other_life(tmp_path: Path, bet
     lives = ScriptedLives(tmp_path, ask)
     assert await lives.spend(stopping)
     assert lives.count == 1
+
+
+async def test_the_next_life_does_not_wait_for_the_deletion_of_a_directory_but_the_process_does(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stopping, begun, deleted = asyncio.Event(), threading.Event(), list[bool]()
+    monkeypatch.setattr(directory, "discard", lambda data: deleted.append(begun.wait(DEADLINE_S)))
+
+    async def live(lives: ScriptedLives, number: int) -> None:
+        if number == 1:
+            lives._attached = AsyncMock()
+        else:
+            stopping.set()
+            threading.Timer(0.05, begun.set).start()
+        raise ServerDied("killed")
+
+    assert await ScriptedLives(tmp_path, live).spend(stopping)
+    assert deleted == [True]
 
 
 async def test_an_instance_that_waits_for_a_long_transaction_does_not_hold_the_log(
