@@ -9,15 +9,17 @@ import os
 import shutil
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
+from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.postgres.blob_usage import BlobUsage, find_used, find_whole
 from borealis_engine.postgres.blob_writer import BlobWriter
 from borealis_engine.postgres.changes import ChangedPages, find_changes, settle
+from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.postgres.errors import CaptureFailed
 from borealis_engine.postgres.image_files import ImageFiles, find_files
-from borealis_engine.postgres.image_reader import Read, Stretch, read_tree, visit_pages
+from borealis_engine.postgres.image_reader import Read, Stretch, find_placements, read_tree, visit_pages
 from borealis_engine.postgres.lazy_files import COMPLETE, LazyFiles
 from borealis_engine.postgres.tree_writer import TreeWriter
 from borealis_engine.postgres.write_notes import WriteNotes, WrittenPages
@@ -27,6 +29,7 @@ from borealis_engine.proto.tree import FileTree, LargeFile, count_extents
 
 # Bytes of half-empty blobs that an image writes anew, beside as many as the last one has written
 EMPTY_AT_LEAST: Final = 64 << 20
+TIDY_SHARE: Final = 1 / 4  # of the free disk, for missing pages that move out of such blobs
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,11 +78,10 @@ class Capture:
         if written is None or written.full:
             self.copy_whole(*self._lazy.paths)
         if self._lazy.paths and self._lazy.is_complete():
-            self._trust_times()
+            self._trust_times(written)
         seen = self._look()
         times = settle(seen.files)  # before the copy: so a later write shows in the times
-        budget = EMPTY_AT_LEAST + self._written
-        emptied = self._usage.choose_emptied(budget=budget, largest=largest_blob) if tidy else frozenset()
+        emptied = self._choose_emptied(largest_blob) if tidy else frozenset()
         writer = BlobWriter(self._spool, largest_blob)
         try:
             changes = find_changes(self._times, seen.files, written)
@@ -113,17 +115,36 @@ class Capture:
         for path in paths:
             self._times.pop(path, None)
 
+    def _choose_emptied(self, largest_blob: int) -> frozenset[str]:
+        """Return the blobs to tidy, as far as the disk has room for their missing pages.
+
+        Those are fetched into their files, where they may take a hundred times as much room as in a blob.
+        """
+        wanted = self._usage.choose_emptied(budget=EMPTY_AT_LEAST + self._written, largest=largest_blob)
+        files = {path: self._tree.files[path] for path in self._lazy.paths & self._usage.users(wanted)}
+        needs = dict.fromkeys(wanted, 0)
+        for each in find_placements(replace(self._tree, files=files)):
+            if (blob := each.layer.piece.blob) in needs:
+                needs[blob] += (each.live & self._lazy.missing(each.path, each.extent)).bit_count() * PAGE
+        blobs, room = sorted(needs, key=needs.__getitem__), DiskRoom.of(self._data).free * TIDY_SHARE
+        totals = accumulate(needs[blob] for blob in blobs)
+        return frozenset(blob for blob, total in zip(blobs, totals, strict=True) if total <= room)
+
     def _look(self) -> ImageFiles:
         seen = find_files(self._data)
         for path in self._lazy.paths & seen.files.keys():
             seen.files[path] = seen.files[path]._replace(changed_ns=0)
         return seen
 
-    def _trust_times(self) -> None:
-        """Let the times of lazy files count from now on: no fetch changes them any more."""
+    def _trust_times(self, written: WrittenPages | None) -> None:
+        """Let the times of lazy files count from now on: no fetch changes them any more.
+
+        A written file keeps times that differ. This capture may fail, and the next one find the table of marks full.
+        """
         files = find_files(self._data).files
         for path in self._lazy.paths & self._times.keys() & files.keys():
-            self._times[path] = self._times[path]._replace(changed_ns=files[path].changed_ns)
+            if written and not written.knows(files[path].inode):
+                self._times[path] = self._times[path]._replace(changed_ns=files[path].changed_ns)
         self._lazy = COMPLETE
 
     def _without_missing(self, path: str, changed: ChangedPages) -> ChangedPages:

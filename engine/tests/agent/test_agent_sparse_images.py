@@ -144,3 +144,17 @@ async def test_a_materializer_makes_do_with_the_disk_that_it_has(pods: list[Agen
     await reader.start()
     await require_same(writer, reader, "t")
     await first.until(lambda status: status.ready and not status.missing_pages)
+
+
+async def test_a_blob_stays_half_empty_if_its_pages_do_not_fit_the_disk(pods: list[Agent]) -> None:
+    writer, first, maker = pods[:3]
+    await write(writer, NOISE.format("front"), WIDE.format("cold", 24_000), NOISE.format("back"))
+    await make_base(writer, first)
+    with small_disk(maker, 150):
+        await maker.start(COMPARE)
+        await maker.ready(Role.MATERIALIZER)
+        await write(writer, "drop table front, back")
+        for _ in range(2):  # the second image would tidy
+            await maker.make_image(writer, SPEC)
+        assert "No space left" not in maker.log()
+        await maker.kill()

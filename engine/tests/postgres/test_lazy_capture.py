@@ -1,6 +1,7 @@
 """An image of a directory with missing pages has no hole, and copies only what was written."""
 
 import os
+import struct
 import subprocess
 import sys
 from dataclasses import replace
@@ -84,3 +85,23 @@ def test_the_times_of_lazy_files_count_once_all_pages_are_there(tmp_path: Path) 
     assert not capture.capture(POINT, largest_blob=1 << 22).blobs
     file.write_bytes(os.urandom(PAGE))
     assert capture.capture(POINT, largest_blob=1 << 22).blobs
+
+
+async def test_a_write_outlasts_the_last_fetch_a_failed_capture_and_a_full_table_of_marks(tmp_path: Path) -> None:
+    file, notes, images, complete = tmp_path / "data" / "file", WriteNotes(tmp_path / "notes"), MemoryImages(), False
+    file.parent.mkdir()
+    file.write_bytes(os.urandom(4 * PAGE))
+    lazy = replace(COMPLETE, paths=frozenset({"file"}), is_complete=lambda: complete)
+    capture = Capture(file.parent, tmp_path / "spool", notes=notes, lazy=lazy)
+    capture.capture(POINT, largest_blob=1 << 22)
+    subprocess.run([sys.executable, "-c", WRITE, file], env=notes.environment, check=True)  # noqa: ASYNC221
+    complete = True
+    (tmp_path / "spool").rename(tmp_path / "away")
+    with pytest.raises(FileNotFoundError):
+        capture.capture(POINT, largest_blob=1 << 22)
+    (tmp_path / "away").rename(tmp_path / "spool")
+    with (tmp_path / "notes").open("r+b") as table:
+        os.pwrite(table.fileno(), struct.pack("=Q", 1), 24)  # `full` of preload/write_notes.c
+    image = capture.capture(POINT, largest_blob=1 << 22)
+    await images.publish(image.manifest, image.blobs)
+    assert await compare(parse_manifest(image.manifest), file.parent, images.read) == ()
