@@ -22,7 +22,7 @@ from borealis_engine.postgres.attached import Attached
 from borealis_engine.postgres.capture import Capture, Captured
 from borealis_engine.postgres.checkpoints import WORTHWHILE, Rest, most_log
 from borealis_engine.postgres.counters import ImageCounters
-from borealis_engine.postgres.errors import CaptureFailed, DirectoryDamaged
+from borealis_engine.postgres.errors import CaptureFailed, DirectoryDamaged, DirectorySpent
 from borealis_engine.postgres.image_choice import newest_usable
 from borealis_engine.postgres.image_proof import ImageProof, Scrutiny
 from borealis_engine.postgres.lazy_files import find_lazy_files
@@ -77,6 +77,8 @@ class Imaging:
         self.overflowed = False  # the last capture failed because the disk was full
         image = attached.image
         self._database = image.manifest.point.size if isinstance(image, LaterImage) else 0  # bytes of the last image
+        self._own = image.name  # the last image that this directory has come from, or has published
+        self._lost = False  # the last publication failed, because storage nodes have lost blobs
         self._early = False  # that of the last `look`
         self._attached, self._images, self._rate = attached, images, rate
         self._config, self._counters = config, counters
@@ -131,13 +133,17 @@ class Imaging:
         """Take the result of a publication.
 
         If storage nodes have lost blobs, no instance can attach any more, and this directory may be the last one with
-        those pages. It is kept, and the next image has all of them.
+        those pages. It is kept, and the next image has all of them. A sparse directory may lack some. Raise
+        DirectorySpent then, if another maker has published an image meanwhile: the volume has dropped the old blobs.
         """
         try:
             publishing.result()
-            self.saved = True
+            self.saved, self._lost = True, False
         except BlobsLost as error:
             self._counters.failed += 1
+            if self._lost and self.newest is not None and self.newest.manifest != self._own:
+                raise DirectorySpent(f"{error}; it begins anew from the image of another materializer") from error
+            self._lost = True
             log.error("%s; the next image has every page", error)
             self._capture = await self._in_thread(self._renew)
 
@@ -244,7 +250,7 @@ class Imaging:
     async def _publish(self, image: CutImage) -> None:
         """Publish an image, whatever becomes of replay meanwhile."""
         began, point = time.monotonic(), image.point
-        name = await self._images.publish(image.captured.manifest, image.captured.blobs)
+        name = self._own = await self._images.publish(image.captured.manifest, image.captured.blobs)
         await asyncio.to_thread(self._capture.published, image.captured)
         seconds, counters = time.monotonic() - began, self._counters
         counters.made += 1

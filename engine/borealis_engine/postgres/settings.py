@@ -162,6 +162,8 @@ def render_configuration(configuration: ServerConfiguration) -> str:
         own |= {"default_transaction_read_only": "on", "autovacuum": "off"}
     if configuration.makes_images:
         own |= {"checkpoint_timeout": "1d", WAL_SIZE: "1TB", "wal_recycle": "off", "hot_standby_feedback": "off"}
+        # A restartpoint that began before the pause leaves dirty buffers. Nothing may write them during a capture
+        own |= {"bgwriter_lru_maxpages": "0"}
     if configuration.urgent or configuration.makes_images:
         own |= {"max_standby_streaming_delay": "0", "max_standby_archive_delay": "0"}
     return render_settings({**DEFAULTS, **configuration.parameters, **LIMITS, **own})

@@ -9,8 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import TypeAlias
+from unittest.mock import AsyncMock
 
 import pytest
+from borealis_engine.client.errors import BlobsLost
 from borealis_engine.contract.volume import Epoch, Generation, Lsn, Member, MemberId, VolumeConfig, parse_lsn
 from borealis_engine.core.messages import HeldImage
 from borealis_engine.postgres import checkpoint_keeper, checkpoints, imaging
@@ -18,7 +20,7 @@ from borealis_engine.postgres.attached import Attached
 from borealis_engine.postgres.capture import Capture
 from borealis_engine.postgres.checkpoint_keeper import CheckpointKeeper
 from borealis_engine.postgres.counters import ImageCounters
-from borealis_engine.postgres.errors import DirectoryDamaged, ServerDied
+from borealis_engine.postgres.errors import DirectoryDamaged, DirectorySpent, ServerDied
 from borealis_engine.postgres.image_proof import EVERYTHING, ImageProof, Scrutiny
 from borealis_engine.postgres.imaging import Imaging
 from borealis_engine.postgres.logwriter import LogWriter
@@ -142,6 +144,7 @@ async def test_a_new_instance_starts_from_the_newest_image_and_the_log_before_it
     assert first.manifest.point.redo < second.manifest.point.redo <= second.manifest.point.end <= volume.durable
     assert (maker.counters.made, maker.counters.compared, maker.counters.differences) == (2, 2, 0)
     assert maker.notes.used or not maker.notes.environment
+    assert await run(maker.attached, "show bgwriter_lru_maxpages") == [("0",)]  # nothing writes during a capture
 
     volume.floor = second.log_start
     for name in first.manifest.blobs.keys() - second.manifest.blobs.keys():
@@ -238,6 +241,28 @@ async def test_pages_that_all_storage_nodes_have_lost_come_back_from_the_maker(w
     second = await maker.make()
     assert not maker.images.lost & second.manifest.blobs.keys()
     assert maker.counters.failed == 1
+
+
+@pytest.mark.postgres
+async def test_a_maker_that_cannot_bring_blobs_back_goes_on_from_the_image_of_another(
+    writer: Attached, maker: Maker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It is sparse, and was frozen while the other one worked. Without such an image it keeps the pages that it has."""
+
+    async def fail_once() -> None:
+        before = maker.counters.failed
+        await run(writer, WORK[0], "checkpoint")
+        async with asyncio.timeout(DEADLINE_S):
+            while maker.counters.failed == before:
+                await maker.look()
+
+    await maker.make()
+    monkeypatch.setattr(maker.images, "publish", AsyncMock(side_effect=BlobsLost("blobs are lost")))
+    await fail_once()
+    await fail_once()
+    maker.images.images = [replace(maker.images.images[-1], manifest="of another maker")]
+    with pytest.raises(DirectorySpent):
+        await fail_once()
 
 
 @pytest.mark.postgres
