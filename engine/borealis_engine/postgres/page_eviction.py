@@ -49,9 +49,9 @@ class PageEviction:
         """Return once there is room for more pages. Raise OSError if there is none for a while."""
         until = time.monotonic() + PATIENCE_S
         while self._find_room() < FOR_PAGES:
-            await self._make_room()
             if time.monotonic() > until:
                 raise OSError(errno.ENOSPC, "the disk is full of changed pages", str(self._attached.data))
+            await self._make_room()
 
     async def _make_room(self) -> None:
         """Evict pages until there is enough room, or for a while."""
