@@ -38,7 +38,7 @@ _LIST: Final = """
         group by 1, 2 order by heat desc limit %s
     ) as hottest
 """
-_EXTENT: Final = re.compile(r"(base/\d+/\d+\w*(?:\.\d+)?) (\d+) ([01]{128})")
+_EXTENT: Final = re.compile(r"(base/\d+/\d+(?:_fsm|_vm)?(?:\.\d+)?) (\d{1,3}) ([01]{128})")
 
 
 async def list_hot_pages(connection: Session) -> str:

@@ -44,6 +44,7 @@ def test_a_list_names_groups_of_eight_pages_and_what_is_malformed_is_left_out() 
     text = f"base/5/16384 0 {groups};base/5/7_fsm.3 127 {last};../5/7 0 {groups};base/5/8 x {groups};base/5/9 1 011"
     assert list(parse_hot_pages(text)) == [("base/5/16384", 0, 0xFF), ("base/5/7_fsm.3", 127, 0xFF << 1016)]
     assert list(parse_hot_pages("")) == []
+    assert list(parse_hot_pages(f"base/5/7 {1 << 64} {groups};base/5/7 {'9' * 5000} {groups}")) == []
 
 
 @pytest.mark.parametrize("known", ["", "pages of the last writer"])
