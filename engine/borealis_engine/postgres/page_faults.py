@@ -26,6 +26,7 @@ from borealis_engine.proto.tree import FileTree, count_extents
 log = logging.getLogger(__name__)
 HINTS: Final = 4096  # pages that PostgreSQL is going to read, and that wait for their fetch; more hints are ignored
 BATCH: Final = 256  # of these, so many are fetched at once
+BATCH_S: Final = 3.0  # after which they are given up: one blob that is away must not hold up the extents of all others
 STEP: Final = 256  # pages that the background fetches at once
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
 
@@ -197,7 +198,7 @@ class PageFaults:
             with suppress(BlobUnavailable, ManifestMalformed, OSError):  # the read meets the error, and reports it
                 if self.await_room is not None:
                     await self.await_room()
-                await self._fetch_together(wanted)
+                await self._fetch_together(wanted, BATCH_S)
 
     async def _try(self, path: str, first: int, count: int) -> bool:
         """Fetch what is missing of so many pages. Return False if that does not work."""
@@ -223,13 +224,15 @@ class PageFaults:
             self._report(path, extent, pages, error)
             raise
 
-    async def _fetch_together(self, wanted: Wanted) -> None:
-        """Fetch what is missing of pages of any extents, with few requests."""
+    async def _fetch_together(self, wanted: Wanted, seconds: float | None = None) -> None:
+        """Fetch what is missing of pages of any extents, with few requests. TimeoutError if they take `seconds`."""
         left = dict(wanted)
         while left:
             async with self._lock(left) as locked:
                 if missing := self._find_missing({extent: left.pop(extent) for extent in locked}):
-                    await asyncio.to_thread(self._write, await self._reader.read(missing))
+                    async with asyncio.timeout(seconds):
+                        files = await self._reader.read(missing)
+                    await asyncio.to_thread(self._write, files)
 
     def _find_missing(self, wanted: Wanted) -> Wanted:
         return {extent: missing for extent, pages in wanted.items() if (missing := pages & self._missing.of(*extent))}

@@ -14,7 +14,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.postgres import page_faults
 from borealis_engine.postgres.capture import Capture
+from borealis_engine.postgres.image_reader import Read
 from borealis_engine.postgres.missing_pages import MissingPages, is_available
 from borealis_engine.postgres.page_faults import PageFaults
 from borealis_engine.postgres.settings import LocalSettings, ServerConfiguration
@@ -23,6 +25,7 @@ from borealis_engine.postgres.testing import MemoryImages
 from borealis_engine.postgres.write_notes import LIBRARY
 from borealis_engine.proto.manifest import ImagePoint, Piece, parse_manifest
 from borealis_engine.proto.pages import PAGE
+from borealis_engine.proto.tree import FileTree
 
 OPERATIONS = int(os.environ.get("FILE_OPERATIONS", "2000"))  # of each process
 POINT = ImagePoint(
@@ -56,6 +59,16 @@ async def make_image(data: Path, spool: Path, chance: random.Random) -> LaterIma
                     file.seek(chance.randrange(path.stat().st_size // PAGE) * PAGE)
                     file.write(make_page(chance))
     return LaterImage(name, parse_manifest(captured.manifest), images.read, lazily=True)
+
+
+async def lay_out(tmp_path: Path) -> tuple[MissingPages, FileTree, Read]:
+    """Return what `PageFaults` needs for the folder `lazy`, in which all pages are missing."""
+    image = await make_image(tmp_path / "made", tmp_path / "spool", random.Random(1))
+    lazy = tmp_path / "lazy"
+    lazy.mkdir()
+    await image.write_files(lazy, lambda done, size: None, CONFIGURATION)
+    assert image.later is not None
+    return MissingPages(lazy, image.later.files, sockets=tmp_path), image.later, image.read
 
 
 def test_a_new_file_in_place_of_a_deleted_one_gets_no_old_pages(tmp_path: Path) -> None:
@@ -100,13 +113,8 @@ def test_pages_go_only_once_nobody_needs_them(tmp_path: Path) -> None:
 
 async def test_hot_pages_come_first_and_no_others(tmp_path: Path) -> None:
     """A list may name files and extents that are gone by now. On a small disk, each step waits for room."""
-    image = await make_image(tmp_path / "made", tmp_path / "spool", random.Random(1))
-    lazy = tmp_path / "lazy"
-    lazy.mkdir()
-    await image.write_files(lazy, lambda done, size: None, CONFIGURATION)
-    assert image.later is not None
-    missing = MissingPages(lazy, image.later.files, sockets=tmp_path)
-    faults, before, hot = PageFaults(missing, image.later, image.read), missing.left, 1 << 7 | 1 << 900
+    missing, tree, read = await lay_out(tmp_path)
+    faults, before, hot = PageFaults(missing, tree, read), missing.left, 1 << 7 | 1 << 900
     faults.await_room = AsyncMock()
     await faults.fetch_hot([("base/5/0", 0, hot), ("base/5/0", 7, hot), ("base/5/99", 0, hot)])
     assert faults.await_room.await_count == 8
@@ -116,11 +124,8 @@ async def test_hot_pages_come_first_and_no_others(tmp_path: Path) -> None:
 
 async def test_announced_pages_are_fetched_together(tmp_path: Path) -> None:
     """More hints come before them than a socket holds."""
-    image = await make_image(tmp_path / "made", tmp_path / "spool", random.Random(1))
-    lazy, reading, most = tmp_path / "lazy", set[Piece](), 0
-    lazy.mkdir()
-    await image.write_files(lazy, lambda done, size: None, CONFIGURATION)
-    assert image.later is not None
+    missing, tree, stored = await lay_out(tmp_path)
+    reading, most, room = set[Piece](), 0, asyncio.Event()
 
     async def read(piece: Piece) -> bytes:
         nonlocal most
@@ -128,23 +133,43 @@ async def test_announced_pages_are_fetched_together(tmp_path: Path) -> None:
         await asyncio.sleep(0)
         most = max(most, len(reading))
         reading.discard(piece)
-        return await image.read(piece)
+        return await stored(piece)
 
-    missing, room = MissingPages(lazy, image.later.files, sockets=tmp_path), asyncio.Event()
-    faults, pages = PageFaults(missing, image.later, read), range(0, 1024, 16)
+    faults, pages = PageFaults(missing, tree, read), range(0, 1024, 16)
     faults.await_room = AsyncMock(side_effect=room.wait)
     script = (
         "import os, sys; file = os.open(sys.argv[1], os.O_RDONLY)\n"
         f"for page in [0] * 1000 + list({pages}): os.posix_fadvise(file, page * 8192, 8192, os.POSIX_FADV_WILLNEED)"
     )
     async with faults.serve(), asyncio.timeout(60):
-        command = (sys.executable, "-c", script, lazy / "base/5/0")
+        command = (sys.executable, "-c", script, tmp_path / "lazy/base/5/0")
         process = await asyncio.create_subprocess_exec(*command, env={**os.environ, **missing.environment})
         assert await process.wait() == 0
         room.set()
         while missing.of("base/5/0", 0) & sum(1 << page for page in pages):  # noqa: ASYNC110 - shared memory
             await asyncio.sleep(0.01)
     assert most >= len(pages) // 2
+
+
+async def test_announced_pages_that_never_come_hold_up_no_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    missing, tree, stored = await lay_out(tmp_path)
+    asked = asyncio.Event()
+
+    async def read(piece: Piece) -> bytes:
+        if not asked.is_set():
+            asked.set()
+            await asyncio.Future()
+        return await stored(piece)
+
+    monkeypatch.setattr(page_faults, "BATCH_S", 0.5)
+    faults = PageFaults(missing, tree, read)
+    async with faults.serve(), asyncio.timeout(20):
+        faults._expect("base/5/0", 0, 1)
+        await asked.wait()
+        await faults.fetch_pages("base/5/0", 0, 1 << 500)
+    assert not missing.of("base/5/0", 0) >> 500 & 1
 
 
 async def keep_evicting(faults: PageFaults, evicted: list[int]) -> None:
