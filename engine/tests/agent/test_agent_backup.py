@@ -196,7 +196,7 @@ async def test_log_is_copied_while_images_cannot_be(pods: list[Agent], place: Ba
     assert maker_status(await maker.status()).trouble
     (own / "blobs").unlink()
     await reaches_now(maker)
-    assert not maker_status(await maker.status()).trouble
+    await maker.until(lambda status: not maker_status(status).trouble)  # once the copier has tidied up as well
 
 
 @pytest.mark.parametrize(
