@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from borealis_engine.fastpath import is_wanted
 from borealis_engine.postgres.account import Account
+from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.postgres.process import run
 from borealis_engine.postgres.write_notes import LIBRARY
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
@@ -85,6 +86,11 @@ class MissingPages:
     def left(self) -> int:
         """Return how many pages are still missing."""
         return int(struct.unpack_from("=Q", self._map, _MISSING_AT)[0])
+
+    @property
+    def disk(self) -> DiskRoom:
+        """Return the room on the disk of the files."""
+        return DiskRoom.of(self._data)
 
     def path(self, inode: int) -> str:
         """Return the path of a file in the map. Raise KeyError if there is none."""

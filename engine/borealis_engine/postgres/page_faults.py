@@ -198,6 +198,8 @@ class PageFaults:
             with suppress(BlobUnavailable, ManifestMalformed, OSError):  # the read meets the error, and reports it
                 if self.await_room is not None:
                     await self.await_room()
+                elif self.evicts and (disk := self._missing.disk).free < disk.size // 4:
+                    continue  # nobody makes room, and replay never reads pages that only got hint bits
                 await self._fetch_together(wanted, BATCH_S)
 
     async def _try(self, path: str, first: int, count: int) -> bool:

@@ -16,6 +16,7 @@ import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.postgres import page_faults
 from borealis_engine.postgres.capture import Capture
+from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.postgres.image_reader import Read
 from borealis_engine.postgres.missing_pages import MissingPages, is_available
 from borealis_engine.postgres.page_faults import PageFaults
@@ -170,6 +171,21 @@ async def test_announced_pages_that_never_come_hold_up_no_others(
         await asked.wait()
         await faults.fetch_pages("base/5/0", 0, 1 << 500)
     assert not missing.of("base/5/0", 0) >> 500 & 1
+
+
+@pytest.mark.parametrize(("free", "fetches"), [(20, 0), (30, 1)])
+async def test_announced_pages_do_not_fill_a_small_disk(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free: int, fetches: int
+) -> None:
+    missing, tree, read = await lay_out(tmp_path)
+    faults, fetch = PageFaults(missing, tree, read), AsyncMock()
+    missing.evicts = True
+    monkeypatch.setattr(MissingPages, "disk", DiskRoom(size=100, free=free))
+    monkeypatch.setattr(faults, "_fetch_together", fetch)
+    async with faults.serve():
+        faults._expect("base/5/0", 0, 1)
+        await asyncio.sleep(0)
+    assert fetch.await_count == fetches
 
 
 async def keep_evicting(faults: PageFaults, evicted: list[int]) -> None:
