@@ -234,15 +234,7 @@ class Node:
 
     def _dispatch(self, conn: fx.Conn, message: m.Message, now: float) -> None:
         match message:
-            case (
-                m.PutBlob()
-                | m.GetBlob()
-                | m.GetRanges()
-                | m.Publish()
-                | m.ListImages()
-                | m.HotPages()
-                | m.StandbyFeedback()
-            ):
+            case _ if isinstance(message, m.PageRequest):
                 self._effects.append(fx.AnswerPages(conn=conn, request=message))
             case _ if not self.keeps_log:
                 self._refuse(conn, m.Reason.UNKNOWN, f"{self.member} keeps pages only, and no log")

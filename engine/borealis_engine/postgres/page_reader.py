@@ -13,9 +13,7 @@ from borealis_engine.proto.pages import EXTENT, PAGE, find_chunks, unpack_chunk
 from borealis_engine.proto.tree import FileTree, count_pages, find_live
 
 Wanted: TypeAlias = Mapping[tuple[str, int], int]  # pages as bits, by file and number of the extent
-_Chunk: TypeAlias = tuple[
-    Placement, Piece, Sequence[int]
-]  # its layer, its place in a blob, and the numbers of its pages
+_Chunk: TypeAlias = tuple[Placement, Piece, Sequence[int]]  # its layer, its place in a blob, and its pages
 FILES: Final = 64  # lists of extents that are kept unpacked
 TABLES: Final = 4096  # of chunks that are kept, of 1 KiB each
 
@@ -37,7 +35,7 @@ class PageReader:
         layers = [
             (Placement(path=path, extent=extent, layer=layer, live=live), layer.table, live & pages)
             for (path, extent), pages in sorted(wanted.items())
-            for layer, live in find_live(self._extents(path)[extent], self.count(path, extent))
+            for layer, live in find_live(self._extents(path)[extent], count_pages(self._files[path].size, extent))
             if live & pages
         ]
         tables = await self._read_tables({table for _, table, _ in layers})
@@ -48,10 +46,6 @@ class PageReader:
             )
         texts = await read_pieces((piece for each in chunks.values() for _, piece, _ in each), self._read, MAX_RANGES)
         return {path: _unpack(each, texts) for path, each in chunks.items()}
-
-    def count(self, path: str, extent: int) -> int:
-        """Return how many pages an extent has."""
-        return count_pages(self._files[path].size, extent)
 
     async def _read_tables(self, tables: set[Piece]) -> dict[Piece, bytes]:
         known = {table: self._tables[table] for table in tables if table in self._tables}
