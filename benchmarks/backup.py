@@ -29,11 +29,11 @@ def measure_load(bench: PgBench, cluster: Cluster, store: Path, *, rounds: int, 
     found: dict[str, list[PgBenchResult]] = {case: [] for case in CASES}
     for number in range(rounds):
         for case in order(CASES, number):
-            _back_up(cluster, store if case == "with" else None)
+            back_up(cluster, store if case == "with" else None)
             found[case].append(bench.measure(cluster.database, clients=CLIENTS, seconds=seconds))
         last = ", ".join(f"{case} {rows[-1].tps:.0f}" for case, rows in found.items())
         say(f"round {number + 1}/{rounds}, with and without a backup: {last} tps")
-    _back_up(cluster, store)
+    back_up(cluster, store)
     return found
 
 
@@ -69,7 +69,7 @@ def summarise(found: Rounds) -> dict[str, float]:
     }
 
 
-def _back_up(cluster: Cluster, store: Path | None) -> None:
+def back_up(cluster: Cluster, store: Path | None) -> None:
     """Begin or end the backup, and wait until the materializer has come to rest."""
     wanted: dict[str, Any] | None = {"url": f"file://{store}"} if store else None
     before = cluster.materializer()[0]

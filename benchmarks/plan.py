@@ -88,6 +88,7 @@ class Size:
     capture_mb: tuple[float, ...]  # of changed pages before an image
     capture_s: float  # of TPC-B before the last one
     travel_gb: tuple[float, ...]
+    clones: int  # at once
     clients: tuple[int, ...] = (1, 4, 16, 64)
 
 
@@ -96,14 +97,14 @@ FULL: Final = Size(
     probes=500, lag_s=10, commits=3000, long_scale=100, long_rounds=2, long_s=60,
     pages_rounds=3, pages_s=100, backup_s=20, restore_gb=(0.1, 1), disasters=20,
     attach_gb=(0.1, 1, 4, 16), attach_history_gb=10, reading_gb=4, history_gb=20,
-    capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8),
+    capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8), clones=15,
 )  # fmt: skip
 QUICK: Final = Size(
     scale=5, rounds=2, seconds=1, warm_s=2, copy_mb=100, gray_s=1, repairs=1, repair_mb=100, repair_s=1, kills=2,
     probes=100, lag_s=3, commits=300, long_scale=5, long_rounds=2, long_s=4, clients=(1, 16, 64),
     pages_rounds=1, pages_s=10, backup_s=3, restore_gb=(0.1,), disasters=1,
     attach_gb=(0.1,), attach_history_gb=0.5, reading_gb=0.5, history_gb=1,
-    capture_scale=10, capture_mb=(1, 10), capture_s=5, travel_gb=(0.1,),
+    capture_scale=10, capture_mb=(1, 10), capture_s=5, travel_gb=(0.1,), clones=2,
 )  # fmt: skip
 
 
@@ -288,14 +289,17 @@ class Plan:
     def _travel(self) -> dict[str, float]:
         bench, found = PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch), dict[str, float]()
         self.say("Snapshots, clones and backtracks, beside pg_basebackup")
+        rounds = min(self.size.rounds, travel.ROUNDS)
         for gigabytes in self.size.travel_gb:
-            with (
-                self._running("travel", readers=0, parameters={}) as cluster,
-                self._stock("fsync", settings.ask(cluster.database), checkpoints={}) as stock,
-            ):
-                travel.load(bench, cluster, stock, gigabytes=gigabytes)
-                rounds = min(self.size.rounds, travel.ROUNDS)
-                found |= travel.measure(bench, cluster, stock, gigabytes=gigabytes, rounds=rounds, say=self.say)
+            with self._running("travel", readers=0, parameters={}) as cluster:
+                ours = settings.ask(cluster.database)
+                travel.load(bench, cluster, gigabytes=gigabytes)
+                found |= travel.measure(bench, cluster, gigabytes=gigabytes, rounds=rounds, say=self.say)
+                if gigabytes == min(self.size.travel_gb):
+                    self.say(f"{self.size.clones} clones at once")
+                    found |= travel.measure_many(cluster, self.size.clones)
+            with self._stock("fsync", ours, checkpoints={}) as stock:
+                found |= travel.measure_native(bench, stock, gigabytes=gigabytes, rounds=rounds)
         return found
 
     def _history(self) -> dict[str, float]:

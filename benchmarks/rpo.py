@@ -8,7 +8,7 @@ import asyncio
 import random
 import statistics
 import time
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,6 +20,7 @@ from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.postgres.testing.place import place
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
+from borealis_engine.testing.clones import RestoredNodes
 
 from benchmarks.tpcb import Say
 
@@ -62,10 +63,10 @@ def summarise(found: Sequence[Disaster]) -> dict[str, float]:
 async def _lose_and_restore(folder: Path) -> Disaster:
     for name in ("store", "old", "new"):
         (folder / name).mkdir()
-    backup = BackupPlace(url=f"file://{folder}/store", cluster="old", master_username="app", retention_days=1).to_json()
-    async with _writer(folder / "old", {}) as writer:
-        ages = await _commit_and_die(writer, backup)
-    async with _writer(folder / "new", {names.ENV_SOURCE_POINT: "latest", names.ENV_SOURCE_BACKUP: backup}) as writer:
+    backup = BackupPlace(url=f"file://{folder}/store", cluster="old", master_username="app", retention_days=1)
+    async with _writer(StorageNodes(folder / "old", cluster="old")) as writer:
+        ages = await _commit_and_die(writer, backup.to_json())
+    async with _writer(RestoredNodes(folder / "new", backup, "latest")) as writer:
         there = {row[0] for row in await ask(writer, SPEC, "select i from t")}
     return Disaster(
         kept=[age for row, age in enumerate(ages) if row in there],
@@ -74,12 +75,12 @@ async def _lose_and_restore(folder: Path) -> Disaster:
 
 
 @asynccontextmanager
-async def _writer(folder: Path, variables: Mapping[str, str]) -> AsyncIterator[Agent]:
+async def _writer(nodes: StorageNodes) -> AsyncIterator[Agent]:
     """Run a new volume and its writer."""
-    async with StorageNodes(folder, cluster=folder.name) as nodes:
-        writer = Agent(nodes, folder, 0)
+    async with nodes:
+        writer = Agent(nodes, nodes.directory, 0)
         try:
-            await writer.start(variables)
+            await writer.start()
             await writer.lead(SPEC)
             yield writer
         finally:

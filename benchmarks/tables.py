@@ -45,6 +45,8 @@ OTHERS: Final = (
     ("pages.written_per_wal", "the same: pages"),
     ("backup.tps_ratio", "TPC-B with a backup / without one, commits a second"),
     ("backup.p99_ratio", "the same, p99 of a commit"),
+    ("clones.count", "clones that were asked for at once"),
+    ("clones.all_s", "until all of them had answered, s"),
     ("rpo.kills", "times that everything was killed at once, and restored from the backup"),
     ("rpo.p50_s", "age of the oldest commit that it lacked, median, s"),
     ("rpo.max_s", "the same, at worst, s"),
@@ -89,6 +91,7 @@ TRAVELS: Final = {
     "clone_s": "clone, s",
     "snapshot.restore_s": "new cluster from a Snapshot, s",
     "pitr_s": "as of a time, s",
+    "backup.restore_s": "the same from the backup, s",
     "travel.native_s": "pg_basebackup and start, s",
     "snapshot_s": "taking a Snapshot, s",
     "source.stored_mb": "the source stores, MB",
@@ -96,7 +99,7 @@ TRAVELS: Final = {
     "clone.stored_mb": "a clone, after 1 % has changed",
 }
 RESTORES: Final = {
-    "restore_s": "a new cluster from a backup, s",
+    "restore_s": "a new cluster from a backup right after the load, whose log it replays, s",
     "restore.native_s": "pg_basebackup and start of a standby, s",
 }
 FOOTPRINT: Final = {

@@ -1,5 +1,6 @@
 """Seconds from the request to the first query: a Snapshot restored, a clone, a restore to a time, and a backtrack.
 
+The restore to a time reads the volume, and another one reads a backup in a folder of this machine.
 Each point lies some seconds of commits behind the newest image. Beside them stock PostgreSQL makes a base backup of a
 database of the same size, and starts on it. Also the bytes that a Snapshot and a clone add to the storage nodes.
 """
@@ -9,6 +10,7 @@ import time
 from collections import defaultdict
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final
 
 import psycopg
@@ -21,6 +23,7 @@ from borealis_local.statuses import StatusReader
 
 from benchmarks import attach, bulk, pages
 from benchmarks.attach import add_standby
+from benchmarks.backup import back_up
 from benchmarks.cluster import WAIT_S, Cluster
 from benchmarks.pgbench import SIMPLE, PgBench
 from benchmarks.processes import BenchmarkFailed
@@ -31,31 +34,63 @@ WRITING: Final = (*SIMPLE, "--rate=200")
 WRITE_S: Final = 3.0
 QUERY: Final = "SELECT (SELECT count(*) FROM pgbench_history), abalance FROM pgbench_accounts WHERE aid = 77777"
 CHANGE: Final = "UPDATE pgbench_accounts SET abalance = aid WHERE aid <= (SELECT max(aid) / 100 FROM pgbench_accounts)"
-ROUNDS: Final = 3  # at most: each one makes three clusters
+ROUNDS: Final = 3  # at most: each one makes four clusters
+SPEC: Final = {"readers": 0, "databaseName": "app"}
 MB: Final = 1e6
 
 
-def load(bench: PgBench, cluster: Cluster, stock: StockServer, *, gigabytes: float) -> None:
-    """Load both sides, and wait for the image of it."""
-    for database in (cluster.database, stock.database):
-        attach.load(bench, database, gigabytes)
+def measure_native(bench: PgBench, stock: StockServer, *, gigabytes: float, rounds: int) -> dict[str, float]:
+    """Load stock PostgreSQL, and return the median of its base backups."""
+    attach.load(bench, stock.database, gigabytes)
+    return {f"travel.native_s.{gigabytes:g}gb": round(statistics.median(add_standby(stock) for _ in range(rounds)), 2)}
+
+
+def load(bench: PgBench, cluster: Cluster, *, gigabytes: float) -> None:
+    """Load the cluster, wait for the image of it, and begin the backup with that."""
+    attach.load(bench, cluster.database, gigabytes)
     bulk.load(cluster.database, 100)  # so much log that an image is due
     attach.await_image(cluster)
     cluster.change({"backtrackWindow": 1})
+    _store(cluster).mkdir()
+    back_up(cluster, _store(cluster))
+    _await_backup(cluster)
 
 
-def measure(
-    bench: PgBench, cluster: Cluster, stock: StockServer, *, gigabytes: float, rounds: int, say: Say
-) -> dict[str, float]:  # fmt: skip
+def measure(bench: PgBench, cluster: Cluster, *, gigabytes: float, rounds: int, say: Say) -> dict[str, float]:
     """Return the medians for the size that is loaded."""
     found = defaultdict[str, list[float]](list)
     for number in range(rounds):
         bench.measure(cluster.database, clients=4, seconds=WRITE_S, script=WRITING)
-        figures = _travel(cluster) | {"travel.native_s": add_standby(stock)}
+        figures = _travel(cluster)
         say(f"round {number + 1}/{rounds}, {gigabytes:g} GB: " + ", ".join(f"{k} {v:.1f}" for k, v in figures.items()))
         for key, value in figures.items():
             found[key].append(value)
     return {f"{key}.{gigabytes:g}gb": round(statistics.median(values), 2) for key, values in found.items()}
+
+
+def measure_many(cluster: Cluster, count: int) -> dict[str, float]:
+    """Ask for many clones at once, and return the seconds until all have answered. Their loans must end with them."""
+    wanted, began = _ask(cluster), time.monotonic()
+    source = {"cluster": cluster.name, "mode": "copyOnWrite"}
+    clones = [cluster.beside(f"clone-{number}", {"source": source, **SPEC}) for number in range(count)]
+    took = max(_await_clone(clone, wanted) for clone in clones) - began
+    for clone in clones:
+        clone.delete()
+    cluster.until(lambda: not cluster.status().get("clones"), "the source keeps an image for a clone")
+    return {"clones.count": count, "clones.all_s": round(took, 1)}
+
+
+def _store(cluster: Cluster) -> Path:
+    return cluster.state / "store"
+
+
+def _await_backup(cluster: Cluster) -> None:
+    """Wait until the backup has all commits, and the materializer all pages."""
+    now, makers = time.time(), StatusReader.of(_client(cluster), cluster.name).materializers
+    cluster.until(
+        lambda: any(each.backup and each.backup.latest > now and not each.missing_pages for each in makers()),
+        "the backup stays behind",
+    )
 
 
 def _travel(cluster: Cluster) -> dict[str, float]:
@@ -76,7 +111,12 @@ def _travel(cluster: Cluster) -> dict[str, float]:
     clone.delete()
     with cluster.database.connect() as connection:
         connection.execute("DROP TABLE pgbench_accounts")
-    sources = {"snapshot.restore_s": {"snapshot": "point"}, "pitr_s": {"cluster": cluster.name, "time": now}}
+    _await_backup(cluster)
+    sources: dict[str, Mapping[str, object]] = {
+        "snapshot.restore_s": {"snapshot": "point"},
+        "pitr_s": {"cluster": cluster.name, "time": now},
+        "backup.restore_s": {"backup": {"url": f"file://{_store(cluster)}", "cluster": cluster.name}, "time": now},
+    }
     for key, source in sources.items():
         clone, found[key] = _clone(cluster, source, wanted)
         clone.delete()
@@ -87,15 +127,20 @@ def _travel(cluster: Cluster) -> dict[str, float]:
     found["backtrack_s"] = _await_answer(cluster, wanted) - began
     client.request("DELETE", f"{SNAPSHOTS}/point")
     cluster.until(lambda: not cluster.missing_pages(), "the writer does not get all pages")
+    _await_backup(cluster)
     pages.await_idle(cluster)
     return found
 
 
-def _clone(cluster: Cluster, source: Mapping[str, str], wanted: object) -> tuple[Cluster, float]:
+def _clone(cluster: Cluster, source: Mapping[str, object], wanted: object) -> tuple[Cluster, float]:
     began = time.monotonic()
-    clone = cluster.beside("clone", {"source": source, "readers": 0, "databaseName": "app"})
+    clone = cluster.beside("clone", {"source": source, **SPEC})
+    return clone, _await_clone(clone, wanted) - began
+
+
+def _await_clone(clone: Cluster, wanted: object) -> float:
     clone.until(lambda: clone.status().get("status") == "available", "the clone does not begin")
-    return clone, _await_answer(clone, wanted) - began
+    return _await_answer(clone, wanted)
 
 
 def _await_answer(cluster: Cluster, wanted: object) -> float:

@@ -439,8 +439,6 @@ spec:
                         has(self.lsn) == has(oldSelf.lsn) && (!has(self.lsn) || self.lsn == oldSelf.lsn) &&
                         has(self.time) == has(oldSelf.time) && (!has(self.time) || self.time == oldSelf.time)
                       message: "spec.source: cannot change; make another DBCluster"
-                    - rule: "!(has(self.backup) && has(self.mode) && self.mode == 'copyOnWrite')"
-                      message: "spec.source.mode: a backup is always copied; leave it out"
                     - rule: "!has(self.snapshotNamespace) || has(self.snapshot)"
                       message: "spec.source.snapshotNamespace: only a Snapshot can be shared; name one in spec.source.snapshot"
                     - rule: "[has(self.cluster), has(self.snapshot), has(self.backup)].exists_one(given, given)"
@@ -512,7 +510,7 @@ spec:
                     mode:
                       description: >-
                         copy (default) copies the source's pages in the background, and is independent then. copyOnWrite stores
-                        only what changes, and the source cannot be deleted meanwhile. It can be changed to copy.
+                        only what changes, and needs the source or its backup meanwhile. It can be changed to copy.
                       type: string
                       enum: [copy, copyOnWrite]
                 masterUsername:
@@ -958,14 +956,17 @@ spec:
                       type: string
                       format: date-time
                     borrowed:
-                      description: Of a clone, the pages that lie on its source alone.
+                      description: Of a clone or a restored cluster, the pages that lie on its source alone.
                       type: string
                 source:
-                  description: What a clone needs of its source.
+                  description: What a clone or a restored cluster needs of its source.
                   type: object
                   properties:
                     cluster:
                       description: Name of the DBCluster whose volume it began with.
+                      type: string
+                    backup:
+                      description: URL of the backup that it began with. Keep objects and Secret until it is independent.
                       type: string
                     state:
                       description: restoring, copying, sharing (copyOnWrite) or independent.

@@ -101,6 +101,7 @@ def test_restore_from_nothing(
         ledger.url = database.url()
         scenario.acked = 0  # both audits count the same commits
         ledger.audit(scenario)
+        wait_until("it needs no store", lambda: database.status()["source"]["state"] == "independent", timeout=120)
         return seconds
 
     _delete(cluster, database)

@@ -246,7 +246,7 @@ class Contents:
         for span in reversed(self.find_log(found)):
             _, _, complete_at = parse_log(await self.store.get(self.folder + span.name))
             if complete_at:
-                return max(marked, min(complete_at, await self.store.find_time(self.folder + span.name)))
+                return max(marked, min(complete_at, (await self.store.describe(self.folder + span.name)).written_at))
         return marked
 
     async def _read_mark(self, found: Restorable) -> float:
@@ -256,7 +256,7 @@ class Contents:
             return 0.0
         name = self.folder + names[-1]
         try:
-            return min(Mark(**json.loads(await self.store.get(name))).at, await self.store.find_time(name))
+            return min(Mark(**json.loads(await self.store.get(name))).at, (await self.store.describe(name)).written_at)
         except ObjectMissing:  # there is log since
             return 0.0
         except (TypeError, ValueError) as error:

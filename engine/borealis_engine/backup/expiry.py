@@ -1,6 +1,7 @@
 """Removes from a backup what is not needed to restore the cluster as it was at any time of the last days.
 
-A Snapshot keeps one image, and the log from there to its LSN, for as long as it has a hold.
+A Snapshot keeps one image, and the log from there to its LSN, for as long as it has a hold. A restored cluster keeps
+the blobs of one image, for as long as it has a loan.
 
 All times are those of the store's clock. A blob's object has the name of the copier that wrote it, and a blob that is
 needed again after its removal gets a new object. So a copier that was frozen and wakes up with an old plan removes
@@ -12,6 +13,7 @@ from typing import Final
 
 from borealis_engine.backup.contents import Contents
 from borealis_engine.backup.holds import find_images, list_holds
+from borealis_engine.backup.loans import find_lent
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.proto.backup import BLOBS, IMAGES, BackupImage, LogSpan
 
@@ -33,6 +35,7 @@ async def expire(contents: Contents, *, days: int) -> None:
         spared = {image.object_name for image, _ in held}
         expired = [await contents.forget_image(name) for name in old if name not in spared]
         needed = {place for image in contents.images.values() for place in image.places}
+        needed |= await find_lent(contents, now=now)  # only now that the descriptions are gone: see `loans`
         needless = {place for image in expired for place in image.places}
         needless |= {name for name, at in blobs.items() if at < now - ORPHANED_S}
         await contents.store.delete([contents.folder + name for name in sorted(needless - needed)])

@@ -93,11 +93,11 @@ class ObjectStore:
         async with self._asking("read", name):
             return await _in_thread(lambda: bytes(obstore.get(self._store, name).bytes()))
 
-    async def find_time(self, name: str) -> float:
-        """Return when an object was written, as `ObjectInfo` does. ObjectMissing if there is none."""
+    async def describe(self, name: str) -> ObjectInfo:
+        """Return the size of an object, and when it was written. ObjectMissing if there is none."""
         async with self._asking("read", name):
             found = await _in_thread(lambda: obstore.head(self._store, name))
-            return found["last_modified"].timestamp()
+        return ObjectInfo(name=name, size=found["size"], written_at=found["last_modified"].timestamp())
 
     async def get_range(self, name: str, offset: int, size: int) -> bytes:
         """Return a part of an object. ObjectMissing if there is none."""

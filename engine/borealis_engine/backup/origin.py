@@ -2,6 +2,7 @@
 
 import asyncio
 import hashlib
+import logging
 import math
 import time
 from collections import deque
@@ -15,24 +16,27 @@ from typing import Final
 from crc32c import crc32c
 
 from borealis_engine.backup.contents import Contents, Restorable, find_backups
+from borealis_engine.backup.loans import MEND, borrow
 from borealis_engine.backup.object_store import ObjectMissing, ObjectStore, StoreFailed
 from borealis_engine.client.errors import BlobUnavailable, FeedBroken, ImageNotMade, LogGone
 from borealis_engine.client.log_source import BEGINNING, Feeds
 from borealis_engine.client.log_until import LogUntil
+from borealis_engine.client.members import Members
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.volume import Lsn, Member, MemberId, format_lsn
 from borealis_engine.core.messages import Feed, History
 from borealis_engine.postgres.image import open_image
+from borealis_engine.postgres.missing_pages import is_available
 from borealis_engine.postgres.origin import Point
 from borealis_engine.postgres.starting_image import InitialImage, LaterImage, StartingImage
-from borealis_engine.proto.backup import LogSpan, ObjectMalformed, chain, parse_log
+from borealis_engine.proto.backup import BackupImage, LogSpan, ObjectMalformed, chain, parse_log
 from borealis_engine.proto.manifest import Piece, parse_manifest
 
+logger = logging.getLogger(__name__)
 AHEAD: Final = 8  # parts of the log that are read before they are needed
 PATIENCE_S: Final = 600.0  # for which a store may be away while an image is read
 AGAIN_S: Final = 2.0
 OUTSIDE: Final = "name a spec.source.time within that (what is older than backupRetentionPeriod has expired)"
-MEND: Final = "put a good version of that object back, or name a spec.source.time that does not need it"
 STORE: Final = Member(id=MemberId("store"), name="the backup", zone="", address="")
 
 
@@ -107,11 +111,16 @@ class BackupOrigin:
     """The backup of a cluster, which may be gone."""
 
     field = "spec.source.backup"  # where the user has named the store
-    shares_blobs = False  # nothing keeps a backup from expiring, so all pages are copied
+    is_distant = True
 
-    def __init__(self, point: Point, place: BackupPlace, secret: Path | None, *, own: str, zone: str) -> None:
-        """`own` is the uid of the new cluster, which may make a backup in the same place."""
-        self.point = point
+    def __init__(
+        self, point: Point, place: BackupPlace, secret: Path | None, *, own: str, borrows: bool = False
+    ) -> None:
+        """`own` is the uid of the new cluster, which may make a backup in the same place.
+
+        It `borrows` the pages if it may write to the store. Otherwise all of them are read before it begins.
+        """
+        self.point, self.shares_blobs = point, borrows
         self._place, self._secret, self._own = place, secret, own
         self.chosen: tuple[Contents, Restorable] | None = None  # set by `find_log`
 
@@ -171,7 +180,20 @@ class BackupOrigin:
             raise ImageNotMade(f"{store.url}: {place} is damaged; {MEND}")
         if image.initial:
             return InitialImage(open_image(data, image.name))
-        return LaterImage(image.name, parse_manifest(data), read)
+        self.shares_blobs = self.shares_blobs and await self._borrow(contents, image)
+        return LaterImage(image.name, parse_manifest(data), read, lazily=self.shares_blobs and is_available())
+
+    async def _borrow(self, contents: Contents, image: BackupImage) -> bool:
+        """Return whether the backup keeps an image for the new cluster."""
+        try:
+            await borrow(contents, image, self._own)
+        except StoreFailed as error:
+            logger.warning("all pages are copied first, because nothing keeps them from expiring: %s", error)
+            return False
+        return True
+
+    async def await_loan(self, borrower: Members, image: str) -> None:
+        """Return at once: `choose_image` has written the loan."""
 
     async def aclose(self) -> None:
         """Do nothing: the store needs no farewell."""

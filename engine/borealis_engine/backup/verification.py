@@ -92,7 +92,7 @@ class _OwnBackup(BackupOrigin):
     field = "spec.backup"
 
     def __init__(self, place: BackupPlace, secret: Path | None, site: Site) -> None:
-        super().__init__(Point(), place, secret, own=place.uid, zone="")
+        super().__init__(Point(), place, secret, own=place.uid)
         self._site = site
 
     async def choose_image(self, log: LogUntil) -> StartingImage:

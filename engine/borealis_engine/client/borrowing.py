@@ -6,7 +6,8 @@ Neither decides anything. The operator ends the loan once the clone's own storag
 import asyncio
 import logging
 import time
-from contextlib import ExitStack, closing
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -14,7 +15,7 @@ from typing import Final
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.errors import ImageNotMade, VolumeError
 from borealis_engine.client.images import ImageClient, gather_lists
-from borealis_engine.client.members import Members
+from borealis_engine.client.members import BlobStore, Members
 from borealis_engine.client.page_requests import has_blob, put_blob
 from borealis_engine.client.publication import read_file
 from borealis_engine.contract.volume import LentImage
@@ -27,6 +28,7 @@ from borealis_engine.transport.errors import NetError
 log = logging.getLogger(__name__)
 LOAN_S: Final = 120.0  # seconds for the operator to have the origin keep an image
 LOOK_S: Final = 0.05
+RENEW_S: Final = 3600.0  # seconds between two renewals of a loan in a backup
 AGAIN_S: Final = 5.0  # seconds between two rounds over the borrowed blobs
 
 
@@ -50,19 +52,64 @@ async def _is_lent(members: Members, loan: LentImage) -> bool:
     return elects(sixes(config), keepers)
 
 
-async def copy_borrowed(members: Members, images: ImageClient, spool: Path) -> None:
-    """Bring borrowed blobs to their places, for as long as the volume has an origin. They pass the folder `spool`."""
-    with closing(Connections(members)) as connections:
-        while members.config.origins:
-            if not members.config.copy_on_write:
-                try:
-                    for blob, size in (await _find_borrowed(images)).items():
-                        began = time.monotonic()
-                        await _copy(connections, images, blob, size, spool)
-                        await asyncio.sleep(time.monotonic() - began)  # clients come first
-                except (VolumeError, ManifestMalformed, OSError) as error:
-                    log.warning("the source's pages cannot be copied now: %s", error)
-            await asyncio.sleep(AGAIN_S)
+class Borrower:
+    """What the writer does for as long as its volume has an origin."""
+
+    def __init__(self, members: Members, images: ImageClient, spool: Path, on_change: Callable[[], None]) -> None:
+        """Blobs pass the folder `spool`. `on_change` is called when `trouble` changes."""
+        self.trouble = ""  # why the origin's pages cannot be copied or kept; empty if they can
+        self._members, self._images, self._spool, self._on_change = members, images, spool, on_change
+        self._failure = ""  # the first one of this round
+        self._renewal = 0.0  # when the next one is due; monotonic clock
+
+    async def run(self) -> None:
+        """Bring borrowed blobs to their places. Renew a loan in a backup meanwhile, and end it afterwards."""
+        members = self._members
+        backup = members.backup if members.config.origin_backup else None
+        try:
+            with closing(Connections(members)) as connections:
+                while members.config.borrows:
+                    await self._work(connections, backup)
+                    await asyncio.sleep(AGAIN_S)
+            if backup is not None:
+                with self._noting():  # after a failure the loan lapses
+                    await backup.release()
+        finally:
+            self._report("")
+
+    async def _work(self, connections: Connections, backup: BlobStore | None) -> None:
+        """Do one round. A blob that is damaged holds up no other."""
+        self._failure, blobs = "", {}
+        await self._renew(backup)
+        with self._noting():
+            blobs = {} if self._members.config.copy_on_write else await _find_borrowed(self._images)
+        for blob, size in blobs.items():
+            await self._renew(backup)
+            with self._noting():
+                began = time.monotonic()
+                await _copy(connections, self._images, blob, size, self._spool)
+                await asyncio.sleep(time.monotonic() - began)  # clients come first
+        self._report(self._failure)
+
+    async def _renew(self, backup: BlobStore | None) -> None:
+        if backup is not None and time.monotonic() >= self._renewal:
+            with self._noting():
+                await backup.renew()
+                self._renewal = time.monotonic() + RENEW_S
+
+    @contextmanager
+    def _noting(self) -> Iterator[None]:
+        try:
+            yield
+        except (VolumeError, ManifestMalformed, OSError) as error:
+            log.warning("the source's pages cannot be copied or kept now: %s", error)
+            self._failure = self._failure or f"spec.source: {error}"
+            self._report(self._failure)
+
+    def _report(self, trouble: str) -> None:
+        if trouble != self.trouble:
+            self.trouble = trouble
+            self._on_change()
 
 
 async def _find_borrowed(images: ImageClient) -> dict[str, int]:

@@ -1,11 +1,13 @@
 """The images of the volume, for instances and storage nodes: which there are, their pieces, and how one is published.
 
 Any node may fail, hang or lie. Invariant: what is handed out has the checksum that was asked for, and one bad node
-never stops a reader while another one has the blob. What a clone lacks is read from its origins.
+never stops a reader while another one has the blob. What a clone lacks is read from its origins, and what a restored
+cluster lacks from the backup.
 """
 
 import asyncio
 import hashlib
+import io
 import logging
 import tempfile
 import time
@@ -21,7 +23,7 @@ from borealis_engine.client.batching import Batches
 from borealis_engine.client.connections import KEPT, Connections
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.client.hedging import Hearing, ask_in_turn
-from borealis_engine.client.members import Members
+from borealis_engine.client.members import BlobStore, Members
 from borealis_engine.client.page_requests import get_blob, get_ranges, list_images, verify_blob
 from borealis_engine.client.publication import Publication
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
@@ -33,12 +35,14 @@ from borealis_engine.transport.errors import Disconnected, NetError, RequestRefu
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 Ask: TypeAlias = Callable[["ImageClient", Member, Hearing], Awaitable[T]]  # asks a node of a volume
+AskStore: TypeAlias = Callable[[BlobStore], Awaitable[T]]
 
 LIST_S: Final = 1.0  # for all lists together
 ALL: Final = 7  # members, while one of the six is replaced
 READS: Final = KEPT  # pieces and blobs that are read at once; with more, each burst would pay for new TLS handshakes
 PATIENCE_S: Final = 10.0  # how long a blob is looked for before it counts as unavailable
 HOLD_S: Final = 2.0  # between two messages that an image is in use; it stays for ATTACH_S of core.retention
+STORED_S: Final = 3.0  # for which no node is asked for a blob that only the backup had
 PAUSE_S: Final = 0.3  # between two rounds over all nodes
 
 
@@ -50,6 +54,7 @@ class ImageClient:
         self._volume, self._zone = volume, zone
         self._origin: ImageClient | None = ImageClient(volume.origins[0], zone=zone) if volume.origins else None
         self._borrowed: set[str] = set()  # blobs that the origin gave last time, which is then asked first
+        self._stored: dict[str, float] = {}  # when no node had a blob that the backup gave; monotonic clock
         self._connections = Connections(volume)
         self._batches = Batches(self._read_batch)
         self._slots = asyncio.Semaphore(READS)
@@ -78,9 +83,9 @@ class ImageClient:
                 raise Disconnected(f"{member.name} sent a damaged piece of blob {piece.blob}")
             return data
 
-        if (data := await self._batches.read(piece)) is not None:
+        if not self._is_stored(piece.blob) and (data := await self._batches.read(piece)) is not None:
             return data
-        return await self._ask(piece.blob, ask)
+        return await self._ask(piece.blob, ask, lambda store: store.read(piece))
 
     async def _read_batch(self, pieces: Sequence[Piece]) -> Mapping[Piece, bytes]:
         """Ask for pieces of one blob with one request. Return those whose checksums were right."""
@@ -103,7 +108,11 @@ class ImageClient:
                 raise Disconnected(f"{member.name} sent something else for blob {name}")
             return data
 
-        return await self._ask(name, ask)
+        async def ask_store(store: BlobStore) -> bytes:
+            await store.download(name, file := io.BytesIO())
+            return file.getvalue()
+
+        return await self._ask(name, ask, ask_store)
 
     async def download(self, name: str, folder: Path) -> IO[bytes]:
         """Do what `read_blob` does, but into a nameless file in `folder`, which the caller closes."""
@@ -125,7 +134,14 @@ class ImageClient:
                 failure.pop_all()
             return file
 
-        return await self._ask(name, ask)
+        async def ask_store(store: BlobStore) -> IO[bytes]:
+            with ExitStack() as failure:
+                await store.download(name, file := failure.enter_context(tempfile.TemporaryFile(dir=folder)))
+                file.flush()
+                failure.pop_all()
+            return file
+
+        return await self._ask(name, ask, ask_store)
 
     async def check_copies(self, blob: str) -> Mapping[str, str]:
         """Read a blob on every node that has to keep it. Return by the node's name what is wrong, empty if nothing."""
@@ -170,27 +186,48 @@ class ImageClient:
         await asyncio.gather(*checks, return_exceptions=True)
         self._connections.close()
 
-    async def _ask(self, blob: str, ask: Ask[T]) -> T:
-        """Wait for a slot, and return the first good answer."""
-        async with self._slots:
-            return await self._ask_all(blob, ask)
+    def _is_stored(self, blob: str) -> bool:
+        return blob in self._stored and time.monotonic() - self._stored[blob] < STORED_S
 
-    async def _ask_all(self, blob: str, ask: Ask[T]) -> T:
-        """Ask all nodes, and again for PATIENCE_S if one may still have the blob."""
-        until = time.monotonic() + PATIENCE_S
+    async def _ask(self, blob: str, ask: Ask[T], ask_store: AskStore[T]) -> T:
+        """Return the first good answer. Ask all nodes and the backup, and again for PATIENCE_S if one may have it."""
+        until = 0.0
         while True:
-            errors: dict[str, NetError] = {}
-            answer = await self._ask_round(blob, ask, errors)
+            errors: dict[str, Exception] = {}
+            stored = self._volume.backup is not None and self._is_stored(blob)
+            async with self._slots:
+                until = until or time.monotonic() + PATIENCE_S
+                answer = None if stored else await self._ask_round(blob, ask, errors)
+            if answer is None:  # without a slot: a store that hangs holds up no read from the nodes
+                answer = await self._ask_backup(blob, ask_store, errors)
             if answer is not None:
                 return answer
-            absent = all(map(_is_absence, errors.values()))
+            if stored and time.monotonic() <= until:
+                continue
+            absent = not stored and all(map(_is_absence, errors.values()))
             if absent or time.monotonic() > until:
                 reasons = "; ".join(f"{name}: {error}" for name, error in errors.items())
                 kind = BlobAbsent if absent else BlobUnavailable
                 raise kind(f"no storage node gives blob {blob}: {reasons or 'there is none'}")
             await asyncio.sleep(PAUSE_S)
 
-    async def _ask_round(self, blob: str, ask: Ask[T], errors: dict[str, NetError]) -> T | None:
+    async def _ask_backup(self, blob: str, ask: AskStore[T], errors: dict[str, Exception]) -> T | None:
+        """Ask the backup, if the volume reads one. Its failure takes the place of the nodes that lack the blob."""
+        try:
+            if (backup := self._volume.backup) is None or not await backup.has(blob):
+                return None
+            answer = await ask(backup)
+        except BlobUnavailable as error:
+            self._stored.pop(blob, None)
+            for name in [name for name, each in errors.items() if _is_absence(each)]:
+                del errors[name]
+            errors["the backup"] = error
+            return None
+        if errors:  # the nodes were asked
+            self._stored[blob] = time.monotonic()
+        return answer
+
+    async def _ask_round(self, blob: str, ask: Ask[T], errors: dict[str, Exception]) -> T | None:
         """Ask each node of this volume and of its origins once. `errors` gets the failures by the nodes' names."""
 
         def failed(member: Member, error: NetError) -> None:
@@ -296,6 +333,6 @@ def order_sources(blob: str, config: VolumeConfig, *, zone: str) -> list[Member]
     return [*near, *(member for name in order for member in ranked[name][2:])]
 
 
-def _is_absence(error: NetError) -> bool:
+def _is_absence(error: Exception) -> bool:
     """Return whether a node has said that it does not hold a blob. Silence and other errors say nothing."""
     return isinstance(error, RequestRefused) and error.refused.reason is Reason.UNKNOWN

@@ -7,13 +7,14 @@ disconnected, in this order, and never a message of an older connection after a 
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, Mapping, Sequence
-from typing import Protocol
+from typing import IO, Protocol
 
 from borealis_engine.client import requests
 from borealis_engine.client.broadcast import Broadcast
 from borealis_engine.contract.volume import Epoch, Lsn, Member, MemberId, VolumeConfig
 from borealis_engine.core import messages as m
 from borealis_engine.core.config_gossip import ConfigGossip, config_of, is_newer
+from borealis_engine.proto.manifest import Piece
 from borealis_engine.transport.channel import Channel, Endpoint
 from borealis_engine.transport.dial import dial
 from borealis_engine.transport.errors import Disconnected, NetError
@@ -40,6 +41,25 @@ class Listener(Protocol):
         """A node knew a higher configuration; it is in force here now."""
 
 
+class BlobStore(Protocol):
+    """The blobs that a volume has borrowed from a backup. Each method raises BlobUnavailable with the remedy."""
+
+    async def has(self, blob: str) -> bool:
+        """Return whether a blob was borrowed. Only such a one may be read."""
+
+    async def read(self, piece: Piece) -> bytes:
+        """Return the bytes of a piece, whose checksum was right."""
+
+    async def download(self, blob: str, file: IO[bytes]) -> None:
+        """Write a whole blob into a file, and check its digest."""
+
+    async def renew(self) -> None:
+        """Have the backup go on keeping the blobs."""
+
+    async def release(self) -> None:
+        """Let the backup drop them."""
+
+
 class Members:
     """Standing connections to all members; `start` begins, `aclose` ends."""
 
@@ -51,9 +71,10 @@ class Members:
         config: VolumeConfig,
         listener: Listener | None = None,
         guests: Mapping[str, Tls] | None = None,
+        backup: BlobStore | None = None,
     ) -> None:
-        """`guests` has the credentials for the volume's origins, by the uid of each."""
-        self._config = config
+        """`guests` has the credentials for the volume's origins, by the uid of each. `backup` is `backup_read`."""
+        self._config, self._backup = config, backup
         self._listener = listener
         self._endpoint = Endpoint(tls=tls, identity=identity, generation=lambda: self._config.generation)
         self._gossip = ConfigGossip()
@@ -62,13 +83,18 @@ class Members:
         self._origins: list[Members] = []  # a volume loses origins, and never gets new ones
         for origin in reversed(config.origins):
             if guests and (guest := guests.get(origin.config.cluster_uid)):
-                nearer = Members(tls=guest, identity=identity, config=origin.config)
+                nearer = Members(tls=guest, identity=identity, config=origin.config, backup=backup)
                 nearer._origins, self._origins = self._origins, [nearer, *self._origins]
 
     @property
     def origins(self) -> Sequence["Members"]:
         """Return the volumes that may have blobs which this one lacks, the nearest first."""
         return self._origins
+
+    @property
+    def backup(self) -> BlobStore | None:
+        """Return the backup that may have blobs which the volume and its origins lack."""
+        return self._backup if any(each.config.origin_backup for each in (self, *self._origins)) else None
 
     @property
     def config(self) -> VolumeConfig:

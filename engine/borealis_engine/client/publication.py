@@ -87,7 +87,7 @@ class Publication:
         self._on_full = on_full
         parsed = parse_manifest(manifest)
         self._needed = parsed.blobs
-        self._borrowed = parsed.loan.blobs if connections.config.origins else frozenset()
+        self._borrowed = parsed.loan.blobs if connections.config.borrows else frozenset()
         self._deliveries: dict[MemberId, Delivery] = {}
         self._news = asyncio.Event()  # a delivery has changed
         self._complete = asyncio.Event()  # nodes may be told that the image is complete

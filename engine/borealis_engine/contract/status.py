@@ -140,7 +140,7 @@ class InstanceStatus(JsonValue):
     full: str = ""  # why this writer is read-only: the storage nodes have too little room; empty if it is not
     attached_lsn: int = 0  # where the log begins that its PostgreSQL had to replay: at the image it was made from
     missing_pages: int = 0  # of its image, which are not on its disk yet
-    fetch_error: str = ""  # a file whose missing pages no storage node gives, and why; empty if there is none
+    fetch_error: str = ""  # a file or source whose pages cannot be had, and why; empty if there is none
     image_lsn: int = 0  # where the newest image begins that this writer or materializer knows to be complete
     disk_needed: int = 0  # bytes, if its disk does not hold what this materializer needs for one image
     retained: str = ""  # what holds the log back, as the writer sees it, such as a Snapshot; empty if nothing does

@@ -14,7 +14,7 @@ revision, because no election depends on them.
 """
 
 import json
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import lru_cache
 from typing import Any, NewType
 
@@ -87,6 +87,18 @@ class OriginVolume:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class OriginBackup:
+    """The backup from which a restored cluster reads the blobs that it does not have."""
+
+    url: str
+    cluster: str  # name of the DBCluster that was backed up
+    borrower: str  # uid of the restored one
+    uid: str = ""  # of the one that was backed up; empty: any cluster that had the name
+    secret: str = ""  # name of the Secret with the store's keys
+    begun: bool = False  # the volume had its first image before this revision
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class VolumeConfig:
     """Membership and address book of one volume. While a member is `joining`, `members` are still the old six.
 
@@ -108,7 +120,18 @@ class VolumeConfig:
     backup_pins: tuple[Pin, ...] | None = None
     loans: tuple[LentImage, ...] = ()
     origins: tuple[OriginVolume, ...] = ()  # of a clone, until it has all blobs: its source, that one's source, ...
+    origin_backup: OriginBackup | None = None  # of a cluster that was restored from one, until it has all blobs
     copy_on_write: bool = False  # nobody copies the blobs of the origins
+
+    @property
+    def borrows(self) -> bool:
+        """Whether some blobs may lie on another volume, or in a backup, alone."""
+        return bool(self.origins or self.origin_backup)
+
+    @property
+    def backup_read(self) -> OriginBackup | None:
+        """The backup that has blobs of this volume: its own origin, or that of a volume that it was cloned from."""
+        return self.origin_backup or (self.origins[-1].config.origin_backup if self.origins else None)
 
     @property
     def page_keepers(self) -> tuple[Member, ...]:
@@ -170,6 +193,8 @@ class VolumeConfig:
             raw["loans"] = [{"clone": loan.clone, "image": loan.image} for loan in self.loans]
         if self.origins:
             raw["origins"] = [{"cluster": each.cluster, **json.loads(each.config.to_json())} for each in self.origins]
+        if self.origin_backup:
+            raw["originBackup"] = asdict(self.origin_backup)
         if self.copy_on_write:
             raw["copyOnWrite"] = True
         return json.dumps(raw, separators=(",", ":"))
@@ -200,6 +225,7 @@ class VolumeConfig:
                 OriginVolume(cluster=str(each["cluster"]), config=cls.from_json(json.dumps(each)))
                 for each in raw.get("origins", ())
             ),
+            origin_backup=OriginBackup(**raw["originBackup"]) if "originBackup" in raw else None,
             copy_on_write=bool(raw.get("copyOnWrite")),
         )
 

@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 
 from borealis_engine.backup.contents import Contents, find_backups
 from borealis_engine.backup.holds import list_holds
+from borealis_engine.backup.loans import list_borrowers
 from borealis_engine.backup.object_store import ObjectStore, StoreFailed
 from borealis_engine.contract.volume import format_lsn
 from borealis_engine.main.printing import align, complain, describe_size, describe_time, print_lines
@@ -67,7 +68,7 @@ async def run_on_store(command: Command, url: str, secret: Path | None) -> int:
 async def list_backups(store: ObjectStore, only: str = "") -> int:
     """Print the backups of all clusters, or of those with the name `only`."""
     rows = []
-    snapshots = list[tuple[str, ...]]()
+    snapshots, loans = list[tuple[str, ...]](), list[tuple[str, ...]]()
     for cluster in [only] if only else await store.list_folders():
         for contents in await find_backups(store, cluster):
             await contents.read()
@@ -80,10 +81,14 @@ async def list_backups(store: ObjectStore, only: str = "") -> int:
             rows.append((cluster, since, until, describe_size(size), about.major, about.master_username, about.uid))
             pins = dict.fromkeys(hold.pin for hold in await list_holds(contents))
             snapshots += [(pin.name.partition("_")[0], cluster, format_lsn(pin.lsn), about.uid) for pin in pins]
+            borrowers = await list_borrowers(contents)
+            loans += [(uid, describe_time(at), cluster, about.uid) for uid, at in borrowers.items()]
     heads = ("CLUSTER", "RESTORABLE FROM", "TO", "STORED", "ENGINE", "MASTER USER", "UID")
     print_lines(align(heads, rows) if rows else [f"{store.url} has no backup"])
     if snapshots:
         print_lines(["", *align(("SNAPSHOT", "CLUSTER", "LSN", "UID"), snapshots)])
+    if loans:
+        print_lines(["", *align(("STILL READ BY UID", "LAST SEEN", "CLUSTER", "UID"), loans)])
     return DONE
 
 

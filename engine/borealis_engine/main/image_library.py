@@ -81,6 +81,8 @@ class ImageLibrary:
         if (origins := self.members.config.origins) and (lent := self.manifests[name].loan.image):
             source = f"image {lent[:SHORT]} of {origins[0].cluster}"
             raise ImagesUnavailable(f"this clone borrows its pages from {source}: ask a storage node there")
+        if (backup := self.members.config.origin_backup) and self.manifests[name].loan.image:
+            raise ImagesUnavailable(f"this cluster borrows its pages from {backup.url}: wait until it is independent")
         holding = asyncio.create_task(repeat(partial(self.images.list_images, reading=name)))
         try:
             yield await read_tree(self.manifests[name], self.images.read)

@@ -16,6 +16,7 @@ from typing import Final, Generic, TypeAlias, TypeVar
 
 import uvloop
 
+from borealis_engine.backup.loans import BorrowedBackup
 from borealis_engine.backup.origin import BackupOrigin
 from borealis_engine.client.members import Members
 from borealis_engine.contract import names
@@ -55,6 +56,7 @@ environment:
   {names.ENV_SOURCE_BACKUP}  its backup, BackupPlace as JSON; default: the first origin in {names.ENV_VOLUME}
   {names.ENV_GUEST_TLS_DIR.format("N")}  certificates (role {names.ROLE_GUEST}) for origin N, from 0 on
   {names.ENV_BACKUP_SECRET_DIR}  settings and credentials of the object store; default: those of the environment
+  {names.ENV_SOURCE_SECRET_DIR}  the same for the backup that the volume begins with
   {names.ENV_LEASE_SECONDS}   default {names.DEFAULT_LEASE_S:g}
   {names.ENV_ENGINE_VERSION}  major of PostgreSQL; default: the newest found
   {names.ENV_PG_BIN}      directory of PostgreSQL's server programs; default: searched for
@@ -74,6 +76,7 @@ class InstanceConfiguration:
     identity: InstanceIdentity
     volume: VolumeConfig
     guests: Mapping[str, Tls]  # credentials for the volume's origins, by the uid of each
+    borrowed: BorrowedBackup | None  # the blobs of the volume that may lie in a backup alone
     settings: Settings
     open_origin: OpenOrigin | None  # leads to what a new volume begins with; None for an empty database
     backup: tuple[BackupPlace, Path | None] | None  # where to make a backup, and the credentials
@@ -88,6 +91,7 @@ def read_configuration(environment: Environment, listen: Callable[[str], tuple[s
     host = environment.text(names.ENV_POD_IP, "set it from status.podIP (downward API)")
     name = environment.text(names.ENV_POD_NAME, "set it from metadata.name (downward API)")
     run = environment.folder(names.ENV_RUN_DIR, "give an absolute, short path for unix sockets")
+    source_secret = environment.optional_folder(names.ENV_SOURCE_SECRET_DIR)
     place = LocalSettings(
         name=name,
         addresses=listen(host),
@@ -100,9 +104,10 @@ def read_configuration(environment: Environment, listen: Callable[[str], tuple[s
         host=host,
         volume=volume,
         guests=read_guests(environment, volume),
+        borrowed=BorrowedBackup(volume.backup_read, source_secret) if volume.backup_read else None,
         settings=read_settings(environment),
-        open_origin=read_origin(environment, volume.cluster_uid),
-        backup=read_backup(environment, names.ENV_BACKUP),
+        open_origin=read_origin(environment, volume),
+        backup=read_backup(environment, names.ENV_BACKUP, names.ENV_BACKUP_SECRET_DIR),
         site=Site(
             data=environment.folder(names.ENV_DATA_DIR, "give the absolute path of a writable directory"),
             run=run,
@@ -137,8 +142,8 @@ def read_settings(environment: Environment) -> Settings:
         raise ConfigInvalid(f"{names.ENV_SETTINGS} cannot be read ({error}): {remedy}") from error
 
 
-def read_origin(environment: Environment, uid: str) -> OpenOrigin | None:
-    """Return the way to the content with which a new volume begins. `uid` is that of its cluster.
+def read_origin(environment: Environment, volume: VolumeConfig) -> OpenOrigin | None:
+    """Return the way to the content with which a new volume begins.
 
     Raise ConfigInvalid if a variable is malformed.
     """
@@ -150,8 +155,8 @@ def read_origin(environment: Environment, uid: str) -> OpenOrigin | None:
         point = Point.parse(text)
     except ValueError as error:
         raise ConfigInvalid(f"{names.ENV_SOURCE_POINT}={text} cannot be read ({error}): {remedy}") from error
-    if backup := read_backup(environment, names.ENV_SOURCE_BACKUP):
-        return lambda members, zone: BackupOrigin(point, *backup, own=uid, zone=zone)
+    if backup := read_backup(environment, names.ENV_SOURCE_BACKUP, names.ENV_SOURCE_SECRET_DIR):
+        return lambda members, _: BackupOrigin(point, *backup, own=volume.cluster_uid, borrows=bool(members.backup))
     return partial(open_source, point)
 
 
@@ -165,8 +170,8 @@ def read_guests(environment: Environment, volume: VolumeConfig) -> dict[str, Tls
     return found
 
 
-def read_backup(environment: Environment, variable: str) -> tuple[BackupPlace, Path | None] | None:
-    """Return the backup that a variable names, and the folder with the credentials; None without one.
+def read_backup(environment: Environment, variable: str, secret: str) -> tuple[BackupPlace, Path | None] | None:
+    """Return the backup that a variable names, and the folder that the variable `secret` names; None without one.
 
     Raise ConfigInvalid if it is malformed.
     """
@@ -178,7 +183,7 @@ def read_backup(environment: Environment, variable: str) -> tuple[BackupPlace, P
         place = BackupPlace.from_json(text)
     except (TypeError, ValueError) as error:
         raise ConfigInvalid(f"{variable} cannot be read ({error}): {remedy}") from error
-    return place, environment.optional_folder(names.ENV_BACKUP_SECRET_DIR)
+    return place, environment.optional_folder(secret)
 
 
 async def tune(instance: Lives, body: bytes) -> Reply:
@@ -237,8 +242,9 @@ class InstanceProgram(Generic[L]):
             loop.add_signal_handler(signum, stop.set)
         changes, identity, host = Changes(), configuration.identity, configuration.host
         members = Members(
-            tls=identity.tls, identity=secrets.token_hex(8), config=configuration.volume, guests=configuration.guests
-        )
+            tls=identity.tls, identity=secrets.token_hex(8), config=configuration.volume, guests=configuration.guests,
+            backup=configuration.borrowed,
+        )  # fmt: skip
         instance = self.make(configuration, members, changes.changed)
         # A look at D takes the leader back from the fast path, which only the event loop may do
         lines.where = lambda: instance.where if threading.current_thread() is threading.main_thread() else (0, Lsn(0))

@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar, Final
 
-from borealis_engine.client.borrowing import copy_borrowed
+from borealis_engine.client.borrowing import Borrower
 from borealis_engine.client.errors import BlobUnavailable, Cause, ImageNotMade, LeadershipEnded
 from borealis_engine.client.hot_pages import recall_hot_pages
 from borealis_engine.client.leadership import Leadership
@@ -80,6 +80,7 @@ class Instance(Lives):
         self._wanted = asyncio.Event()
         self._provision = Provision(on_change)
         self._backtracker = Backtracker(site, identity, members, self._images, on_change)
+        self._borrower = Borrower(members, self._images, site.data, on_change)
         self._leadership: Leadership | None = None  # the present candidacy or leadership; None on a reader
         self._retention: RetentionKeeper | None = None  # of the present leadership; None on a reader
         self._lease: SharedLease | None = None  # of this life's PostgreSQL, if the library for it is there
@@ -118,6 +119,7 @@ class Instance(Lives):
             extensions=self._provision.extensions,
             slow=slow_members(self.member_health),
             full=self._full,
+            fetch_error=status.fetch_error or self._borrower.trouble,
             backtrack=self._backtracker.status,
         )
 
@@ -338,7 +340,7 @@ class Instance(Lives):
         self._accompany(keeper.run())
         self._accompany(keep_hot_pages(self._site.sql_address, self._members))
         self._accompany(heed_feedback(writer, attached, self._members))
-        self._accompany(copy_borrowed(self._members, self._images, self._site.data))
+        self._accompany(self._borrower.run())
         self._retention = RetentionKeeper(
             leadership, self._images, lambda: self._members.config, history=elected.history,
             segment_size=attached.image.segment_size, on_change=self._on_change,

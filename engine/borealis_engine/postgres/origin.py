@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Final, Protocol, TypeAlias
 
+from borealis_engine.client.borrowing import await_loan
 from borealis_engine.client.committed_end import find_committed_end
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.errors import ImageNotMade
@@ -53,13 +54,17 @@ class Origin(Protocol):
     """The source of one restoration. Its methods raise ImageNotMade with the reason if the point cannot be reached."""
 
     point: Point
-    shares_blobs: bool  # its blobs stay readable, so the restored image may name them
+    shares_blobs: bool  # its blobs stay readable, so the restored image may name them; final after `choose_image`
+    is_distant: bool  # a request for one page takes nearly as long as one for many
 
     async def find_log(self) -> LogUntil:
         """Return the log up to the point. If that is a time, it may go on behind it."""
 
     async def choose_image(self, log: LogUntil) -> StartingImage:
         """Return the newest image from before the point. It can be read until `aclose`."""
+
+    async def await_loan(self, borrower: Members, image: str) -> None:
+        """Wait until the origin keeps that image for a new volume, whose first image names its blobs."""
 
     async def aclose(self) -> None:
         """Release the image and close all connections."""
@@ -79,7 +84,7 @@ def open_source(point: Point, members: Members, zone: str) -> Origin:
 class VolumeOrigin:
     """A volume: that of another cluster for a clone, the own one for a backtrack."""
 
-    shares_blobs = True
+    shares_blobs, is_distant = True, False
 
     def __init__(self, point: Point, members: Members, *, zone: str) -> None:
         self.point, self._members = point, members
@@ -122,6 +127,10 @@ class VolumeOrigin:
             if any(each.floor > image.log_start for each in lists.values()):
                 raise ImageNotMade(await self._describe_bounds())
         return image
+
+    async def await_loan(self, borrower: Members, image: str) -> None:
+        """Wait until the operator has had the storage nodes keep the image."""
+        await await_loan(borrower, image)
 
     async def aclose(self) -> None:
         """Let the volume drop the image, and close all connections."""

@@ -28,6 +28,7 @@ HINTS: Final = 4096  # pages that PostgreSQL is going to read, and that wait for
 BATCH: Final = 256  # of these, so many are fetched at once
 BATCH_S: Final = 3.0  # after which they are given up: one blob that is away must not hold up the extents of all others
 STEP: Final = 256  # pages that the background fetches at once
+AT_ONCE: Final = 4  # extents, in `fetch_all`
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
 
 
@@ -122,6 +123,16 @@ class PageFaults:
                 await asyncio.sleep(time.monotonic() - at)
         if lost is not None:
             raise lost
+
+    async def fetch_all(self) -> None:
+        """Fetch all pages as fast as possible. Who needs one that cannot be had meets the error."""
+        extents = self.extents
+
+        async def work() -> None:
+            for path, extent in extents:
+                await self._try(path, extent * EXTENT_PAGES, EXTENT_PAGES)
+
+        await asyncio.gather(*(work() for _ in range(AT_ONCE)))
 
     async def fetch_hot(self, hot: Iterable[tuple[str, int, int]]) -> None:
         """Fetch pages that are probably wanted soon, and rest for as long as that takes.

@@ -2,7 +2,7 @@
 
 A PostgreSQL of its own replays from the newest image before the point, is promoted and shut down. Where the origin's
 blobs stay readable, it fetches only the pages that replay touches, and the new image names the old blobs for the rest.
-So the time depends on the log since that image, and not on the size of the database. Nothing is written to the origin.
+So the time depends on the log since that image, and not on the size of the database. The origin is not changed.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ import logging
 import shutil
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
@@ -46,6 +46,7 @@ log = logging.getLogger(__name__)
 SHUT_DOWN_S: Final = 600.0  # seconds for the last checkpoint
 REPLAY_S: Final = 60.0  # seconds without progress of PostgreSQL, which has log to replay
 SOURCE_S: Final = 600.0  # seconds for which the source may be away
+BRIEF_S: Final = 5.0  # seconds of replay for which a distant origin is asked only for the pages that it needs
 LOOK_S: Final = 0.05
 CONTROL: Final = "global/pg_control"
 STEP: Final = 16 * MIB  # of log between two messages: each one wakes the operator
@@ -108,7 +109,8 @@ async def restore_point(
             make_private(folder, site.account)
         attached.site.clear_sockets()
         capture = await _lay_out(attached, scratch, shares_blobs=origin.shares_blobs)
-        await _reach(attached, source.end, tell)
+        async with _fetching_all(attached) if origin.is_distant else nullcontext():
+            await _reach(attached, source.end, tell)
         if inspect is not None:
             await inspect(attached.site)
         await _shut_down(attached)
@@ -178,6 +180,25 @@ async def _lay_out(attached: Attached, scratch: Path, *, shares_blobs: bool) -> 
     return await asyncio.to_thread(Capture, attached.data, scratch / "spool", base=image.tree, notes=notes, lazy=lazy)
 
 
+@asynccontextmanager
+async def _fetching_all(attached: Attached) -> AsyncIterator[None]:
+    """Fetch all pages during a block that takes long. So a long replay is no slower than after a whole copy."""
+
+    async def fetch() -> None:
+        await asyncio.sleep(BRIEF_S)
+        while attached.faults is None:  # noqa: ASYNC110 - PostgreSQL has not been started yet
+            await asyncio.sleep(BRIEF_S)
+        if not attached.faults.evicts:
+            await attached.faults.fetch_all()
+
+    fetching = asyncio.create_task(fetch())
+    try:
+        yield
+    finally:
+        fetching.cancel()
+        await asyncio.wait([fetching])
+
+
 async def _reach(attached: Attached, end: Lsn, tell: Tell) -> None:
     """Replay the log to its end, and promote there."""
     feed = attached.feed
@@ -195,6 +216,8 @@ async def _reach(attached: Attached, end: Lsn, tell: Tell) -> None:
     except PostgresError as error:
         if feed.gone:
             raise ImageNotMade(f"{feed.gone}; name a Snapshot or another time") from error
+        if attached.faults and attached.faults.error:
+            raise ImageNotMade(attached.faults.error) from error
         raise
     await promote(attached, epoch, reached)
 

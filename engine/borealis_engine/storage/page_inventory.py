@@ -277,7 +277,7 @@ def find_outdated(images: Mapping[str, KnownImage], retained: Collection[str]) -
 
 def _find_borrowed(images: Iterable[KnownImage], config: VolumeConfig) -> dict[str, int]:
     """Return the sizes of the blobs that the volume's origin keeps. Once it has none, they count as any other."""
-    manifests = [image.manifest for image in images] if config.origins else []
+    manifests = [image.manifest for image in images] if config.borrows else []
     return {blob: manifest.blobs[blob] for manifest in manifests for blob in manifest.loan.blobs}
 
 

@@ -1,4 +1,4 @@
-"""The storage nodes of a clone, with the operator's part in the loan of an image."""
+"""The storage nodes of a clone or a restored cluster, with the operator's part in the loan of an image."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -10,7 +10,8 @@ from typing import Any
 import aiohttp
 
 from borealis_engine.contract import names
-from borealis_engine.contract.volume import LentImage, OriginVolume
+from borealis_engine.contract.backup import BackupPlace
+from borealis_engine.contract.volume import LentImage, OriginBackup, OriginVolume
 from borealis_engine.testing.agents import POLL_S, Agent
 from borealis_engine.testing.nodes import StorageNodes
 
@@ -43,6 +44,30 @@ class CloneNodes(StorageNodes):
 
     def _describe_origins(self) -> tuple[OriginVolume, ...]:
         return tuple(OriginVolume(cluster=s.cluster, config=replace(s.config, origins=())) for s in self.sources)
+
+
+class RestoredNodes(StorageNodes):
+    """A volume that begins with a backup at a point, and copies on write."""
+
+    def __init__(self, directory: Path, place: BackupPlace, point: str) -> None:
+        super().__init__(directory, cluster="restored")
+        backup = OriginBackup(url=place.url, cluster=place.cluster, borrower=self.cluster_uid)
+        self.config = replace(self.config, origin_backup=backup, copy_on_write=True)
+        self._variables = {names.ENV_SOURCE_POINT: point, names.ENV_SOURCE_BACKUP: place.to_json()}
+
+    def environment(self, role: str, *, pod: str, ip: str, zone: str, data: Path) -> dict[str, str]:
+        """Return the environment of a pod, with backup and point."""
+        return {**super().environment(role, pod=pod, ip=ip, zone=zone, data=data), **self._variables}
+
+
+async def count_bytes(nodes: StorageNodes) -> tuple[int, int]:
+    """Return the bytes of all blobs that the nodes have, and that they borrow, by the present configuration."""
+    while True:
+        statuses = [await nodes.status(number) for number in range(6)]
+        if all(status.pages_revision == nodes.config.revision for status in statuses):
+            assert not any(status.pages_missing for status in statuses)
+            return sum(s.page_bytes for s in statuses), sum(s.bytes_borrowed for s in statuses)
+        await asyncio.sleep(0.2)
 
 
 async def revise(nodes: StorageNodes, *agents: Agent, **changes: Any) -> None:

@@ -4,17 +4,19 @@ import asyncio
 import random
 import shutil
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
+import psycopg
 import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.status import BackupStatus, DatabaseSpec, InstanceStatus, Role
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, at, read_clock
+from borealis_engine.testing.clones import CloneNodes, RestoredNodes, cloning, count_bytes, revise
 
 pytestmark = pytest.mark.postgres
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
@@ -56,18 +58,13 @@ async def reaches_now(maker: Agent) -> None:
     await maker.until(reached)
 
 
-def from_backup(place: BackupPlace, point: str) -> Mapping[str, str]:
-    """Return what an instance needs to begin with a backup."""
-    return {names.ENV_SOURCE_POINT: point, names.ENV_SOURCE_BACKUP: place.to_json()}
-
-
 async def refused(place: BackupPlace, folder: Path, point: str) -> str:
     """Return why a new volume cannot begin with a point of the backup."""
     folder.mkdir()  # noqa: ASYNC240
-    async with StorageNodes(folder, cluster="copy") as nodes:
+    async with RestoredNodes(folder, place, point) as nodes:
         agent = Agent(nodes, folder, 0)
         try:
-            await agent.start(from_backup(place, point))
+            await agent.start()
             await agent.until(lambda status: status.role is Role.STARTING)
             assert await agent.post(names.PROMOTE) == 202
             return (await agent.until(lambda status: "cannot be restored" in status.message)).message
@@ -89,10 +86,10 @@ def maker_status(status: InstanceStatus) -> BackupStatus:
 async def restored(place: BackupPlace, folder: Path, point: str) -> list[int]:
     """Return the rows of a new volume that began with a point of the backup."""
     folder.mkdir()  # noqa: ASYNC240
-    async with StorageNodes(folder, cluster="copy") as nodes:
+    async with RestoredNodes(folder, place, point) as nodes:
         agent = Agent(nodes, folder, 0)
         try:
-            await agent.start(from_backup(place, point))
+            await agent.start()
             await agent.lead(NEW)
             return [int(str(row[0])) for row in await ask(agent, NEW, "select i from t order by i")]
         finally:
@@ -218,11 +215,11 @@ async def test_a_restore_onto_disks_that_are_too_small_says_so_and_goes_on(
 ) -> None:
     await reaches_now(pods[1])
     (folder / "1").mkdir()
-    async with StorageNodes(folder / "1", cluster="copy") as nodes:
+    async with RestoredNodes(folder / "1", place, "latest") as nodes:
         agent = Agent(nodes, folder / "1", 0)
         try:
             await asyncio.gather(*(nodes.hold(number, 1 << 20) for number in range(6)))
-            await agent.start(from_backup(place, "latest"))
+            await agent.start()
             await agent.until(lambda status: status.role is Role.STARTING)
             assert await agent.post(names.PROMOTE) == 202
             await agent.until(lambda status: "raise spec.storage.size" in status.message)
@@ -297,3 +294,58 @@ async def test_both_sides_of_a_backtrack_can_be_restored(pods: list[Agent], plac
     await reaches_now(maker)
     assert await restored(place, folder / "1", "latest") == [1, 3]
     assert await restored(place, folder / "2", two) == [1, 2]
+
+
+SUM = "select count(*), sum(hashtext(s)) from large"
+
+
+@pytest.fixture
+async def large(pods: list[Agent], place: BackupPlace, folder: Path) -> Path:
+    """Leave nothing but a backup whose image has a large table. Return the object with its pages."""
+    writer, maker = pods
+    table = "create table large as select i, sha512(i::text::bytea)::text as s from generate_series(1, 100000) i"
+    await ask(writer, SPEC, table, f"create table wanted as {SUM}", "vacuum", "select")
+    await maker.make_image(writer, SPEC)
+    await maker.kill()
+    shutil.rmtree(folder / "store" / "shop")
+    await maker.start({names.ENV_BACKUP: place.to_json()})
+    await reaches_now(maker)
+    await asyncio.gather(writer.nodes.kill(*range(6)), writer.kill(), maker.kill())
+    return max((folder / "store").glob("*/*/blobs/*/*"), key=lambda path: path.stat().st_size)
+
+
+async def test_a_restored_cluster_serves_from_the_store_until_it_has_copied_the_pages(
+    large: Path, place: BackupPlace, folder: Path
+) -> None:
+    nodes, store, good = RestoredNodes(folder / "1", place, "latest"), folder / "store", large.read_bytes()  # noqa: ASYNC240
+    writer, reader = (Agent(nodes, folder / "1", number) for number in range(2))
+    async with asyncio.timeout(3 * DEADLINE_S), nodes:
+        try:
+            await writer.start()
+            await writer.lead(NEW)
+            await revise(nodes, writer)
+            own, borrowed = await count_bytes(nodes)
+            assert own < borrowed / 20
+            wanted = await ask(writer, NEW, "table wanted")
+            async with cloning(CloneNodes(folder / "2", nodes, "latest")) as (clone, *_):
+                await clone.start()
+                await clone.lead(NEW)
+                assert await ask(clone, NEW, SUM) == wanted
+
+            large.write_bytes(bytes(len(good)))  # noqa: ASYNC240
+            await revise(nodes, writer, copy_on_write=False)
+            with pytest.raises(psycopg.errors.IoError):
+                await ask(writer, NEW, SUM)
+            await writer.until(lambda status: f"{large.name} is damaged; put a good version" in status.fetch_error)
+            large.write_bytes(good)  # noqa: ASYNC240
+            while (await count_bytes(nodes))[1]:  # noqa: ASYNC110
+                await asyncio.sleep(0.2)
+            assert [*store.glob("*/*/loans/*/*")]
+            await revise(nodes, writer, origin_backup=None)
+            await writer.until(lambda status: not status.fetch_error and not [*store.glob("*/*/loans/*/*")])
+            shutil.rmtree(store)
+            await reader.start()
+            await reader.ready(Role.READER)
+            assert await ask(reader, NEW, SUM) == await ask(writer, NEW, SUM) == wanted
+        finally:
+            await asyncio.gather(writer.kill(), reader.kill())

@@ -12,7 +12,7 @@ from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.contract.volume import Lsn, format_lsn, parse_lsn
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, at
-from borealis_engine.testing.clones import CloneNodes, cloning, revise
+from borealis_engine.testing.clones import CloneNodes, cloning, count_bytes, revise
 
 pytestmark = pytest.mark.postgres
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
@@ -153,16 +153,6 @@ async def test_another_instance_copies_anew_if_the_first_one_dies_with_its_image
 
 
 SUM = "select count(*), sum(hashtext(s)) from large"
-
-
-async def count_bytes(nodes: StorageNodes) -> tuple[int, int]:
-    """Return the bytes of all blobs that the nodes have, and that they borrow, by the present configuration."""
-    while True:
-        statuses = [await nodes.status(number) for number in range(6)]
-        if all(status.pages_revision == nodes.config.revision for status in statuses):
-            assert not any(status.pages_missing for status in statuses)
-            return sum(s.page_bytes for s in statuses), sum(s.bytes_borrowed for s in statuses)
-        await asyncio.sleep(0.2)
 
 
 async def test_clones_serve_with_borrowed_pages_until_they_have_copied_them(writer: Agent, folder: Path) -> None:

@@ -40,7 +40,7 @@ def config(revision: int, **lsns: int) -> VolumeConfig:
 
 async def restore(backup: FakeBackup, lsn: int) -> None:
     place = BackupPlace(url=backup.url, cluster="shop", master_username="app", uid="uid")
-    assert (await BackupOrigin(Point(lsn=Lsn(lsn)), place, None, own="new", zone="a").find_log()).end == lsn
+    assert (await BackupOrigin(Point(lsn=Lsn(lsn)), place, None, own="new").find_log()).end == lsn
 
 
 async def test_a_snapshot_outlives_the_retention_and_its_release_breaks_no_other(backup: FakeBackup) -> None:

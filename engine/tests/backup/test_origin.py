@@ -65,7 +65,7 @@ async def put_log(contents: Contents, start: int, end: int) -> None:
 
 def open_origin(backup: FakeBackup, point: str = "latest", *, uid: str = "") -> BackupOrigin:
     place = BackupPlace(url=backup.url, cluster="shop", master_username="app", uid=uid)
-    return BackupOrigin(Point.parse(point), place, None, own="another", zone="a")
+    return BackupOrigin(Point.parse(point), place, None, own="another")
 
 
 def damage(backup: FakeBackup, name: str) -> None:
@@ -250,3 +250,13 @@ async def test_a_restore_that_cannot_work_does_not_begin(
     verifier = Verifier(place, None, site)
     await verifier.verify_if_due()
     assert words in verifier.last.fault
+
+
+@pytest.mark.parametrize("writable", [True, False])
+async def test_pages_are_borrowed_only_from_a_store_that_takes_the_loan(backup: FakeBackup, writable: bool) -> None:
+    if not writable:
+        (backup.folder / "shop/uid/loans").touch()
+    place = BackupPlace(url=backup.url, cluster="shop", master_username="app")
+    origin = BackupOrigin(Point(), place, None, own="another", borrows=True)
+    await origin.choose_image(await origin.find_log())
+    assert origin.shares_blobs == writable

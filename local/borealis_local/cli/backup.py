@@ -117,6 +117,7 @@ def restore(
             status = creation.await_cluster(client, namespace, name, shown.update, timeout)["status"]
         output.say(f"{name} is ready at {status['endpoint']}, with {cluster} as of {point}")
         output.say(f"  the new password of {spec['masterUsername']} is in Secret {status['masterUserSecret']['name']}")
+        output.say(f"  it reads pages from {store.url} until its status.source.state is independent")
         output.say("  it has no backup of its own until you set spec.backup")
 
 

@@ -130,7 +130,7 @@ async def _reads_volume(kube: Kube, cluster: Cluster, snapshot: Snapshot) -> boo
         metadata = (await kube.get("DBCluster", snapshot.namespace, snapshot.cluster))["metadata"]
     except NotFound:
         return False
-    waits = snapshot.backup is None or bool(section(cluster.status.raw, "source"))  # a deletion, for either of them
+    waits = snapshot.backup is None or "cluster" in section(cluster.status.raw, "source")  # a deletion, for either
     return snapshot.belongs_to(metadata["uid"]) and (waits or not metadata.get("deletionTimestamp"))
 
 

@@ -10,7 +10,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.volume import Member, VolumeConfig
 
-from borealis_operator.api.backup import STORE, Backup
+from borealis_operator.api.backup import STORE
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.fields import Object
 from borealis_operator.api.names import (
@@ -37,6 +37,7 @@ from borealis_operator.render.metadata import render_metadata
 USER: Final = 10001
 GUEST_TLS_PATH: Final = "/etc/borealis/guest-{}-tls"
 BACKUP_PATH: Final = "/etc/borealis/backup"  # the Secret with settings of the object store
+SOURCE_PATH: Final = "/etc/borealis/source"  # the same for the backup that the volume began with
 TLS_PATH: Final = "/etc/borealis/tls"
 DATA_PATH: Final = "/var/lib/borealis"
 RUN_PATH: Final = "/run/borealis"
@@ -125,47 +126,39 @@ def render_instance_pod(
     pod = _pod(cluster, name, INSTANCE, container, volumes, zone=zone, pinned=pinned, grace=30, avoid=avoid)
     pod["metadata"]["labels"][LABEL_INSTANCE] = instance
     pod["metadata"]["annotations"][ANNOTATION_RESOURCES] = describe_resources(resources)
-    origin = cluster.spec.origin
-    if origin is not None and origin.backup is not None:
-        _let_restore(pod, cluster, origin, origin.backup)
-    elif origin is not None:
-        container["env"].append({"name": names.ENV_SOURCE_POINT, "value": origin.point})
+    if (origin := cluster.spec.origin) is not None:
+        container["env"] += _describe_origin(cluster, origin)
     _let_read(pod, config)
     return pod
 
 
-def _let_restore(pod: Object, cluster: Cluster, origin: Origin, backup: Backup) -> None:
-    """Let an instance read the backup with whose content its own volume is to begin."""
-    place = BackupPlace(
-        url=backup.url, cluster=origin.cluster, uid=backup.uid, master_username=cluster.spec.master_username
-    )
-    env = {names.ENV_SOURCE_POINT: origin.point, names.ENV_SOURCE_BACKUP: place.to_json()}
-    _open_store(pod, env, backup)
+def _describe_origin(cluster: Cluster, origin: Origin) -> list[Object]:
+    """Return the variables that say with which content the volume is to begin."""
+    env = [{"name": names.ENV_SOURCE_POINT, "value": origin.point}]
+    if (backup := origin.backup) is not None:
+        master = cluster.spec.master_username
+        place = BackupPlace(url=backup.url, cluster=origin.cluster, uid=backup.uid, master_username=master)
+        env.append({"name": names.ENV_SOURCE_BACKUP, "value": place.to_json()})
+    return env
 
 
-def _open_store(pod: Object, env: Mapping[str, str], backup: Backup) -> None:
-    """Add variables about a backup to a pod, and the Secret of its object store.
-
-    A Secret that is missing holds up no pod, and its files come once it is there.
-    """
+def _mount_secret(pod: Object, secret: str, *, name: str, path: str, variable: str) -> None:
+    """Add a Secret to a pod, if one is named. One that is missing holds up no pod; its files come once it is there."""
     (container,) = pod["spec"]["containers"]
-    if backup.secret:
-        env = {**env, names.ENV_BACKUP_SECRET_DIR: BACKUP_PATH}
-        container["volumeMounts"].append({"name": STORE, "mountPath": BACKUP_PATH, "readOnly": True})
-        secret = {"secretName": backup.secret, "defaultMode": 0o440, "optional": True}
-        pod["spec"]["volumes"].append({"name": STORE, "secret": secret})
-    container["env"] += [{"name": key, "value": value} for key, value in env.items()]
+    if secret:
+        container["env"].append({"name": variable, "value": path})
+        container["volumeMounts"].append({"name": name, "mountPath": path, "readOnly": True})
+        source = {"secretName": secret, "defaultMode": 0o440, "optional": True}
+        pod["spec"]["volumes"].append({"name": name, "secret": source})
 
 
 def _let_read(pod: Object, config: VolumeConfig) -> None:
     """Let a pod read the origins of its volume. It may outlive them, and must still start then."""
-    (container,) = pod["spec"]["containers"]
+    if (backup := config.backup_read) is not None:
+        _mount_secret(pod, backup.secret, name="source", path=SOURCE_PATH, variable=names.ENV_SOURCE_SECRET_DIR)
     for number, origin in enumerate(config.origins):
-        name, path = f"guest-{number}", GUEST_TLS_PATH.format(number)
-        container["env"].append({"name": names.ENV_GUEST_TLS_DIR.format(number), "value": path})
-        container["volumeMounts"].append({"name": name, "mountPath": path, "readOnly": True})
-        secret = {"secretName": tls_name(origin.cluster, names.ROLE_GUEST), "defaultMode": 0o440, "optional": True}
-        pod["spec"]["volumes"].append({"name": name, "secret": secret})
+        secret, variable = tls_name(origin.cluster, names.ROLE_GUEST), names.ENV_GUEST_TLS_DIR.format(number)
+        _mount_secret(pod, secret, name=f"guest-{number}", path=GUEST_TLS_PATH.format(number), variable=variable)
         pod["metadata"]["labels"][origin_label(origin.cluster)] = "true"
 
 
@@ -195,7 +188,8 @@ def render_materializer_pod(
             retention_days=backup.retention_days,
             verify_schedule=backup.verify_schedule,
         )
-        _open_store(pod, {names.ENV_BACKUP: place.to_json()}, backup)
+        container["env"].append({"name": names.ENV_BACKUP, "value": place.to_json()})
+        _mount_secret(pod, backup.secret, name=STORE, path=BACKUP_PATH, variable=names.ENV_BACKUP_SECRET_DIR)
     return pod
 
 

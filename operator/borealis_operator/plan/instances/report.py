@@ -71,6 +71,8 @@ def _pages_condition(facts: Facts) -> Condition:
     if not failing:
         return condition(PAGES_AVAILABLE, True, "Available", "no instance fails to fetch pages")
     remedy = "queries that need them fail until the storage nodes are back: see StorageHealthy"
+    if facts.volume and facts.volume.config.borrows:
+        remedy = "queries that need them fail until the source or the storage nodes have them again"
     return condition(PAGES_AVAILABLE, False, "FetchFails", "; ".join([*failing, remedy]))
 
 

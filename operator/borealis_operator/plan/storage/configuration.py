@@ -20,6 +20,7 @@ from borealis_engine.contract.volume import (
     LentImage,
     Member,
     MemberId,
+    OriginBackup,
     OriginVolume,
     Pin,
     VolumeConfig,
@@ -41,6 +42,7 @@ class VolumeSettings:
     backup_pins: tuple[Pin, ...] | None = None
     loans: tuple[LentImage, ...] = ()
     origins: tuple[OriginVolume, ...] = ()
+    origin_backup: OriginBackup | None = None
     copy_on_write: bool = False
 
 
@@ -83,10 +85,9 @@ def _essence(config: VolumeConfig) -> VolumeConfig:
     """Return a configuration without what moves within a generation: addresses, weights, and all about pages."""
     members = tuple(replace(m, address="", weight=1) for m in config.members)
     joining = config.joining and replace(config.joining, member=replace(config.joining.member, address="", weight=1))
-    bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), loans=(), origins=())
-    return replace(
-        bare, page_copies=PAGE_COPIES, pins=None, backup_pins=None, replay_target=REPLAY_TARGET_S, copy_on_write=False
-    )
+    bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), page_copies=PAGE_COPIES)
+    bare = replace(bare, loans=(), origins=(), origin_backup=None, copy_on_write=False)
+    return replace(bare, pins=None, backup_pins=None, replay_target=REPLAY_TARGET_S)
 
 
 def member_id(entropy: str, index: int) -> MemberId:
@@ -101,7 +102,7 @@ def advance_config(config: VolumeConfig, pods: Sequence[Pod], settings: VolumeSe
     """
     book = replace(_with_addresses(config, pods), replay_target=settings.replay_target_s, pins=settings.pins)
     book = replace(book, loans=settings.loans, origins=settings.origins, copy_on_write=settings.copy_on_write)
-    book = replace(book, backup_pins=settings.backup_pins)
+    book = replace(book, backup_pins=settings.backup_pins, origin_backup=settings.origin_backup)
     if not config.sealed:
         if not _formatted(config, pods):
             return config

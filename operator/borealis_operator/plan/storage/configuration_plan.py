@@ -12,7 +12,7 @@ from borealis_operator.api.quantities import parse_bytes
 from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Replace
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
-from borealis_operator.plan.storage.loans import wanted_loans, wanted_origins
+from borealis_operator.plan.storage.loans import wanted_loans, wanted_origin_backup, wanted_origins
 from borealis_operator.plan.storage.member_health import MemberHealth
 from borealis_operator.plan.storage.membership import plan_change
 from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_claim
@@ -60,14 +60,15 @@ def _advance_volume(
 
 
 def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSettings:
-    spec, origins = facts.cluster.spec, wanted_origins(facts, config)
+    spec, origins, backup = facts.cluster.spec, wanted_origins(facts, config), wanted_origin_backup(facts, config)
     return VolumeSettings(
         replay_target_s=spec.storage.replay_target_s,
         pins=(*wanted_pins(facts.snapshots, config), *window_pins(facts, config, space), *undo_pins(facts)),
         backup_pins=wanted_backup_pins(facts.snapshots, facts.clones, config) if spec.backup else None,
         loans=wanted_loans(facts, config),
         origins=origins,
-        copy_on_write=bool(origins and spec.source and spec.source.copy_on_write),
+        origin_backup=backup,
+        copy_on_write=bool((origins or backup) and spec.source and spec.source.copy_on_write),
     )
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from borealis_engine.contract.names import PROTOCOL
-from borealis_engine.contract.volume import LentImage, OriginVolume, VolumeConfig
+from borealis_engine.contract.volume import LentImage, OriginBackup, OriginVolume, VolumeConfig
 
 from borealis_operator.api.clone import COPYING, INDEPENDENT, RESTORING, SHARING
 from borealis_operator.api.fields import section
@@ -41,6 +41,20 @@ def wanted_origins(facts: Facts, config: VolumeConfig) -> tuple[OriginVolume, ..
     return (nearest, *source.config.origins)
 
 
+def wanted_origin_backup(facts: Facts, config: VolumeConfig) -> OriginBackup | None:
+    """Return the backup from which this volume reads (decision 054)."""
+    known, origin = config.origin_backup, facts.cluster.spec.origin
+    if known is not None:
+        # What a storage node says at an earlier revision may be from before the first image
+        whole = known.begun and _is_whole(facts, config)
+        return None if whole else replace(known, begun=known.begun or facts.cluster.status.epoch > 0)
+    if origin is None or (backup := origin.backup) is None:
+        return None
+    return OriginBackup(
+        url=backup.url, cluster=origin.cluster, uid=backup.uid, secret=backup.secret, borrower=config.cluster_uid
+    )
+
+
 def _is_whole(facts: Facts, config: VolumeConfig) -> bool:
     """Whether all storage nodes have their borrowed blobs. The loan has raised the revision after the first image."""
     told = {pod.name: pod.storage_status for pod in facts.storage_pods}
@@ -53,14 +67,15 @@ def render_source_status(facts: Facts) -> dict[str, Any] | None:
     """Return `status.source`, by the configuration as it was read; None for a cluster that never had an origin."""
     before, config = dict(section(facts.cluster.status.raw, "source")), facts.volume.config if facts.volume else None
     begun = facts.cluster.status.epoch > 0
-    if config is None or not (config.origins or (begun and before)):
+    if config is None or not (config.borrows or (begun and before)):
         return before or None
-    if not config.origins:
+    if not config.borrows:
         return {**before, "state": INDEPENDENT, "images": []}
     statuses = [status for pod in facts.storage_pods if (status := pod.storage_status)]
     images = {image.borrows for status in statuses for image in status.images if image.borrows}
     return {
-        "cluster": config.origins[0].cluster,
+        **({"cluster": config.origins[0].cluster} if config.origins else {}),
+        **({"backup": config.origin_backup.url} if config.origin_backup else {}),
         "state": (SHARING if config.copy_on_write else COPYING) if begun else RESTORING,
         "images": sorted(images.union(before.get("images") or ())),
     }

@@ -79,9 +79,9 @@ async def test_the_first_instance_reads_a_backup(stage: Stage) -> None:
     assert found[names.ENV_SOURCE_POINT] == TIME
     assert not VolumeConfig.from_json(found[names.ENV_VOLUME]).origins
     (pod,) = (stage.pod(name) for name in stage.named("Pod") if "-instance-" in name)
-    (mount,) = (m for m in pod["spec"]["containers"][0]["volumeMounts"] if m["name"] == "backup")
-    assert mount["mountPath"] == found[names.ENV_BACKUP_SECRET_DIR]
-    (volume,) = (v for v in pod["spec"]["volumes"] if v["name"] == "backup")
+    (mount,) = (m for m in pod["spec"]["containers"][0]["volumeMounts"] if m["name"] == "source")
+    assert mount["mountPath"] == found[names.ENV_SOURCE_SECRET_DIR]
+    (volume,) = (v for v in pod["spec"]["volumes"] if v["name"] == "source")
     assert volume["secret"]["secretName"] == "store"
 
 
@@ -90,7 +90,7 @@ async def test_a_backup_without_a_secret_is_read_as_the_pod(stage: Stage) -> Non
     await stage.settle()
     found = environment(stage)
     assert found[names.ENV_SOURCE_POINT] == "latest"
-    assert names.ENV_BACKUP_SECRET_DIR not in found
+    assert names.ENV_SOURCE_SECRET_DIR not in found
 
 
 async def test_the_cluster_says_why_its_copy_fails(stage: Stage) -> None:
@@ -205,6 +205,36 @@ async def test_a_clone_reads_its_source_until_every_storage_node_has_its_blobs(s
     stocked.world.unplugged.clear()
     await stocked.settle()
     assert (stocked.status["source"]["state"], volume_of(stocked).origins) == ("independent", ())
+
+
+async def test_a_restored_cluster_reads_the_store_until_every_storage_node_has_its_blobs(stage: Stage) -> None:
+    def secrets() -> list[bool]:
+        pods = (stage.pod(name) for name in stage.named("Pod") if "-storage-" not in name)
+        return [any(each.get("secret", {}).get("secretName") == "store" for each in p["spec"]["volumes"]) for p in pods]
+
+    put(stage, "Secret", "store", data={})
+    stage.declare({"readers": 1, "source": {"backup": BACKUP}})
+    await stage.settle()
+    first = ImageStatus(name="own", redo_lsn=1, end_lsn=2, made_at=1.0, size=9, complete=True, borrows="theirs")
+    report_storage(stage, images=(first,), bytes_borrowed=9)
+    await stage.settle()
+    assert stage.status["source"] == {"backup": BACKUP["url"], "state": "copying", "images": ["theirs"]}
+    assert secrets() == [True, True], "the reader came after the volume had begun"
+    assert not stage.status.get("clones"), "the cluster that was backed up had the same name"
+    report_storage(stage, bytes_borrowed=0)
+    await stage.settle()
+    assert (stage.status["source"]["state"], volume_of(stage).origin_backup) == ("independent", None)
+
+
+async def test_a_count_from_before_the_first_image_ends_no_loan_in_a_backup(stage: Stage) -> None:
+    stage.declare({"readers": 0, "source": {"backup": {"url": "gs://bucket", "cluster": "other"}}})
+    while not stage.status.get("epoch"):
+        stage.world.run()
+        await stage.reconciler.once(KEY)
+    first = ImageStatus(name="own", redo_lsn=1, end_lsn=2, made_at=1.0, size=9, complete=True, borrows="theirs")
+    report_storage(stage, images=(first,), bytes_borrowed=0, pages_revision=volume_of(stage).revision)
+    await stage.reconciler.once(KEY)
+    assert volume_of(stage).origin_backup is not None
 
 
 async def test_a_source_keeps_image_and_volume_until_its_clone_is_independent(running: Stage) -> None:

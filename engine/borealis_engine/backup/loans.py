@@ -1,0 +1,141 @@
+"""Images that a backup keeps for restored clusters, which serve before they have the pages (decision 054).
+
+A loan is a copy of the image's description, under the uid of the restored cluster.
+
+Invariant: expiry never removes a blob of an image that was borrowed. The borrower writes the loan, and then finds the
+image's description. Expiry removes the description, and then reads the loans. So one of them sees the other.
+"""
+
+import asyncio
+import hashlib
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import IO, Final
+
+from crc32c import crc32c
+
+from borealis_engine.backup.contents import Contents
+from borealis_engine.backup.object_store import ObjectMissing, ObjectStore, StoreFailed
+from borealis_engine.client.errors import BlobUnavailable, ImageNotMade
+from borealis_engine.contract.volume import OriginBackup
+from borealis_engine.proto.backup import BackupImage, ObjectMalformed, parse_image, render_image
+from borealis_engine.proto.manifest import Piece
+
+LOANS: Final = "loans"  # a folder
+LAPSE_S: Final = 35 * 86400.0  # a loan that was not renewed for so long is that of a cluster that was deleted
+PART: Final = 8 << 20  # bytes of a blob that are read with one request
+MEND: Final = "put a good version of that object back, or restore a spec.source.time that does not need it"
+
+
+async def borrow(contents: Contents, image: BackupImage, borrower: str) -> None:
+    """Have the backup keep an image's blobs. StoreFailed if it cannot be written, ImageNotMade if it is too late."""
+    name = f"{contents.folder}{LOANS}/{borrower}/{image.object_name.rpartition('/')[2]}"
+    await contents.store.put(name, render_image(image))
+    try:
+        await contents.store.describe(contents.folder + image.object_name)
+    except ObjectMissing as error:
+        await contents.store.delete([name])
+        raise ImageNotMade("the point has just expired: name a later spec.source.time") from error
+
+
+async def find_lent(contents: Contents, *, now: float) -> set[str]:
+    """Return the objects that restored clusters read. `now` is by the store's clock."""
+    found = set[str]()
+    for loan in await contents.store.list(contents.folder + LOANS):
+        if now - loan.written_at < LAPSE_S:
+            with suppress(ObjectMissing):  # it has ended since the listing
+                found |= (await _read_loan(contents.store, loan.name)).places
+    return found
+
+
+async def list_borrowers(contents: Contents) -> dict[str, float]:
+    """Return when each restored cluster last renewed its loan, by its uid."""
+    return {each.name.split("/")[-2]: each.written_at for each in await contents.store.list(contents.folder + LOANS)}
+
+
+async def _read_loan(store: ObjectStore, name: str) -> BackupImage:
+    try:
+        return parse_image(await store.get(name))
+    except ObjectMalformed as error:
+        raise ObjectMalformed(f"{store.url}: {name}: {error}; replace it by its namesake in images/") from error
+
+
+class BorrowedBackup:
+    """The blobs that a volume has borrowed from a backup. This is a `client.members.BlobStore`."""
+
+    def __init__(self, origin: OriginBackup, secret: Path | None) -> None:
+        self._origin, self._secret = origin, secret
+        self._store: ObjectStore | None = None
+        self._loans = dict[str, BackupImage]()  # by the names of their objects
+        self._places = dict[str, str]()  # the object of each blob
+        self._looking = asyncio.Lock()
+
+    async def has(self, blob: str) -> bool:
+        """Return whether a blob was borrowed."""
+        async with self._looking, self._asking() as store:
+            if not self._loans:
+                await self._find_loans(store)
+        if not self._loans:
+            folder = f"{self._origin.cluster}/*/{LOANS}/{self._origin.borrower}"
+            raise BlobUnavailable(f"{store.url} has no {folder}: put it back, or restore spec.source again")
+        return blob in self._places
+
+    async def read(self, piece: Piece) -> bytes:
+        """Return the bytes of a piece, whose checksum was right."""
+        async with self._asking() as store:
+            data = await store.get_range(self._places[piece.blob], piece.offset, piece.size)
+        if crc32c(data) != piece.crc:
+            raise self._damaged(piece.blob)
+        return data
+
+    async def download(self, blob: str, file: IO[bytes]) -> None:
+        """Write a whole blob into a file, and check its digest."""
+        place, digest = self._places[blob], hashlib.sha256()
+        async with self._asking() as store:
+            size = (await store.describe(place)).size
+            for offset in range(0, size, PART):
+                data = await store.get_range(place, offset, min(PART, size - offset))
+                await asyncio.to_thread(digest.update, data)
+                await asyncio.to_thread(file.write, data)
+        if digest.hexdigest() != blob:
+            raise self._damaged(blob)
+
+    async def renew(self) -> None:
+        """Write the loans again, so that they do not lapse."""
+        async with self._looking, self._asking() as store:
+            await self._find_loans(store)
+            for name, image in self._loans.items():
+                await store.put(name, render_image(image))
+
+    async def release(self) -> None:
+        """End the loans."""
+        async with self._looking, self._asking() as store:
+            await self._find_loans(store)
+            await store.delete([*self._loans])
+
+    async def _find_loans(self, store: ObjectStore) -> None:
+        """Add the loans that are not known yet. Each attempt at the restoration may have left one."""
+        origin, loans, places = self._origin, dict[str, BackupImage](), dict[str, str]()
+        for uid in [origin.uid] if origin.uid else await store.list_folders(origin.cluster):
+            folder = f"{origin.cluster}/{uid}/"
+            for name in {each.name for each in await store.list(f"{folder}{LOANS}/{origin.borrower}")} - {*self._loans}:
+                image = loans[name] = await _read_loan(store, name)
+                places |= {blob: folder + image.place(blob) for blob in image.blobs}
+        self._loans |= loans
+        self._places |= places
+
+    def _damaged(self, blob: str) -> BlobUnavailable:
+        return BlobUnavailable(f"{self._origin.url}: {self._places[blob]} is damaged; {MEND}")
+
+    @asynccontextmanager
+    async def _asking(self) -> AsyncIterator[ObjectStore]:
+        """Yield the store, and raise BlobUnavailable for its errors."""
+        try:
+            self._store = self._store or ObjectStore(self._origin.url, self._secret, field="spec.source.backup")
+            yield self._store
+        except ObjectMissing as error:
+            raise BlobUnavailable(f"{error}; {MEND}") from error
+        except (StoreFailed, ObjectMalformed) as error:
+            self._store = None  # the Secret may have other keys by now
+            raise BlobUnavailable(str(error)) from error
