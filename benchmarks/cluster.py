@@ -225,7 +225,9 @@ class Cluster:
         known = (status.get("status"), status.get("readers", 0), status.get("storage"))
         return known == ("available", readers, "6/6") and len(self.readers()) == readers
 
-    def until(self, condition: Callable[[], bool], what: str, *, seconds: float = WAIT_S) -> None:
+    def until(
+        self, condition: Callable[[], bool], what: str, *, seconds: float = WAIT_S, pause: float = POLL_S
+    ) -> None:
         """Wait until `condition` holds; BenchmarkFailed with `what` and the status after `seconds`."""
         deadline = time.monotonic() + seconds
         while True:
@@ -236,7 +238,7 @@ class Cluster:
                 pass
             if time.monotonic() > deadline:
                 raise BenchmarkFailed(f"{what}: {json.dumps(self.status())}")
-            time.sleep(POLL_S)
+            time.sleep(pause)
 
     def ledger(self, book: Path, log: Path, *, clients: int) -> "subprocess.Popen[bytes]":
         """Start a ledger on the writer endpoint, which records the outcome of every commit."""

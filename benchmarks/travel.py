@@ -36,6 +36,7 @@ QUERY: Final = "SELECT (SELECT count(*) FROM pgbench_history), abalance FROM pgb
 CHANGE: Final = "UPDATE pgbench_accounts SET abalance = aid WHERE aid <= (SELECT max(aid) / 100 FROM pgbench_accounts)"
 ROUNDS: Final = 3  # at most: each one makes four clusters
 SPEC: Final = {"readers": 0, "databaseName": "app"}
+ASK_S: Final = 0.2  # each question is a TLS handshake on the processors that the clone needs
 MB: Final = 1e6
 
 
@@ -139,7 +140,7 @@ def _clone(cluster: Cluster, source: Mapping[str, object], wanted: object) -> tu
 
 
 def _await_clone(clone: Cluster, wanted: object) -> float:
-    clone.until(lambda: clone.status().get("status") == "available", "the clone does not begin")
+    clone.until(lambda: clone.status().get("status") == "available", "the clone does not begin", pause=ASK_S)
     return _await_answer(clone, wanted)
 
 

@@ -114,8 +114,11 @@ def violations(value: Any, schema: Schema, old: Any = ABSENT, path: str = "") ->
     """Yield a cause for each rule, at any depth, that the value breaks."""
     if value is None:
         return
-    for rule in schema.get(_RULES, ()):
-        yield from _broken(rule, value, schema, old, path)
+    if rules := [rule for rule in schema.get(_RULES, ()) if _applies(rule["rule"], value, old)]:
+        now = to_cel(value, schema)
+        context = {"self": now, "oldSelf": now if old is ABSENT or old == value else to_cel(old, schema)}
+        for rule in rules:
+            yield from _broken(rule, context, schema.get("type") or kind_of(value), path)
     if isinstance(value, dict):
         yield from _beneath_dict(value, schema, old, path)
     elif isinstance(value, list) and isinstance(schema.get("items"), Mapping):
@@ -141,15 +144,16 @@ def _beneath_list(value: list[Any], schema: Schema, old: Any, path: str) -> Iter
         yield from violations(part, schema["items"], before, f"{path}[{i}]")
 
 
-def _broken(rule: Mapping[str, Any], value: Any, schema: Schema, old: Any, path: str) -> Iterator[Cause]:
-    text = rule["rule"]
-    context = {"self": to_cel(value, schema)}
-    if re.search(r"\boldSelf\b", text):
-        if old is ABSENT or old is None:
-            return
-        context["oldSelf"] = to_cel(old, schema)
+def _applies(rule: str, value: Any, old: Any) -> bool:
+    """Return whether a rule counts. Kubernetes lets a value stay that was not changed ("validation ratcheting")."""
+    if re.search(r"\boldSelf\b", rule):
+        return old is not ABSENT and old is not None
+    return bool(value != old)
+
+
+def _broken(rule: Mapping[str, Any], context: dict[str, Any], kind: str, path: str) -> Iterator[Cause]:
     try:
-        holds = bool(evaluate(text, context))
+        holds = bool(evaluate(rule["rule"], context))
         message = _message(rule, context)
     except RuleFailed as error:
         holds, message = False, f"rule evaluation error: {error}"
@@ -158,7 +162,7 @@ def _broken(rule: Mapping[str, Any], value: Any, schema: Schema, old: Any, path:
         reason = rule.get("reason", "FieldValueInvalid")
         yield Cause(
             reason=reason if reason in _REASONS else "FieldValueInvalid",
-            message=_worded(reason, schema.get("type") or kind_of(value), message),
+            message=_worded(reason, kind, message),
             field=at.lstrip(".") or "<nil>",
         )
 
