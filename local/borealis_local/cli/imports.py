@@ -13,7 +13,7 @@ from borealis_local.cli.commands import NamespaceOption, StateOption
 from borealis_local.cli.connection import ContextOption, connect
 from borealis_local.errors import CommandError
 from borealis_local.importing import steps, subscription
-from borealis_local.importing.record import ImportPlan, Phase
+from borealis_local.importing.record import ImportPlan, Phase, read_copy_time
 from borealis_local.importing.servers import Database, parse_uri
 
 ENV_FROM, ENV_TO, ENV_INSIDE = "BOREALIS_IMPORT_FROM", "BOREALIS_IMPORT_TO", "BOREALIS_IMPORT_FROM_INSIDE"
@@ -79,7 +79,7 @@ def begin(
         if wait and phase is Phase.STARTED and plan.replicated:
             steps.follow_closely(job, plan)
             output.say("the cluster has caught up, and follows the source")
-    output.say(NEXT[phase])
+        _say_next(job, phase)
 
 
 @app.command()
@@ -110,7 +110,7 @@ def status(
             if plan.replicated:
                 output.say(subscription.read_state(old, new, plan).summary)
             steps.require_same_schema(job, plan)
-    output.say(NEXT[phase])
+        _say_next(job, phase)
 
 
 @app.command()
@@ -121,6 +121,9 @@ def cutover(
     verify: Annotated[bool, typer.Option("--verify/--no-verify", help="Compare all rows with the source.")] = True,
     ignore_sessions: Annotated[
         bool, typer.Option("--ignore-sessions", help="Go on although users who may write are connected to the source.")
+    ] = False,
+    accept_differences: Annotated[
+        bool, typer.Option("--accept-differences", help="Compare nothing, even when resuming. Changes may be lost.")
     ] = False,
     timeout: Annotated[float, typer.Option(help="Seconds to wait until the cluster has caught up.")] = 300.0,
     namespace: NamespaceOption = "default",
@@ -136,8 +139,10 @@ def cutover(
       borealis import cutover --from postgresql://postgres@old.example.com/shop --cluster shop
     """
     with _job(source, cluster, to, namespace, state, context) as job:
-        steps.cut_over(job, verify=verify, ignore_sessions=ignore_sessions, seconds=timeout)
-    output.say(NEXT[Phase.DONE])
+        steps.cut_over(
+            job, verify=verify, ignore_sessions=ignore_sessions, seconds=timeout, accept_differences=accept_differences
+        )
+        _say_next(job, Phase.DONE)
 
 
 @app.command()
@@ -211,3 +216,10 @@ def _say_plan(job: steps.Import, plan: ImportPlan) -> None:
     output.say(f"{plan.name}{f' into database {database}' if database else ''}; {how}")
     for note in plan.notes:
         output.say(f"  {note}")
+
+
+def _say_next(job: steps.Import, phase: Phase) -> None:
+    if phase >= Phase.VERIFIED:  # an earlier command may have ended the replication long ago
+        with job.target.session() as target:
+            output.say(f"the cut-over was at {read_copy_time(target)}: later writes to the source are not carried over")
+    output.say(NEXT[phase])

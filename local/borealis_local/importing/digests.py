@@ -1,7 +1,8 @@
 """Digests of rows, sequences and large objects. Each server computes its own, so no row crosses the network."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from typing import Final
 
 from borealis_local.importing.servers import Session, column
@@ -37,7 +38,9 @@ def is_table_equal(source: Session, target: Session, table: str) -> bool:
     with ThreadPoolExecutor(1) as thread:
         other = thread.submit(digest_table, source, table)
         try:
-            return digest_table(target, table) == other.result()
+            with without_row_security(target, [table]):
+                own = digest_table(target, table)
+            return own == other.result()
         finally:
             if not other.done():
                 source.cancel_safe()
@@ -51,13 +54,14 @@ def digest_rest(session: Session, tables: Sequence[str]) -> dict[str, object]:
     return found | {"large objects": session.execute(_SUM.format("oid, start, digest", _PARTS)).fetchone()}
 
 
-def digest_restored(target: Session, tables: list[str]) -> dict[str, object]:
-    """Return `digest_rest` of the target, where row security may be forced on the owner by now."""
-    forced = column(target, f"select name from {RELATIONS} where relforcerowsecurity and name = any(%s)", tables)
+@contextmanager
+def without_row_security(target: Session, tables: list[str]) -> Iterator[None]:
+    """Let the session read all rows of tables that force row security on their owner, as they may after the copy."""
+    forced = column(target, "select name from unnest(%s::text[]) name where row_security_active(name)", tables)
     with target.transaction(force_rollback=True):
         for table in forced:
             target.execute(f"alter table only {table} no force row level security")
-        return digest_rest(target, tables)
+        yield
 
 
 def find_differences(one: Mapping[str, object], other: Mapping[str, object]) -> list[str]:

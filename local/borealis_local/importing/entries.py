@@ -15,7 +15,8 @@ from borealis_local.errors import CommandError
 PG_CLASS, PG_CONSTRAINT = 1259, 2606  # OIDs of the catalogs
 _LINE: Final = re.compile(r"^(\d+); (\d+) (\d+) (.*)(?:\n;\tdepends on:(.*))?", re.MULTILINE)
 _SUPERUSERS: Final = ("EVENT TRIGGER ", "ACL pg_catalog ", "ACL - SCHEMA pg_catalog ")
-_LATE: Final = ("SEQUENCE SET ", "MATERIALIZED VIEW DATA ", "TABLE DATA ", "TRIGGER ", "ROW SECURITY ")
+_DATA: Final = ("SEQUENCE SET ", "MATERIALIZED VIEW DATA ", "TABLE DATA ")
+_LATE: Final = ("TRIGGER ", "ROW SECURITY ")
 _INDEXES: Final = ("INDEX ", "CONSTRAINT ", "FK CONSTRAINT ")
 EXTENSION_COMMENT: Final = "COMMENT - EXTENSION "  # only the owner may set it, and CREATE EXTENSION has done so
 
@@ -54,13 +55,19 @@ def plan_stages(
     entries: Sequence[ArchiveEntry], *, late_constraints: Collection[int], leave_out: Sequence[str], replicating: bool
 ) -> dict[Stage, list[ArchiveEntry]]:
     """Return the entries of each stage in the archive's order. CommandError if a table would be left out."""
+    for title in leave_out:
+        if not any(f"{entry.title} ".startswith(f"{title} ") for entry in entries):
+            raise CommandError(
+                f"--leave-out {title!r} names no object: see `pg_dump -Fc --schema-only | pg_restore --list`"
+            )
     never = (*_SUPERUSERS, EXTENSION_COMMENT, *(f"{title} " for title in leave_out))
     late = _LATE if replicating else _LATE + _INDEXES
 
     def choose(entry: ArchiveEntry) -> Stage:
         if f"{entry.title} ".startswith(never):
             return Stage.NEVER
-        if entry.title.startswith(late) or (entry.catalog == PG_CONSTRAINT and entry.oid in late_constraints):
+        data = entry.title.startswith(_DATA) and entry.catalog != PG_CLASS  # a schema may be called DATA or SET
+        if data or entry.title.startswith(late) or (entry.catalog == PG_CONSTRAINT and entry.oid in late_constraints):
             return Stage.CUTOVER
         return Stage.LARGE_OBJECTS if entry.title.startswith("BLOB") else Stage.SCHEMA
 

@@ -54,3 +54,9 @@ def read_record(target: Session) -> tuple[Phase, ImportPlan] | None:
         return None
     plans = {Phase[name]: plan for name, plan in target.execute(f"select phase, plan from {SCHEMA}.phases")}
     return max(plans), ImportPlan(**plans[max(plans)])
+
+
+def read_copy_time(target: Session) -> str:
+    """Return when the cut-over copied what is not replicated, for a message. It must have done so."""
+    (reached,) = column(target, f"select reached from {SCHEMA}.phases where phase = %s", Phase.COPIED.name)
+    return f"{reached:%Y-%m-%d %H:%M:%S %Z}"

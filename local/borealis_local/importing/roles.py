@@ -43,6 +43,10 @@ _SETTINGS: Final = f"""
     where (setrole = 0 or rolname <> %s)
       and setdatabase in (0, (select oid from pg_database where datname = current_database())) order by setdatabase
 """
+_HARMFUL: Final = {  # on the target, and not on the source
+    "synchronous_commit=local": "a failover would lose acknowledged commits",
+    "array_nulls": "it can turn NULL in copied arrays into text; set it after the cut-over",
+}
 _DATABASE_OWNER: Final = "select pg_get_userbyid(datdba) from pg_database where datname = current_database()"
 
 
@@ -89,6 +93,9 @@ def _copy_settings(source: Session, target: Session) -> Iterator[str]:
             yield f"not imported: the database's setting {setting}"
             continue
         whose = render("role {} in database {}", role, database) if role else render("database {}", database)
+        if harm := _HARMFUL.get(setting.lower()) or _HARMFUL.get(name):
+            yield f"not imported: setting {setting} of {whose} ({harm})"
+            continue
         change = f"alter {whose} set {render('{}', name)}"
         statement = f"{change} = {sql.quote(value)}"
         if name == "search_path":  # a literal would be one schema, and not a list

@@ -57,6 +57,8 @@ def begin(job: Import, *, by_dump: bool, leave_out: list[str], inside: Mapping[s
         phase, plan = require_record(source, target)
         if by_dump and plan.replicated:
             raise CommandError(f"this import began without --dump: leave it out, or {RESTART}")
+        if added := sorted(set(leave_out) - set(plan.leave_out)):
+            raise CommandError(f"this import began without --leave-out {added[0]!r}: do not give it, or {RESTART}")
         if phase is Phase.SCHEMA:
             if plan.replicated:
                 require_same_schema(job, plan)  # a table may have lost its replica identity
@@ -147,11 +149,15 @@ def follow_closely(job: Import, plan: ImportPlan) -> None:
         catch_up(job, plan)
 
 
-def cut_over(job: Import, *, verify: bool, ignore_sessions: bool, seconds: float) -> None:
+def cut_over(
+    job: Import, *, verify: bool, ignore_sessions: bool, seconds: float, accept_differences: bool = False
+) -> None:
     """Complete the target, compare it with the source, and end the replication.
 
-    The replication ends last, so a cut-over that finds writes can be repeated.
+    The replication ends last, so a cut-over that finds writes can be repeated. It copies only once, and the
+    source may have been in use since. So a resumed cut-over compares that copy even without `verify`.
     """
+    verify = verify and not accept_differences
     with job.source.session() as source, _exclusive(job) as target:
         phase, plan = require_record(source, target)
         if phase is Phase.SCHEMA:
@@ -159,11 +165,15 @@ def cut_over(job: Import, *, verify: bool, ignore_sessions: bool, seconds: float
         if phase < Phase.VERIFIED:
             _require_quiet(job, source, plan, ignore_sessions=ignore_sessions)
             rest = sorted(survey.find_tables(source).keys() - plan.replicated)
-            if phase < Phase.COPIED:
+            resumed = phase is Phase.COPIED
+            if not resumed:
                 catch_up(job, plan, seconds)
                 _copy_rest(job, source, target, plan, rest, verify=verify)
-            if verify:
+            if verify or (resumed and not accept_differences):
                 job.show("comparing what the cut-over has copied")
+                if (verify and resumed) or survey.has_replica_triggers(target):
+                    catch_up(job, plan, seconds)
+                    _require_replicated(job, source, target, plan)
                 _require_restored(source, target, rest)
             _require_quiet(job, source, plan, ignore_sessions=ignore_sessions)
             catch_up(job, plan, seconds)
@@ -204,7 +214,13 @@ def _copy_rest(
         while column(target, "select lo_unlink(oid) from pg_largeobject_metadata limit 1000"):
             job.show("removing the large objects of an interrupted cut-over")
         archive.restore(job.target, stages[Stage.LARGE_OBJECTS])
-        archive.restore(job.target, stages[Stage.CUTOVER], atomically_with=render_phase(Phase.COPIED, plan))
+        try:
+            archive.restore(job.target, stages[Stage.CUTOVER], atomically_with=render_phase(Phase.COPIED, plan))
+        except CommandError as error:
+            raise CommandError(
+                f"{error}\nThe applications can go on with the source. Correct rows there, or functions in the "
+                "cluster (docs/import.md), and run the cut-over again"
+            ) from error
 
 
 def _require_replicated(job: Import, source: Session, target: Session, plan: ImportPlan) -> None:
@@ -215,11 +231,12 @@ def _require_replicated(job: Import, source: Session, target: Session, plan: Imp
 
 
 def _require_restored(source: Session, target: Session, rest: list[str]) -> None:
-    restored = digests.digest_restored(target, rest)
+    with digests.without_row_security(target, rest):
+        restored = digests.digest_rest(target, rest)
     if changed := digests.find_differences(restored, digests.digest_rest(source, rest)):
         raise CommandError(
             f"changed since the cut-over copied them: {survey.name_some(changed)}. "
-            f"Make them equal and run the cut-over again, or {RESTART}"
+            f"Make them equal and run the cut-over again, or {RESTART}. --accept-differences gives the changes up"
         )
 
 

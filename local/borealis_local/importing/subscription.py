@@ -37,13 +37,19 @@ _NEEDS: Final = {  # one slot and sender for the changes, and two for the first 
 _MAY_SUBSCRIBE: Final = """
     select current_setting('is_superuser')::bool or pg_has_role(to_regrole('pg_create_subscription'), 'usage')
 """
-# The server logs a statement that fails, so the password is a parameter, and the handler drops the error's context
+# The server logs a statement that fails, so the password is a parameter, and the handler drops the error's context.
+# The context of a warning quotes a statement of EXECUTE, but not one of an SQL function.
 _SUBSCRIBE: Final = """
     do $$ begin
-        execute format(
+        execute format('create function borealis_import.subscribe() returns void language sql as %L', format(
             'create subscription %1$I connection %2$L publication %1$I'
             ' with (synchronous_commit = on, streaming = off, create_slot = false, enabled = false)',
-            current_setting('borealis_import.name'), current_setting('borealis_import.source'));
+            current_setting('borealis_import.name'), current_setting('borealis_import.source')));
+        perform borealis_import.subscribe();
+        drop function borealis_import.subscribe();
+        perform from pg_subscription_rel join pg_subscription s on s.oid = srsubid
+        where subname = current_setting('borealis_import.name');
+        if not found then raise exception 'it finds another database there than that of --from'; end if;
     exception when others or query_canceled then raise exception '%', sqlerrm;
     end $$
 """
@@ -62,6 +68,7 @@ _SLOT: Final = """
         pg_size_pretty(pg_current_wal_lsn() - restart_lsn)
     from pg_replication_slots where slot_name = %s and wal_status <> 'lost'
 """
+_UNFINISHED: Final = "select 1 from pg_replication_slots where slot_name = %s and confirmed_flush_lsn is null"
 _PUBLISHED: Final = """
     select count(*) from pg_publication_rel join pg_publication p on p.oid = prpubid where pubname = %s
 """
@@ -124,6 +131,11 @@ def prepare(source: Session, target: Session, plan: ImportPlan, inside: Mapping[
         with source.transaction():
             source.execute("set local lock_timeout = 0")  # it waits for open transactions, and blocks none
             source.execute("select pg_create_logical_replication_slot(%s, 'pgoutput')", (plan.name,))
+    if column(source, _UNFINISHED, plan.name):
+        raise CommandError(
+            f"the source still creates the slot {plan.name} for an earlier command: "
+            "end the source's long transactions or wait for them, and run this again"
+        )
 
 
 def _subscribe(source: Session, target: Session, name: str, inside: Mapping[str, str]) -> None:
@@ -153,6 +165,11 @@ def read_state(source: Session, target: Session, plan: ImportPlan) -> Replicatio
         raise CommandError(f"the {what} {plan.name}, so changes are missing: {RESTART}")
     if column(source, _PUBLISHED, plan.name) != [len(plan.replicated)]:
         raise CommandError(f"a replicated table was dropped or replaced on the source: {RESTART}")
+    if column(target, "select subenabled from pg_subscription where subname = %s", plan.name) == [False]:
+        raise CommandError(
+            f"the subscription {plan.name} is disabled. Enable it only if you have disabled it yourself; "
+            f"after a backtrack or a restore changes are missing: {RESTART}"
+        )
     (active, confirmed, behind, kept), (ready, size, errors) = slot, copy
     summary = f"tables {ready}/{len(plan.replicated)}, {size}; {behind} behind; the source keeps {kept} of log"
     summary += "" if active else "; not connected"

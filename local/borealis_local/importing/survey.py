@@ -45,8 +45,11 @@ _WRITERS: Final = f"""
     where datname = current_database() and application_name <> '{APPLICATION}' and pid <> pg_backend_pid()
       and coalesce(backend_type, 'client backend') = 'client backend'
       and pid not in (select pid from pg_stat_replication) and exists (
-        select from {RELATIONS}
-        where relkind in ('r', 'p', 'v') and has_table_privilege(usesysid, r.oid, 'insert, update, delete, truncate'))
+        select from {RELATIONS} where relkind in ('r', 'p', 'v') and (
+            has_table_privilege(usesysid, r.oid, 'delete, truncate')
+            or has_any_column_privilege(usesysid, r.oid, 'insert, update'))
+        union all select from pg_proc
+        where prosecdef and provolatile = 'v' and has_function_privilege(usesysid, oid, 'execute'))
     union all select 'prepared transaction ' || gid from pg_prepared_xacts where database = current_database()
 """
 _LATE_CONSTRAINTS: Final = f"""
@@ -120,6 +123,11 @@ def find_late_constraints(source: Session, replicated: list[str]) -> set[int]:
 def find_writers(source: Session) -> list[str]:
     """Return the other sessions whose users may change tables, and the prepared transactions."""
     return column(source, _WRITERS)
+
+
+def has_replica_triggers(target: Session) -> bool:
+    """Return whether a trigger fires for replicated changes, which have its effects already."""
+    return bool(column(target, "select 1 from pg_trigger where tgenabled in ('A', 'R') limit 1"))
 
 
 def find_notes(source: Session, target: Session) -> Iterator[str]:
