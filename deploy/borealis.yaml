@@ -435,6 +435,8 @@ spec:
                     - rule: >-
                         has(self.cluster) == has(oldSelf.cluster) && (!has(self.cluster) || self.cluster == oldSelf.cluster) &&
                         has(self.snapshot) == has(oldSelf.snapshot) && (!has(self.snapshot) || self.snapshot == oldSelf.snapshot) &&
+                        has(self.snapshotNamespace) == has(oldSelf.snapshotNamespace) &&
+                        (!has(self.snapshotNamespace) || self.snapshotNamespace == oldSelf.snapshotNamespace) &&
                         has(self.backup) == has(oldSelf.backup) && (!has(self.backup) || self.backup == oldSelf.backup) &&
                         has(self.lsn) == has(oldSelf.lsn) && (!has(self.lsn) || self.lsn == oldSelf.lsn) &&
                         has(self.time) == has(oldSelf.time) && (!has(self.time) || self.time == oldSelf.time)

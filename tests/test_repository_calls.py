@@ -8,6 +8,7 @@ import pytest
 from borealis_engine.contract.status import BackupStatus, InstanceStatus, Role
 from borealis_local.server.store import Group
 from borealis_operator.api.names import LABEL_SCHEDULED
+from borealis_operator.api.snapshot import scheduled_name
 
 from tests.rights import OWN, RunningOperator, operating
 from tests.test_repository_rbac import OWNERS, granted
@@ -117,7 +118,7 @@ async def backtrack(play: RunningOperator) -> None:
 
 
 async def schedule(play: RunningOperator) -> None:
-    """Have the operator make a Snapshot, and give it up as too old."""
+    """Have the operator make a Snapshot, and give one up as too old."""
 
     def scheduled() -> list[str]:
         found = (each["metadata"] for each in play.api.store.list(Group("borealis.dev", "snapshots")))
@@ -136,7 +137,9 @@ async def schedule(play: RunningOperator) -> None:
     generation = (play.api.find("DBCluster", "orders", api=OWN) or {})["metadata"]["generation"]
     await play.until(lambda: observed() == generation, "the schedule stays")
     for name in scheduled():
-        play.change("Snapshot", name, {"metadata": {"labels": {LABEL_SCHEDULED: "1"}}})
+        play.api.remove("Snapshot", name, api=OWN)
+    play.api.make("Snapshot", old := scheduled_name("orders", 1), api=OWN, spec={"clusterName": "orders"})
+    play.change("Snapshot", old, {"metadata": {"labels": {LABEL_SCHEDULED: "1"}}})
     await play.until(lambda: not scheduled(), "the Snapshot is not given up")
 
 

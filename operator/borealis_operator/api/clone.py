@@ -16,7 +16,6 @@ class Clone:
     uid: str
     source: str  # name of the cluster whose volume it reads, or is going to read; empty if that is not known
     images: tuple[str, ...]  # that it borrows there
-    snapshot: str  # of its own namespace, from which it is being restored; empty once it has a volume
 
 
 def read_clones(clusters: Iterable[Raw]) -> tuple[Clone, ...]:
@@ -27,7 +26,6 @@ def read_clones(clusters: Iterable[Raw]) -> tuple[Clone, ...]:
             uid=raw["metadata"]["uid"],
             source=str(status.get("cluster") or _find_wanted(raw)),
             images=tuple(map(str, status.get("images") or ())),
-            snapshot=_find_snapshot(raw),
         )
         for raw in clusters
         if section(raw, "spec", "source") and (status := section(raw, "status", "source")).get("state") != INDEPENDENT
@@ -41,7 +39,15 @@ def _find_wanted(raw: Raw) -> str:
     return "" if section(raw, "status").get("epoch") or named == raw["metadata"]["name"] else named
 
 
-def _find_snapshot(raw: Raw) -> str:
-    source = section(raw, "spec", "source")
-    shared = source.get("snapshotNamespace") not in (None, "", raw["metadata"]["namespace"])
-    return "" if shared or section(raw, "status").get("epoch") else str(source.get("snapshot", ""))
+def read_needed_snapshots(clusters: Iterable[Raw], namespace: str) -> frozenset[str]:
+    """Return the names of the Snapshots of `namespace` that DBClusters of any namespace still restore."""
+    return frozenset(filter(None, (_find_snapshot(raw, namespace) for raw in clusters)))
+
+
+def _find_snapshot(raw: Raw, namespace: str) -> str:
+    source, status, home = section(raw, "spec", "source"), section(raw, "status"), raw["metadata"]["namespace"]
+    # A cluster gets its version only after the operator has seen the grant, so a stranger holds nothing
+    granted = home == namespace or status.get("engineVersion")
+    needy = not status.get("epoch") or section(status, "source").get("state", INDEPENDENT) != INDEPENDENT
+    here = (source.get("snapshotNamespace") or home) == namespace
+    return str(source.get("snapshot", "")) if here and granted and needy else ""

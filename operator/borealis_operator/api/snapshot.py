@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass
+from datetime import UTC, datetime
 
 from borealis_operator.api.backup import Backup
 from borealis_operator.api.fields import Raw, section, text, timestamp
@@ -50,11 +51,11 @@ class Snapshot:
 def parse_snapshot(raw: Raw) -> Snapshot:
     """Parse a live Snapshot; ConfigInvalid if it does not name its cluster as text."""
     meta, spec = section(raw, "metadata"), section(raw, "spec")
-    scheduled, shared = str(section(meta, "labels").get(LABEL_SCHEDULED, "")), spec.get("sharedWith")
+    cluster, shared = text(spec, "clusterName", "spec.clusterName"), spec.get("sharedWith")
     return Snapshot(
         namespace=meta["namespace"],
         name=meta["name"],
-        cluster=text(spec, "clusterName", "spec.clusterName"),
+        cluster=cluster,
         status=section(raw, "status"),
         uid=str(meta.get("uid", "")),
         generation=int(meta.get("generation", 1)),
@@ -63,5 +64,17 @@ def parse_snapshot(raw: Raw) -> Snapshot:
         deleting=bool(meta.get("deletionTimestamp")),
         retained=spec.get("deletionPolicy") != "Delete",
         shared_with=tuple(shared) if isinstance(shared, list) else (),
-        scheduled=float(scheduled) if re.fullmatch("[0-9]{1,10}", scheduled) else 0.0,
+        scheduled=_parse_scheduled(meta, cluster),
     )
+
+
+def scheduled_name(cluster: str, time: int) -> str:
+    """Return the name of the Snapshot that a schedule makes at `time`, in seconds since 1970."""
+    return f"{cluster}-{datetime.fromtimestamp(time, UTC):%Y%m%d-%H%M%S}"
+
+
+def _parse_scheduled(meta: Raw, cluster: str) -> float:
+    """Return when a schedule made a Snapshot, or 0. A user's copy of such a manifest has the label and another name."""
+    label = str(section(meta, "labels").get(LABEL_SCHEDULED, ""))
+    made = re.fullmatch("[0-9]{1,10}", label) and meta["name"] == scheduled_name(cluster, int(label))
+    return float(label) if made else 0.0

@@ -3,20 +3,21 @@
 import asyncio
 import contextlib
 import secrets
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.catalogue import Catalogue
-from borealis_operator.api.clone import read_clones
+from borealis_operator.api.clone import read_clones, read_needed_snapshots
 from borealis_operator.api.cluster import Cluster, ClusterKey
 from borealis_operator.api.errors import AgentError, KubeDown, KubeError, NameTaken, NotFound
 from borealis_operator.api.fields import Object, section
 from borealis_operator.api.forgiving import Faults
 from borealis_operator.api.live import read_secret
 from borealis_operator.api.names import cluster_selector, tls_name, volume_name
+from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.last_known_good import with_last_known_good
 from borealis_operator.observe.lost_labels import Objects, find_unlabelled, restore_labels
@@ -30,7 +31,8 @@ from borealis_operator.observe.objects import (
 )
 from borealis_operator.observe.port import Agents, Credentials
 from borealis_operator.observe.source import find_source_volume
-from borealis_operator.plan.facts import Facts, Memory, Node, Pod
+from borealis_operator.plan.facts import Facts, Memory, Node, Pod, Volume
+from borealis_operator.plan.storage.pins import has_orphaned_backup_pins
 from borealis_operator.render.autoscaling import AUTOSCALER
 from borealis_operator.render.policies import POLICY
 
@@ -62,6 +64,7 @@ async def observe_cluster(
     objects, stripped = restore_labels(found, cluster.name)
     pods = await _observe_pods(agents, cluster, objects)
     volume = read_volume(objects.get(("ConfigMap", volume_name(cluster.name))))
+    own_snapshots = read_snapshots(snapshots, cluster.name, cluster.uid)
     return Facts(
         cluster=with_last_known_good(cluster, faults, objects, pods, instances),
         now=now,
@@ -74,7 +77,8 @@ async def observe_cluster(
         stripped=stripped,
         objects=objects,
         user_secrets=user_secrets,
-        snapshots=read_snapshots(snapshots, cluster.name, cluster.uid),
+        snapshots=own_snapshots,
+        needed_snapshots=await _find_needed_snapshots(kube, cluster.key, clusters, own_snapshots, volume),
         backtracks=tuple(each for each in map(parse_backtrack, backtracks) if each.cluster == cluster.name),
         clones=read_clones(clusters),
         source_volume=await find_source_volume(kube, cluster, volume),
@@ -106,6 +110,20 @@ async def _list_own(kube: Kube, cluster: Cluster) -> Objects:
         if any(o.get("kind") == "DBCluster" and o.get("uid") != cluster.uid for o in owners):
             raise NameTaken(kind, name)
     return objects
+
+
+async def _find_needed_snapshots(
+    kube: Kube, key: ClusterKey, clusters: Sequence[Object], snapshots: Sequence[Snapshot], volume: Volume | None
+) -> frozenset[str]:
+    """Return the Snapshots that `clusters` restore. Before the backup releases one, all namespaces count."""
+    if volume and has_orphaned_backup_pins(snapshots, volume.config):
+        try:
+            clusters = await kube.list("DBCluster", "")
+        except KubeDown:
+            raise
+        except KubeError:
+            pass  # an operator that may read only one namespace shares no Snapshot
+    return read_needed_snapshots(clusters, key.namespace)
 
 
 async def _observe_pods(agents: Agents, cluster: Cluster, objects: Objects) -> tuple[Pod, ...]:

@@ -159,6 +159,7 @@ class Facts:
     snapshots: tuple[Snapshot, ...] = ()
     backtracks: tuple[Backtrack, ...] = ()
     clones: tuple[Clone, ...] = ()  # of the whole namespace
+    needed_snapshots: frozenset[str] = frozenset()  # names of those that clusters still restore; they may be deleted
     source_volume: OriginVolume | None = None  # that this cluster reads as a clone
     stripped: tuple[Stripped, ...] = ()
     remembered: Mapping[str, VolumeConfig] = field(default_factory=dict)  # by member, while there is no `volume`

@@ -5,7 +5,6 @@ Snapshot is made meanwhile, and one that does not get there is given up.
 """
 
 from collections.abc import Iterator
-from datetime import UTC, datetime
 from typing import Final
 
 from borealis_engine.contract.schedule import last_due
@@ -13,10 +12,10 @@ from borealis_engine.contract.status import BackupStatus
 
 from borealis_operator.api.fields import Object
 from borealis_operator.api.names import API_VERSION, LABEL_CLUSTER, LABEL_SCHEDULED
-from borealis_operator.api.snapshot import Snapshot
+from borealis_operator.api.snapshot import Snapshot, scheduled_name
 from borealis_operator.plan.actions import Announce, Create, Delete, InOrder
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.instances.backup import MINUTE_S, last_scheduled
+from borealis_operator.plan.instances.backup import MINUTE_S, has_passed, last_scheduled
 
 PATIENCE_S: Final = 600.0  # for which a scheduled Snapshot may hold the volume's log
 
@@ -26,13 +25,15 @@ def schedule_steps(facts: Facts, reached: BackupStatus | None) -> Iterator[InOrd
     own = sorted((s for s in facts.snapshots if s.scheduled and not s.deleting), key=lambda s: s.scheduled)
     waiting, schedule = [s for s in own if s.backup is None], facts.cluster.spec.snapshot_schedule
     for snapshot in waiting:
-        if facts.now - snapshot.scheduled > PATIENCE_S:
+        if abs(facts.now - snapshot.scheduled) > PATIENCE_S:
             why = "it has not reached the object store; see condition BackupReady"
             yield _delete(snapshot, "SnapshotGivenUp", why, warning=True)
     # A wrong field counts as left out, and the default may keep fewer Snapshots than the user wants
     if schedule is None or any(fault.field.startswith("spec.backup.") for fault in facts.faults):
         return
-    for snapshot in [s for s in own if s.backup][: -schedule.retention]:
+    for snapshot in [s for s in own if s.backup and has_passed(facts, s.scheduled)][: -schedule.retention]:
+        if snapshot.name in facts.needed_snapshots:
+            continue
         yield _delete(snapshot, "SnapshotExpired", f"spec.backup.snapshotRetention keeps {schedule.retention}")
     current = reached is not None and not reached.trouble and facts.now - reached.latest < MINUTE_S
     due = last_due(schedule.cron, facts.now) > last_scheduled(facts)
@@ -51,7 +52,7 @@ def _render(facts: Facts) -> Object:
     """Return a new Snapshot. It has no owner, because it outlives the cluster."""
     cluster = facts.cluster
     metadata = {
-        "name": f"{cluster.name}-{datetime.fromtimestamp(facts.now, UTC):%Y%m%d-%H%M%S}",
+        "name": scheduled_name(cluster.name, int(facts.now)),
         "namespace": cluster.key.namespace,
         "labels": {LABEL_CLUSTER: cluster.name, LABEL_SCHEDULED: str(int(facts.now))},
     }

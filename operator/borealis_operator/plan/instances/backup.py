@@ -61,7 +61,13 @@ def render_restorable_times(reached: BackupStatus | None) -> Mapping[str, str | 
 def last_scheduled(facts: Facts) -> float:
     """Return when the schedule last made a Snapshot that reached the store, which may be deleted by now; or 0."""
     told = timestamp(section(facts.cluster.status.raw, "backup").get("lastScheduledSnapshotTime"))
-    return max([told, *(snapshot.scheduled for snapshot in facts.snapshots if snapshot.backup)])
+    times = [told, *(snapshot.scheduled for snapshot in facts.snapshots if snapshot.backup)]
+    return max((time for time in times if has_passed(facts, time)), default=0.0)
+
+
+def has_passed(facts: Facts, time: float) -> bool:
+    """Return whether a recorded time can be true. One from a clock that was far ahead must not stop a schedule."""
+    return time <= facts.now + LATE_S
 
 
 def render_backup_status(facts: Facts, reached: BackupStatus | None) -> Mapping[str, object] | None:

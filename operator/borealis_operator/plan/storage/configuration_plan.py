@@ -64,7 +64,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
     return VolumeSettings(
         replay_target_s=spec.storage.replay_target_s,
         pins=(*wanted_pins(facts.snapshots, config), *window_pins(facts, config, space), *undo_pins(facts)),
-        backup_pins=wanted_backup_pins(facts.snapshots, facts.clones, config) if spec.backup else None,
+        backup_pins=wanted_backup_pins(facts.snapshots, facts.needed_snapshots, config) if spec.backup else None,
         loans=wanted_loans(facts, config),
         origins=origins,
         origin_backup=backup,

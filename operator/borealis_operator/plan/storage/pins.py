@@ -10,7 +10,6 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn, Pin, VolumeConfig, parse_lsn
 
-from borealis_operator.api.clone import Clone
 from borealis_operator.api.snapshot import Snapshot
 
 PREFIX: Final = "Snapshot/"
@@ -44,16 +43,21 @@ def _backup_prefix(snapshot: str) -> str:
     return f"{snapshot[:100]}_"
 
 
-def wanted_backup_pins(snapshots: Sequence[Snapshot], clones: Sequence[Clone], config: VolumeConfig) -> tuple[Pin, ...]:
+def wanted_backup_pins(snapshots: Sequence[Snapshot], needed: Iterable[str], config: VolumeConfig) -> tuple[Pin, ...]:
     """Return what the backup is to keep: the Snapshots whose position is final.
 
-    The pin of a deleted Snapshot stays while one of `clones` is being restored from it.
+    The pin of a deleted Snapshot stays while its name is among `needed`.
     """
     taken = (snapshot for snapshot in snapshots if snapshot.status.get("status") == "available" or snapshot.backup)
-    present, read = config.backup_pins or (), tuple(_backup_prefix(each.snapshot) for each in clones if each.snapshot)
+    present, read = config.backup_pins or (), tuple(map(_backup_prefix, needed))
     pins = {pin.name: pin for pin in present if pin.name.startswith(read)}
     pins |= {pin.name: pin for pin in _find_pins(taken, present, backup_pin_name)}
     return tuple(pins[name] for name in sorted(pins))
+
+
+def has_orphaned_backup_pins(snapshots: Sequence[Snapshot], config: VolumeConfig) -> bool:
+    """Return whether the backup keeps a Snapshot that is deleted."""
+    return bool(set(config.backup_pins or ()) - set(wanted_backup_pins(snapshots, (), config)))
 
 
 def _find_pins(

@@ -229,6 +229,11 @@ CHANGES = {
     "no-database": ({"databaseName": "app"}, {}, "spec.databaseName"),
     "user": ({}, {"masterUsername": "boss"}, "spec.masterUsername"),
     "version": ({"engineVersion": "15"}, {"engineVersion": "17"}, "spec.engineVersion"),
+    "namespace": (
+        {"source": {"snapshot": "s"}},
+        {"source": {"snapshot": "s", "snapshotNamespace": "n"}},
+        "spec.source",
+    ),
 }
 
 

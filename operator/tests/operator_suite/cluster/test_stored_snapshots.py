@@ -91,6 +91,56 @@ async def test_the_store_keeps_a_deleted_snapshot_until_its_restore_ends(saved: 
     assert config(saved).backup_pins == ()
 
 
+@pytest.mark.parametrize("namespace", [KEY.namespace, "staging"])
+async def test_the_store_keeps_a_deleted_snapshot_until_its_cluster_is_independent(
+    saved: Stage, namespace: str
+) -> None:
+    declare(saved)
+    await saved.settle()
+    await store(saved)
+    spec = {"source": {"snapshot": "before", "snapshotNamespace": KEY.namespace}}
+    for each in (namespace, "without-a-grant"):
+        saved.kube.put({"kind": "DBCluster", "metadata": {"name": "restored", "namespace": each}, "spec": spec})
+    saved.kube.remove("Snapshot", KEY.namespace, "before")
+    for epoch, state, pins in ((0, "", 1), (1, "copying", 1), (1, "independent", 0)):
+        status = {"engineVersion": "17", "epoch": epoch, "source": {"state": state} if state else None}
+        saved.kube.objects["DBCluster", namespace, "restored"]["status"] = status
+        await saved.settle()
+        assert len(config(saved).backup_pins or ()) == pins, status
+
+
+async def test_a_scheduled_snapshot_does_not_expire_while_it_is_restored(saved: Stage) -> None:
+    change(saved, backup={**HOURLY, "snapshotRetention": 1})
+    await pass_hour(saved)
+    await store(saved)
+    [first] = saved.named("Snapshot")
+    put(saved, "DBCluster", "restored", spec={"source": {"snapshot": first}})
+    await pass_hour(saved)
+    await store(saved)
+    assert first in saved.named("Snapshot")
+    saved.kube.remove("DBCluster", KEY.namespace, "restored")
+    await saved.settle()
+    assert first not in saved.named("Snapshot")
+
+
+async def test_a_schedule_leaves_a_users_snapshot_with_a_copied_label_alone(saved: Stage) -> None:
+    declare(saved)
+    saved.kube.objects["Snapshot", KEY.namespace, "before"]["metadata"]["labels"] = {LABEL_SCHEDULED: "1700000000"}
+    await saved.settle()
+    assert saved.named("Snapshot") == ["before"]
+
+
+async def test_a_snapshot_of_the_future_neither_ends_the_schedule_nor_displaces_others(saved: Stage) -> None:
+    change(saved, backup={**HOURLY, "snapshotRetention": 1})
+    saved.now += 86400
+    await pass_hour(saved)
+    await store(saved)
+    saved.now = NOON  # the clocks are corrected
+    await pass_hour(saved)
+    await store(saved)
+    assert len(saved.named("Snapshot")) == 2
+
+
 async def test_a_schedule_keeps_the_newest_snapshots_and_nothing_on_the_volume(saved: Stage) -> None:
     change(saved, backup=HOURLY)
     for _ in range(3):
@@ -110,7 +160,8 @@ async def test_a_schedule_keeps_the_newest_snapshots_and_nothing_on_the_volume(s
 
 async def test_a_wrong_retention_deletes_nothing(saved: Stage) -> None:
     for number in range(1, 10):
-        metadata = {"name": f"s{number}", "namespace": KEY.namespace, "labels": {LABEL_SCHEDULED: str(number)}}
+        name = f"{KEY.name}-19700101-00000{number}"
+        metadata = {"name": name, "namespace": KEY.namespace, "labels": {LABEL_SCHEDULED: str(number)}}
         status = {"status": "available", "lsn": LSN, "backup": STORED}
         saved.kube.put({"kind": "Snapshot", "metadata": metadata, "spec": {"clusterName": KEY.name}, "status": status})
     change(saved, backup={**HOURLY, "snapshotRetention": 365, "verifySchedule": "0 25 * * *"})
