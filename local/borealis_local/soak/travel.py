@@ -1,4 +1,4 @@
-"""The cycles of a soak with time travel: Snapshots, clones and backtracks to random times, while faults strike.
+"""A soak with time travel: Snapshots, clones, restores and backtracks to random times, while faults strike.
 
 Each database that comes of them is compared with the ledgers' books as of its time. At the end nothing may hold log or
 images any more.
@@ -48,7 +48,9 @@ class TravelSoak(Soak):
         self._ledgers = dict[str, list[Attempt]]()  # by run
         self._jumps = list[Jump]()
         self._snapshots = dict[str, float]()  # a time at which the database was as each has it
-        local.patch({"backtrackWindow": 72})
+        self._store = folder / "store"
+        self._store.mkdir()
+        local.patch({"backtrackWindow": 72, "backup": {"url": self._store.as_uri()}})
         local.until(lambda: "earliestRestorableTime" in local.status()["volume"], "there is no window")
 
     def cycle(self) -> None:
@@ -56,12 +58,17 @@ class TravelSoak(Soak):
         self.report.cycles += 1
         number = self.report.cycles
         book, during = (self._folder / f"{name}-{number}.jsonl" for name in ("book", "backtrack"))
+        self._await_backup()
         with Load(self._local, book, self.report.seed + number) as load:
             self._strike(time.monotonic() + LOAD_S)
             load.ledger.await_commit(since=time.time())
         self._read(book)
         self._take_snapshot(f"cycle-{number}")
-        self._clone(f"clone-{number}")
+        if number % 2:
+            target, at = self._draw_target()
+            self._clone("clone", {**target} | ({} if "snapshot" in target else {"cluster": NAME}), at)
+        else:
+            self._restore(read_book(book)[1])
         ledger = self._local.start_ledger(during)
         try:
             self._backtrack(*self._draw_target(), faults=True)
@@ -137,18 +144,36 @@ class TravelSoak(Soak):
             self._count("undo" if "undo" in target else "backtrack", *target.values())
         return path.rpartition("/")[2]
 
-    def _clone(self, name: str) -> None:
-        """Make a clone while faults strike both clusters, check it, and delete it."""
-        (target, at), mode = self._draw_target(), self._dice.choice(("copy", "copyOnWrite"))
-        source = {**target, "mode": mode} | ({} if "snapshot" in target else {"cluster": NAME})
-        path, spec = clusters.cluster_path("default", name), {"source": source, "readers": 0, "databaseName": DATABASE}
+    def _await_backup(self) -> None:
+        now = time.time()
+        self._local.until(
+            lambda: any(each.backup and each.backup.latest > now for each in self._statuses.materializers()),
+            "the backup stays behind", seconds=IMAGE_S,
+        )  # fmt: skip
+
+    def _restore(self, book: list[Attempt]) -> None:
+        """Restore the moment of one of these commits from the backup."""
+        self._await_backup()
+        moment = datetime.fromtimestamp(self._dice.choice(book).end + INSTANT, UTC)
+        source = {"backup": {"url": self._store.as_uri(), "cluster": NAME}, "time": render_time(moment)}
+        self._clone("restore", source, moment.timestamp())
+
+    def _clone(self, kind: str, source: Mapping[str, object], at: float) -> None:
+        """Make a cluster from a source while faults strike both clusters, check it, and delete it."""
+        name, mode = f"{kind}-{self.report.cycles}", self._dice.choice(("copy", "copyOnWrite"))
+        path = clusters.cluster_path("default", name)
+        spec = {"source": {**source, "mode": mode}, "readers": 0, "databaseName": DATABASE}
         self._client.request("POST", clusters.cluster_path("default"), render_object("DBCluster", name, spec))
         time.sleep(self._dice.uniform(0.0, 2 * STRIKE_S))
         self._strike(time.monotonic() + STRIKE_S)
         self._compare(name, at, pages=True)
         if mode == "copy":
-            self._local.until(lambda: not self._local.status().get("clones"), f"{name} does not become independent")
-        self._count("clone", mode, *target.values())
+            uid = self._client.request("GET", path)["metadata"]["uid"]
+            self._local.until(
+                lambda: not self._local.status().get("clones") and not [*self._store.glob(f"*/*/loans/{uid}/*")],
+                f"{name} does not become independent",
+            )
+        self._count(kind, mode, str(source.get("time") or source["snapshot"]))
         self._client.request("DELETE", path)
         self._local.until(lambda: self._client.find(path) is None, f"{name} is not deleted")
 
