@@ -8,23 +8,26 @@ image's description. Expiry removes the description, and then reads the loans. S
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, TypeVar
 
 from crc32c import crc32c
 
 from borealis_engine.backup.contents import Contents
-from borealis_engine.backup.object_store import ObjectMissing, ObjectStore, StoreFailed
+from borealis_engine.backup.object_store import ObjectInfo, ObjectMissing, ObjectStore, StoreFailed
 from borealis_engine.client.errors import BlobUnavailable, ImageNotMade
 from borealis_engine.contract.volume import OriginBackup
 from borealis_engine.proto.backup import BackupImage, ObjectMalformed, parse_image, render_image
 from borealis_engine.proto.manifest import Piece
 
+T = TypeVar("T")
 LOANS: Final = "loans"  # a folder
 LAPSE_S: Final = 35 * 86400.0  # a loan that was not renewed for so long is that of a cluster that was deleted
 PART: Final = 8 << 20  # bytes of a blob that are read with one request
+DAMAGED_S: Final = 600.0  # for which a damaged object is not downloaded again, unless it changes
 MEND: Final = "put a good version of that object back, or restore a spec.source.time that does not need it"
 
 
@@ -34,8 +37,7 @@ async def borrow(contents: Contents, image: BackupImage, borrower: str) -> None:
     await contents.store.put(name, render_image(image))
     try:
         await contents.store.describe(contents.folder + image.object_name)
-    except ObjectMissing as error:
-        await contents.store.delete([name])
+    except ObjectMissing as error:  # the loan stays: another attempt may have written it in time, and rely on it
         raise ImageNotMade("the point has just expired: name a later spec.source.time") from error
 
 
@@ -61,6 +63,18 @@ async def _read_loan(store: ObjectStore, name: str) -> BackupImage:
         raise ObjectMalformed(f"{store.url}: {name}: {error}; replace it by its namesake in images/") from error
 
 
+async def _download(store: ObjectStore, found: ObjectInfo, file: IO[bytes]) -> str:
+    """Replace the content of a file by that of an object, and return its digest."""
+    digest = hashlib.sha256()
+    file.seek(0)
+    file.truncate()
+    for offset in range(0, found.size, PART):
+        data = await store.get_range(found.name, offset, min(PART, found.size - offset))
+        await asyncio.to_thread(digest.update, data)
+        await asyncio.to_thread(file.write, data)
+    return digest.hexdigest()
+
+
 class BorrowedBackup:
     """The blobs that a volume has borrowed from a backup. This is a `client.members.BlobStore`."""
 
@@ -68,38 +82,45 @@ class BorrowedBackup:
         self._origin, self._secret = origin, secret
         self._store: ObjectStore | None = None
         self._loans = dict[str, BackupImage]()  # by the names of their objects
-        self._places = dict[str, str]()  # the object of each blob
+        self._damaged_at = dict[ObjectInfo, float]()  # when a download had a wrong digest; monotonic clock
         self._looking = asyncio.Lock()
 
     async def has(self, blob: str) -> bool:
         """Return whether a blob was borrowed."""
-        async with self._looking, self._asking() as store:
-            if not self._loans:
-                await self._find_loans(store)
+        if not self._loans:
+            async with self._looking, self._asking() as store:
+                if not self._loans:
+                    await self._find_loans(store)
         if not self._loans:
             folder = f"{self._origin.cluster}/*/{LOANS}/{self._origin.borrower}"
-            raise BlobUnavailable(f"{store.url} has no {folder}: put it back, or restore spec.source again")
-        return blob in self._places
+            raise BlobUnavailable(f"{self._origin.url} has no {folder}: put it back, or restore spec.source again")
+        return any(blob in image.blobs for image in self._loans.values())
 
     async def read(self, piece: Piece) -> bytes:
         """Return the bytes of a piece, whose checksum was right."""
-        async with self._asking() as store:
-            data = await store.get_range(self._places[piece.blob], piece.offset, piece.size)
-        if crc32c(data) != piece.crc:
-            raise self._damaged(piece.blob)
-        return data
+
+        async def ask(place: str) -> bytes:
+            async with self._asking() as store:
+                data = await store.get_range(place, piece.offset, piece.size)
+            if crc32c(data) != piece.crc:
+                raise self._damaged(place)
+            return data
+
+        return await self._ask_places(piece.blob, ask)
 
     async def download(self, blob: str, file: IO[bytes]) -> None:
         """Write a whole blob into a file, and check its digest."""
-        place, digest = self._places[blob], hashlib.sha256()
-        async with self._asking() as store:
-            size = (await store.describe(place)).size
-            for offset in range(0, size, PART):
-                data = await store.get_range(place, offset, min(PART, size - offset))
-                await asyncio.to_thread(digest.update, data)
-                await asyncio.to_thread(file.write, data)
-        if digest.hexdigest() != blob:
-            raise self._damaged(blob)
+
+        async def ask(place: str) -> None:
+            async with self._asking() as store:
+                found = await store.describe(place)
+                if found in self._damaged_at and time.monotonic() - self._damaged_at[found] < DAMAGED_S:
+                    raise self._damaged(place)
+                if await _download(store, found, file) != blob:
+                    self._damaged_at[found] = time.monotonic()
+                    raise self._damaged(place)
+
+        await self._ask_places(blob, ask)
 
     async def renew(self) -> None:
         """Write the loans again, so that they do not lapse."""
@@ -116,17 +137,23 @@ class BorrowedBackup:
 
     async def _find_loans(self, store: ObjectStore) -> None:
         """Add the loans that are not known yet. Each attempt at the restoration may have left one."""
-        origin, loans, places = self._origin, dict[str, BackupImage](), dict[str, str]()
+        origin, loans = self._origin, dict[str, BackupImage]()
         for uid in [origin.uid] if origin.uid else await store.list_folders(origin.cluster):
-            folder = f"{origin.cluster}/{uid}/"
-            for name in {each.name for each in await store.list(f"{folder}{LOANS}/{origin.borrower}")} - {*self._loans}:
-                image = loans[name] = await _read_loan(store, name)
-                places |= {blob: folder + image.place(blob) for blob in image.blobs}
+            listed = await store.list(f"{origin.cluster}/{uid}/{LOANS}/{origin.borrower}")
+            loans |= {each.name: await _read_loan(store, each.name) for each in listed if each.name not in self._loans}
         self._loans |= loans
-        self._places |= places
 
-    def _damaged(self, blob: str) -> BlobUnavailable:
-        return BlobUnavailable(f"{self._origin.url}: {self._places[blob]} is damaged; {MEND}")
+    async def _ask_places(self, blob: str, ask: Callable[[str], Awaitable[T]]) -> T:
+        """Ask each object that has a blob until one is good. The loan of a failed attempt may name a bad one."""
+        loans = ((name.rpartition(f"/{LOANS}/")[0], image) for name, image in self._loans.items())
+        *others, last = sorted({f"{folder}/{image.place(blob)}" for folder, image in loans if blob in image.blobs})
+        for place in others:
+            with suppress(BlobUnavailable):
+                return await ask(place)
+        return await ask(last)
+
+    def _damaged(self, place: str) -> BlobUnavailable:
+        return BlobUnavailable(f"{self._origin.url}: {place} is damaged; {MEND}")
 
     @asynccontextmanager
     async def _asking(self) -> AsyncIterator[ObjectStore]:

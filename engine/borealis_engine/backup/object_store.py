@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import cache
 from itertools import chain
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -35,7 +36,7 @@ REMEDIES: Final = {  # by what a store's error says; the first one counts
     "401 Unauthorized|403 Forbidden": "correct the keys in the Secret of {field}.secret, or their rights",
 }
 ANSWER: Final = timedelta(seconds=30)  # for one request, and for all attempts at it
-THREADS: Final = ThreadPoolExecutor(16, "object-store")
+THREADS: Final = 16  # for each store
 LONGEST: Final = 300  # characters of a store's error
 TIMES: Final = re.compile(r",? (in|after|max_retries:|retry_timeout:) [\d.]+ ?([mnµ]?s|retries)?(?![\w.])")
 
@@ -84,30 +85,30 @@ class ObjectStore:
     async def put(self, name: str, data: bytes) -> None:
         """Write an object. One of the same name is replaced."""
         async with self._asking("write", name):
-            await _in_thread(obstore.put, self._store, name, data)
+            await self._in_thread(obstore.put, self._store, name, data)
             if self._folder is not None:
-                await _in_thread(_sync, self._folder, name)
+                await self._in_thread(_sync, self._folder, name)
 
     async def get(self, name: str) -> bytes:
         """Return an object. ObjectMissing if there is none."""
         async with self._asking("read", name):
-            return await _in_thread(lambda: bytes(obstore.get(self._store, name).bytes()))
+            return await self._in_thread(lambda: bytes(obstore.get(self._store, name).bytes()))
 
     async def describe(self, name: str) -> ObjectInfo:
         """Return the size of an object, and when it was written. ObjectMissing if there is none."""
         async with self._asking("read", name):
-            found = await _in_thread(lambda: obstore.head(self._store, name))
+            found = await self._in_thread(lambda: obstore.head(self._store, name))
         return ObjectInfo(name=name, size=found["size"], written_at=found["last_modified"].timestamp())
 
     async def get_range(self, name: str, offset: int, size: int) -> bytes:
         """Return a part of an object. ObjectMissing if there is none."""
         async with self._asking("read", name):
-            return await _in_thread(lambda: bytes(obstore.get_range(self._store, name, start=offset, length=size)))
+            return await self._in_thread(lambda: bytes(obstore.get_range(self._store, name, start=offset, length=size)))
 
     async def list(self, folder: str) -> Sequence[ObjectInfo]:
         """Return all objects in a folder and its folders, by name."""
         async with self._asking("list", folder):
-            found = await _in_thread(lambda: list(chain(*obstore.list(self._store, prefix=folder))))
+            found = await self._in_thread(lambda: list(chain(*obstore.list(self._store, prefix=folder))))
         infos = (
             ObjectInfo(name=each["path"], size=each["size"], written_at=each["last_modified"].timestamp())
             for each in found
@@ -117,13 +118,13 @@ class ObjectStore:
     async def list_folders(self, folder: str = "") -> Sequence[str]:
         """Return the names of the folders in a folder."""
         async with self._asking("list", folder):
-            listed = await _in_thread(lambda: obstore.list_with_delimiter(self._store, prefix=folder or None))
+            listed = await self._in_thread(lambda: obstore.list_with_delimiter(self._store, prefix=folder or None))
             return sorted(each.rstrip("/").rpartition("/")[2] for each in listed["common_prefixes"])
 
     async def delete(self, names: Sequence[str]) -> None:
         """Delete objects. Some may be gone already."""
         async with self._asking("delete", f"{len(names)} objects"):
-            await _in_thread(self._delete, names)
+            await self._in_thread(self._delete, names)
 
     def _delete(self, names: Sequence[str]) -> None:
         try:
@@ -132,6 +133,9 @@ class ObjectStore:
             for name in names:
                 with suppress(FileNotFoundError):
                     obstore.delete(self._store, name)
+
+    async def _in_thread(self, call: Callable[..., T], *arguments: object) -> T:
+        return await asyncio.get_running_loop().run_in_executor(_find_threads(self._field), call, *arguments)
 
     @asynccontextmanager
     async def _asking(self, verb: str, what: str) -> AsyncIterator[None]:
@@ -145,8 +149,10 @@ class ObjectStore:
             raise StoreFailed(f"{self.url}: cannot {verb} {what}: {_explain(error)}{remedy}") from error
 
 
-async def _in_thread(call: Callable[..., T], *arguments: object) -> T:
-    return await asyncio.get_running_loop().run_in_executor(THREADS, call, *arguments)
+@cache
+def _find_threads(field: str) -> ThreadPoolExecutor:
+    """Return the threads for one store. A source that hangs must not keep log from the cluster's own backup."""
+    return ThreadPoolExecutor(THREADS, field)
 
 
 def _read_settings(secret: Path | None) -> dict[str, str]:

@@ -1,15 +1,19 @@
 """What a backup keeps for restored clusters, and how they read it."""
 
+import asyncio
 import io
 from contextlib import suppress
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
-from borealis_engine.backup import object_store
+from borealis_engine.backup import loans
 from borealis_engine.backup.expiry import expire
 from borealis_engine.backup.loans import BorrowedBackup, borrow
+from borealis_engine.backup.object_store import ObjectStore
 from borealis_engine.client.errors import BlobUnavailable, ImageNotMade
 from borealis_engine.contract.volume import Epoch, Lsn, OriginBackup
 from borealis_engine.core.messages import EpochStart
@@ -77,7 +81,7 @@ async def test_a_damaged_loan_stops_expiry(lent: FakeBackup) -> None:
 async def race(folder: Path, step: int) -> tuple[bool, bool]:
     """Borrow before one request of an expiry. Return whether that was granted, and whether the blob is there."""
     backup, image = await make_backup(folder)
-    real, steps, granted = object_store._in_thread, count(), False
+    real, steps, granted = ObjectStore._in_thread, count(), False
 
     async def request(*arguments: Any) -> object:
         nonlocal granted
@@ -88,14 +92,14 @@ async def race(folder: Path, step: int) -> tuple[bool, bool]:
         return await real(*arguments)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(object_store, "_in_thread", request)
+        patch.setattr(ObjectStore, "_in_thread", request)
         there = await survives(backup)
     return granted, there
 
 
 async def test_a_loan_during_an_expiry_is_heeded_or_refused(tmp_path_factory: pytest.TempPathFactory) -> None:
     found = {await race(tmp_path_factory.mktemp("race"), step) for step in range(3, 11)}
-    assert found == {(True, True), (False, False)}
+    assert found == {(True, True), (False, True), (False, False)}, "never granted and gone; a refused loan stays"
 
 
 async def test_no_damaged_byte_is_handed_out(lent: FakeBackup) -> None:
@@ -116,3 +120,57 @@ async def test_a_loan_that_was_deleted_is_named_and_written_again(lent: FakeBack
         await open_loan(lent).has(OLD)
     await writer.renew()
     assert await open_loan(lent).has(OLD)
+
+
+async def test_an_attempt_that_comes_too_late_leaves_the_loan_of_another_one(lent: FakeBackup) -> None:
+    image = next(iter(lent.contents.images.values()))
+    assert await survives(lent)
+    with pytest.raises(ImageNotMade, match="just expired"):
+        await borrow(lent.contents, image, "new")
+    assert await survives(lent)
+
+
+@pytest.mark.parametrize("lost", ["copier", "later"])
+async def test_the_loan_of_a_failed_attempt_hides_no_good_object(lent: FakeBackup, lost: str) -> None:
+    image = replace(next(iter(lent.contents.images.values())), blobs={OLD: "later"})
+    await lent.contents.store.put(f"shop/uid/blobs/later/{OLD}", b"0")
+    await lent.contents.put_image(image)
+    await borrow(lent.contents, image, "new")
+    await lent.contents.store.put(f"shop/uid/blobs/{lost}/{OLD}", b"damaged")
+    loan = open_loan(lent)
+    assert await loan.has(OLD)
+    await loan.download(OLD, file := io.BytesIO())
+    await lent.contents.store.delete([f"shop/uid/blobs/{lost}/{OLD}"])
+    assert await loan.read(Piece(blob=OLD, offset=0, size=1, crc=crc32c(b"0"))) == file.getvalue() == b"0"
+
+
+@pytest.mark.parametrize("replaced", [True, False], ids=["replaced", "damaged on the way"])
+async def test_a_damaged_object_is_not_downloaded_again_and_again(
+    lent: FakeBackup, monkeypatch: pytest.MonkeyPatch, replaced: bool
+) -> None:
+    monkeypatch.setattr(ObjectStore, "get_range", AsyncMock(side_effect=[b"x", b"0"]))
+    loan = open_loan(lent)
+    assert await loan.has(OLD)
+    for _ in range(2):
+        with pytest.raises(BlobUnavailable, match="is damaged"):
+            await loan.download(OLD, io.BytesIO())
+    if replaced:
+        await lent.blob(0, age=0)
+    else:
+        monkeypatch.setattr(loans, "DAMAGED_S", 0.0)
+    await loan.download(OLD, io.BytesIO())
+
+
+async def test_a_renewal_that_hangs_holds_up_no_read(lent: FakeBackup, monkeypatch: pytest.MonkeyPatch) -> None:
+    loan, writing = open_loan(lent), asyncio.Barrier(2)
+
+    async def put(*_: object) -> None:
+        await writing.wait()
+        await writing.wait()
+
+    monkeypatch.setattr(ObjectStore, "put", put)
+    async with asyncio.timeout(8), asyncio.TaskGroup() as tasks:
+        tasks.create_task(loan.renew())
+        await writing.wait()
+        assert await loan.has(OLD)
+        await writing.wait()

@@ -75,6 +75,7 @@ async def test_a_store_that_does_not_answer_leaves_the_threads_to_others(
     try:
         async with asyncio.timeout(2):
             assert await asyncio.to_thread(threading.active_count) > 1
+            assert not await ObjectStore(store.url, None, field="spec.source.backup").list("")
     finally:
         answered.set()
         await asyncio.gather(*asked)
