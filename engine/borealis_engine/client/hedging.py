@@ -38,8 +38,13 @@ async def ask_in_turn(
     members: Iterable[Member],
     ask: Callable[[Member, Hearing], Awaitable[T]],
     failed: Callable[[Member, NetError], None],
+    *,
+    briefly: bool = False,
 ) -> T | None:
-    """Return the first answer, or None if every node failed. `failed` learns of each NetError, and of silence."""
+    """Return the first answer, or None if every node failed. `failed` learns of each NetError, and of silence.
+
+    Silent nodes are waited for once no other one is left, unless they are asked `briefly`.
+    """
     left, asked = iter(members), dict[asyncio.Future[T], Hearing]()
     more = True
     try:
@@ -50,7 +55,7 @@ async def ask_in_turn(
                 else:
                     hearing = Hearing(member)
                     asked[asyncio.ensure_future(ask(member, hearing))] = hearing
-            if not asked:
+            if not asked or (briefly and not more):
                 return None
             patience = SILENCE_S - min(hearing.silent_s for hearing in asked.values()) if more else None
             done, _ = await asyncio.wait(asked, timeout=patience, return_when=asyncio.FIRST_COMPLETED)

@@ -44,6 +44,7 @@ PATIENCE_S: Final = 10.0  # how long a blob is looked for before it counts as un
 HOLD_S: Final = 2.0  # between two messages that an image is in use; it stays for ATTACH_S of core.retention
 STORED_S: Final = 3.0  # for which no node is asked for a blob that only the backup had
 PAUSE_S: Final = 0.3  # between two rounds over all nodes
+BACKUP: Final = "the backup"  # its name among those of the nodes
 
 
 class ImageClient:
@@ -54,7 +55,7 @@ class ImageClient:
         self._volume, self._zone = volume, zone
         self._origin: ImageClient | None = ImageClient(volume.origins[0], zone=zone) if volume.origins else None
         self._borrowed: set[str] = set()  # blobs that the origin gave last time, which is then asked first
-        self._stored: dict[str, float] = {}  # when no node had a blob that the backup gave; monotonic clock
+        self._stored: dict[str, float] = {}  # when no node gave a blob that the backup may have; monotonic clock
         self._connections = Connections(volume)
         self._batches = Batches(self._read_batch)
         self._slots = asyncio.Semaphore(READS)
@@ -97,7 +98,7 @@ class ImageClient:
             return {piece: data for piece, data in zip(pieces, parts, strict=True) if crc32c(data) == piece.crc}
 
         async with self._slots:
-            return await self._ask_round(request.blob, ask, {}) or {}
+            return await self._ask_round(request.blob, ask, {}, briefly=self._volume.backup is not None) or {}
 
     async def read_blob(self, name: str) -> bytes:
         """Return a whole blob, whose digest was right. BlobUnavailable if no node gives it in time."""
@@ -192,43 +193,51 @@ class ImageClient:
     async def _ask(self, blob: str, ask: Ask[T], ask_store: AskStore[T]) -> T:
         """Return the first good answer. Ask all nodes and the backup, and again for PATIENCE_S if one may have it."""
         until = 0.0
+        if self._volume.backup is not None:
+            if (answer := await self._ask_briefly(blob, ask)) is not None:
+                return answer
+            until = time.monotonic() + PATIENCE_S
         while True:
             errors: dict[str, Exception] = {}
-            stored = self._volume.backup is not None and self._is_stored(blob)
+            # Without a slot: a store that hangs holds up no read from the nodes
+            if (answer := await self._ask_backup(blob, ask_store, errors)) is not None:
+                return answer
+            self._stored.pop(blob, None)
             async with self._slots:
                 until = until or time.monotonic() + PATIENCE_S
-                answer = None if stored else await self._ask_round(blob, ask, errors)
-            if answer is None:  # without a slot: a store that hangs holds up no read from the nodes
-                answer = await self._ask_backup(blob, ask_store, errors)
-            if answer is not None:
-                return answer
-            if stored and time.monotonic() <= until:
-                continue
-            absent = not stored and all(map(_is_absence, errors.values()))
+                if (answer := await self._ask_round(blob, ask, errors)) is not None:
+                    return answer
+            absent = all(map(_is_absence, errors.values()))
             if absent or time.monotonic() > until:
-                reasons = "; ".join(f"{name}: {error}" for name, error in errors.items())
                 kind = BlobAbsent if absent else BlobUnavailable
-                raise kind(f"no storage node gives blob {blob}: {reasons or 'there is none'}")
+                raise kind(f"no storage node gives blob {blob}: {_describe_errors(errors)}")
             await asyncio.sleep(PAUSE_S)
 
-    async def _ask_backup(self, blob: str, ask: AskStore[T], errors: dict[str, Exception]) -> T | None:
-        """Ask the backup, if the volume reads one. Its failure takes the place of the nodes that lack the blob."""
-        try:
-            if (backup := self._volume.backup) is None or not await backup.has(blob):
+    async def _ask_briefly(self, blob: str, ask: Ask[T]) -> T | None:
+        """Ask the nodes before the backup, unless they have just lacked the blob."""
+        async with self._slots:
+            if self._is_stored(blob):
                 return None
-            answer = await ask(backup)
-        except BlobUnavailable as error:
-            self._stored.pop(blob, None)
-            for name in [name for name, each in errors.items() if _is_absence(each)]:
-                del errors[name]
-            errors["the backup"] = error
-            return None
-        if errors:  # the nodes were asked
-            self._stored[blob] = time.monotonic()
-        return answer
+            if (answer := await self._ask_round(blob, ask, {}, briefly=True)) is None:
+                self._stored[blob] = time.monotonic()
+            return answer
 
-    async def _ask_round(self, blob: str, ask: Ask[T], errors: dict[str, Exception]) -> T | None:
-        """Ask each node of this volume and of its origins once. `errors` gets the failures by the nodes' names."""
+    async def _ask_backup(self, blob: str, ask: AskStore[T], errors: dict[str, Exception]) -> T | None:
+        """Ask the backup, if the volume has borrowed the blob from one. `errors` gets its failure."""
+        try:
+            if (backup := self._volume.backup) is not None and await backup.has(blob):
+                return await ask(backup)
+        except BlobUnavailable as error:
+            errors[BACKUP] = error
+        return None
+
+    async def _ask_round(
+        self, blob: str, ask: Ask[T], errors: dict[str, Exception], *, briefly: bool = False
+    ) -> T | None:
+        """Ask each node of this volume and of its origins once. `errors` gets the failures by the nodes' names.
+
+        `briefly` leaves out the nodes that failed lately, and gives up those that are silent.
+        """
 
         def failed(member: Member, error: NetError) -> None:
             errors[member.name] = error
@@ -236,14 +245,15 @@ class ImageClient:
                 self._connections.note_failure(member)
 
         async def here() -> T | None:
-            return await ask_in_turn(self._sources(blob), partial(ask, self), failed)
+            nodes = (node for node in self._sources(blob) if not (briefly and self._connections.failed_lately(node)))
+            return await ask_in_turn(nodes, partial(ask, self), failed, briefly=briefly)
 
         if self._origin is None or not self._volume.origins:
             return await here()
         borrowed = blob in self._borrowed
         if not borrowed and (answer := await here()) is not None:
             return answer
-        if (answer := await self._origin._ask_round(blob, ask, errors)) is not None:
+        if (answer := await self._origin._ask_round(blob, ask, errors, briefly=briefly)) is not None:
             self._borrowed.add(blob)
             return answer
         self._borrowed.discard(blob)
@@ -331,6 +341,12 @@ def order_sources(blob: str, config: VolumeConfig, *, zone: str) -> list[Member]
     order = sorted(names[turn:] + names[:turn], key=lambda name: name != zone)
     near: Sequence[Member] = [member for name in order for member in ranked[name][:2]]
     return [*near, *(member for name in order for member in ranked[name][2:])]
+
+
+def _describe_errors(errors: Mapping[str, Exception]) -> str:
+    """Return why nobody gave a blob. A failure of the backup takes the place of the nodes that lack it."""
+    reasons = (f"{name}: {error}" for name, error in errors.items() if not (BACKUP in errors and _is_absence(error)))
+    return "; ".join(reasons) or "there is none"
 
 
 def _is_absence(error: Exception) -> bool:
