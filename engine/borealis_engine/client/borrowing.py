@@ -6,14 +6,14 @@ Neither decides anything. The operator ends the loan once the clone's own storag
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.client.connections import Connections
-from borealis_engine.client.errors import ImageNotMade, VolumeError
+from borealis_engine.client.errors import BlobAbsent, ImageNotMade, VolumeError
 from borealis_engine.client.images import ImageClient, gather_lists
 from borealis_engine.client.members import BlobStore, Members
 from borealis_engine.client.page_requests import has_blob, put_blob
@@ -30,6 +30,9 @@ LOAN_S: Final = 120.0  # seconds for the operator to have the origin keep an ima
 LOOK_S: Final = 0.05
 RENEW_S: Final = 3600.0  # seconds between two renewals of a loan in a backup
 AGAIN_S: Final = 5.0  # seconds between two rounds over the borrowed blobs
+RETRY_S: Final = 60.0  # seconds until a step that has failed is repeated; a round may take hours
+LOAN: Final = "loan"  # the step that renews or ends it; one that copies a blob has the blob's name
+LISTING: Final = "listing"  # the step that finds the borrowed blobs
 
 
 async def await_loan(members: Members, image: str) -> None:
@@ -59,10 +62,21 @@ class Borrower:
         """Blobs pass the folder `spool`. `on_change` is called when `trouble` changes."""
         self.trouble = ""  # why the origin's pages cannot be copied or kept; empty if they can
         self._members, self._images, self._spool, self._on_change = members, images, spool, on_change
-        self._failure = ""  # the first one of this round
+        self._failures = dict[str, str]()  # by step, the oldest first, until the step succeeds or is not needed
         self._renewal = 0.0  # when the next one is due; monotonic clock
 
     async def run(self) -> None:
+        """Work whenever the volume borrows, until cancelled.
+
+        An origin comes back with an old ConfigMap, or after a loss of the status. Storage nodes repair no borrowed blob
+        then, so the volume needs this work to become independent again.
+        """
+        while True:
+            if self._members.config.borrows:
+                await self._work_until_independent()
+            await asyncio.sleep(AGAIN_S)
+
+    async def _work_until_independent(self) -> None:
         """Bring borrowed blobs to their places. Renew a loan in a backup meanwhile, and end it afterwards."""
         members = self._members
         backup = members.backup if members.config.origin_backup else None
@@ -72,41 +86,60 @@ class Borrower:
                     await self._work(connections, backup)
                     await asyncio.sleep(AGAIN_S)
             if backup is not None:
-                with self._noting():  # after a failure the loan lapses
+                with self._noting(LOAN):  # after a failure the loan lapses
                     await backup.release()
         finally:
-            self._report("")
+            self._keep_failures(())
 
     async def _work(self, connections: Connections, backup: BlobStore | None) -> None:
         """Do one round. A blob that is damaged holds up no other."""
-        self._failure, blobs = "", {}
+        blobs = {}
         await self._renew(backup)
-        with self._noting():
+        with self._noting(LISTING):
             blobs = {} if self._members.config.copy_on_write else await _find_borrowed(self._images)
-        for blob, size in blobs.items():
+        self._keep_failures({LOAN, LISTING, *blobs})
+        for blob in self._with_retries(blobs):
             await self._renew(backup)
-            with self._noting():
+            with self._noting(blob):
                 began = time.monotonic()
-                await _copy(connections, self._images, blob, size, self._spool)
+                await _copy(connections, self._images, blob, blobs[blob], self._spool)
                 await asyncio.sleep(time.monotonic() - began)  # clients come first
-        self._report(self._failure)
+
+    def _with_retries(self, blobs: Collection[str]) -> Iterator[str]:
+        """Yield each blob. Every RETRY_S, yield those that have failed, until one fails again."""
+        due = time.monotonic() + RETRY_S
+        for blob in blobs:
+            yield blob
+            if time.monotonic() >= due:
+                for failed in [step for step in self._failures if step in blobs]:
+                    yield failed
+                    if failed in self._failures:
+                        break
+                due = time.monotonic() + RETRY_S
 
     async def _renew(self, backup: BlobStore | None) -> None:
         if backup is not None and time.monotonic() >= self._renewal:
-            with self._noting():
+            with self._noting(LOAN):
                 await backup.renew()
-                self._renewal = time.monotonic() + RENEW_S
+            self._renewal = time.monotonic() + (RETRY_S if LOAN in self._failures else RENEW_S)
 
     @contextmanager
-    def _noting(self) -> Iterator[None]:
+    def _noting(self, step: str) -> Iterator[None]:
         try:
             yield
         except (VolumeError, ManifestMalformed, OSError) as error:
             log.warning("the source's pages cannot be copied or kept now: %s", error)
-            self._failure = self._failure or f"spec.source: {error}"
-            self._report(self._failure)
+            self._failures[step] = f"spec.source: {error}"
+        else:
+            self._failures.pop(step, None)
+        self._report()
 
-    def _report(self, trouble: str) -> None:
+    def _keep_failures(self, steps: Collection[str]) -> None:
+        self._failures = {step: failure for step, failure in self._failures.items() if step in steps}
+        self._report()
+
+    def _report(self) -> None:
+        trouble = next(iter(self._failures.values()), "")
         if trouble != self.trouble:
             self.trouble = trouble
             self._on_change()
@@ -116,8 +149,9 @@ async def _find_borrowed(images: ImageClient) -> dict[str, int]:
     """Return the size of each blob that any image has borrowed."""
     lists, found = await images.list_images(), dict[str, int]()
     for name in {image.manifest for each in lists.values() for image in each.images if image.complete}:
-        manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))
-        found |= {blob: manifest.blobs[blob] for blob in manifest.loan.blobs}
+        with suppress(BlobAbsent):  # the image was dropped since the listing
+            manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))
+            found |= {blob: manifest.blobs[blob] for blob in manifest.loan.blobs}
     return found
 
 
