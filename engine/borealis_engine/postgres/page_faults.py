@@ -16,7 +16,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
-from borealis_engine.postgres.image_reader import Read, Stretch
+from borealis_engine.postgres.image_reader import Read, Stretch, each_in_parallel
 from borealis_engine.postgres.missing_pages import ANSWER, QUESTION, MissingPages
 from borealis_engine.postgres.page_reader import PageReader, Wanted
 from borealis_engine.proto.manifest import ManifestMalformed
@@ -126,13 +126,12 @@ class PageFaults:
 
     async def fetch_all(self) -> None:
         """Fetch all pages as fast as possible. Who needs one that cannot be had meets the error."""
-        extents = self.extents
 
-        async def work() -> None:
-            for path, extent in extents:
-                await self._try(path, extent * EXTENT_PAGES, EXTENT_PAGES)
+        async def fetch(extent: tuple[str, int]) -> None:
+            path, number = extent
+            await self._try(path, number * EXTENT_PAGES, EXTENT_PAGES)
 
-        await asyncio.gather(*(work() for _ in range(AT_ONCE)))
+        await each_in_parallel(self.extents, fetch, AT_ONCE)
 
     async def fetch_hot(self, hot: Iterable[tuple[str, int, int]]) -> None:
         """Fetch pages that are probably wanted soon, and rest for as long as that takes.

@@ -10,11 +10,12 @@ import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
+from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.postgres import page_faults
+from borealis_engine.postgres import page_faults, restoration
 from borealis_engine.postgres.capture import Capture
 from borealis_engine.postgres.disk_room import DiskRoom
 from borealis_engine.postgres.image_reader import Read
@@ -186,6 +187,35 @@ async def test_announced_pages_do_not_fill_a_small_disk(
         faults._expect("base/5/0", 0, 1)
         await asyncio.sleep(0)
     assert fetch.await_count == fetches
+
+
+async def test_a_failure_does_not_end_the_fetching_of_all_pages(tmp_path: Path) -> None:
+    missing, tree, stored = await lay_out(tmp_path)
+    failures = [BlobUnavailable("away")]
+
+    async def read(piece: Piece) -> bytes:
+        if failures:
+            raise failures.pop()
+        return await stored(piece)
+
+    faults = PageFaults(missing, tree, read)
+    await faults.fetch_all()
+    assert sum(bool(faults.missing(*extent)) for extent in faults.extents) == 1
+
+
+@pytest.mark.parametrize(
+    ("brief_s", "evicts", "fetches"), [(0, False, True), (60, False, False), (0, True, False)],
+    ids=["long replay", "brief replay", "small disk"],
+)  # fmt: skip
+async def test_all_pages_are_fetched_beside_a_long_replay_until_it_ends(
+    monkeypatch: pytest.MonkeyPatch, brief_s: float, evicts: bool, fetches: bool
+) -> None:
+    monkeypatch.setattr(restoration, "BRIEF_S", brief_s)
+    attached, fetching = Mock(faults=None), asyncio.Future[None]()
+    async with restoration._fetching_all(attached):
+        for attached.faults in [None] * 5 + [Mock(evicts=evicts, fetch_all=lambda: fetching)] * 5:
+            await asyncio.sleep(0)  # one turn of the loop; PostgreSQL starts after some
+    assert fetching.cancelled() == fetches
 
 
 async def keep_evicting(faults: PageFaults, evicted: list[int]) -> None:
