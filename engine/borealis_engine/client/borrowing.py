@@ -19,13 +19,14 @@ from borealis_engine.client.members import BlobStore, Members
 from borealis_engine.client.page_requests import has_blob, put_blob
 from borealis_engine.client.publication import read_file
 from borealis_engine.contract.volume import LentImage
-from borealis_engine.core.messages import ListImages
+from borealis_engine.core.messages import ListImages, Reason
 from borealis_engine.core.placement import places
 from borealis_engine.core.quorum import elects, sixes
 from borealis_engine.proto.manifest import ManifestMalformed, parse_manifest
-from borealis_engine.transport.errors import NetError
+from borealis_engine.transport.errors import NetError, RequestRefused
 
 log = logging.getLogger(__name__)
+TOO_SMALL: Final = "the storage nodes have no room for the source's pages: raise spec.storage.size, and it goes on"
 LOAN_S: Final = 120.0  # seconds for the operator to have the origin keep an image
 LOOK_S: Final = 0.05
 RENEW_S: Final = 3600.0  # seconds between two renewals of a loan in a backup
@@ -104,6 +105,8 @@ class Borrower:
                 began = time.monotonic()
                 await _copy(connections, self._images, blob, blobs[blob], self._spool)
                 await asyncio.sleep(time.monotonic() - began)  # clients come first
+            if blob in self._failures:
+                await asyncio.sleep(AGAIN_S)  # the next one may be downloaded in vain, too
 
     def _with_retries(self, blobs: Collection[str]) -> Iterator[str]:
         """Yield each blob. Every RETRY_S, yield those that have failed, until one fails again."""
@@ -156,7 +159,8 @@ async def _find_borrowed(images: ImageClient) -> dict[str, int]:
 
 
 async def _copy(connections: Connections, images: ImageClient, blob: str, size: int, spool: Path) -> None:
-    """Bring a blob to those of its places that lack it. One that is away or full gets it in a later round."""
+    """Bring a blob to its places that lack it. One that is away gets it later. VolumeError if one is full."""
+    full = False
     with ExitStack() as stack:
         file = None
         for member in places(blob, connections.config):
@@ -164,9 +168,16 @@ async def _copy(connections: Connections, images: ImageClient, blob: str, size: 
                 continue
             try:
                 async with connections.conversation(member) as conversation:
-                    if not await has_blob(conversation, blob):
-                        file = file or stack.enter_context(await images.download(blob, spool))
-                        await put_blob(conversation, blob, size, partial(read_file, file))
+                    if await has_blob(conversation, blob):
+                        continue
+                file = file or stack.enter_context(await images.download(blob, spool))  # it may take minutes
+                async with connections.conversation(member) as conversation:
+                    await put_blob(conversation, blob, size, partial(read_file, file))
             except NetError as error:
-                connections.note_failure(member)
                 log.warning("%s does not take the source's pages now: %s", member.name, error)
+                if isinstance(error, RequestRefused) and error.refused.reason is Reason.FULL:
+                    full = True
+                else:
+                    connections.note_failure(member)
+    if full:
+        raise VolumeError(TOO_SMALL)

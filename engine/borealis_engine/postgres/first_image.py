@@ -18,6 +18,7 @@ from contextlib import aclosing
 from dataclasses import replace
 from typing import Final
 
+from borealis_engine.client.borrowing import TOO_SMALL
 from borealis_engine.client.errors import ImageNotMade
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.members import Members
@@ -31,7 +32,6 @@ from borealis_engine.proto.image import Image, ImageDescription
 from borealis_engine.proto.manifest import Loan, parse_manifest, render_manifest
 
 log = logging.getLogger(__name__)
-TOO_SMALL: Final = "the storage nodes have no room for the source's pages: raise spec.storage.size, and it goes on"
 APART: Final = 1 << 24  # segments of log, of which each attempt skips a random number
 
 

@@ -236,6 +236,7 @@ async def _replay(attached: Attached, end: Lsn, tell: Tell, connection: Session)
             raise ServerDied(
                 f"replay stands at {format_lsn(reached)}: the source has given log up to {format_lsn(feed.whole)},"
                 f" and the disk has {DiskRoom.of(attached.data).free >> 20} MiB left"
+                + ("; replay may wait for pages of the source" if attached.faults and attached.faults.left else "")
             )
         left = ((end - reached) // STEP + 1) * STEP
         tell(f"replaying the log: less than {left // MIB} MiB are left")

@@ -337,7 +337,10 @@ async def test_a_restored_cluster_serves_from_the_store_until_it_has_copied_the_
             with pytest.raises(psycopg.errors.IoError):
                 await ask(writer, NEW, SUM)
             await writer.until(lambda status: f"{large.name} is damaged; put a good version" in status.fetch_error)
+            await asyncio.gather(*(nodes.hold(number, 1 << 20) for number in (0, 3)))  # one zone
             large.write_bytes(good)  # noqa: ASYNC240
+            await writer.until(lambda status: "raise spec.storage.size" in status.fetch_error)
+            await asyncio.gather(*(nodes.hold(number, 1 << 30) for number in (0, 3)))
             while (await count_bytes(nodes))[1]:  # noqa: ASYNC110
                 await asyncio.sleep(0.2)
             assert [*store.glob("*/*/loans/*/*")]
