@@ -92,7 +92,7 @@ def plan_retention(
         named += [_Demand(images=(each,), met=True) for each in candidates if each.name and each.name == previous]
     demands = [latest, *pinned, *named]
     lowest = min(demands, key=lambda demand: demand.floor)
-    kept = _choose_kept(candidates, demands, lowest.floor)
+    kept = _choose_kept(candidates, demands)
     return Retention(
         revision=config.revision,
         floor=max(before.floor, lowest.floor),
@@ -105,10 +105,12 @@ def plan_retention(
     )
 
 
-def _choose_kept(candidates: Sequence[_Candidate], demands: Sequence[_Demand], floor: Lsn) -> list[_Candidate]:
+def _choose_kept(candidates: Sequence[_Candidate], demands: Sequence[_Demand]) -> list[_Candidate]:
     names = {image.name for demand in demands for image in demand.images}
-    # Log after a backtrack is of no use without the image that it begins with
-    names |= {image.name for image in candidates if image.begins_branch and image.log_start >= floor}
+    # Log after a backtrack is of no use without the image that it begins with. The floor would be too coarse here:
+    # many backtracks fit into its segment
+    oldest = min(demand.images[-1].redo if demand.met else NOWHERE for demand in demands)
+    names |= {image.name for image in candidates if image.begins_branch and image.redo >= oldest}
     return [image for image in candidates if image.name and image.name in names]
 
 

@@ -262,6 +262,10 @@ def test_the_image_of_a_backtrack_stays_as_long_as_its_log(pinned: int, kept: tu
     assert plan_retention(lists, config, BACKTRACKED, before=Retention(), segment_size=SEGMENT, now=0).images == kept
 
 
+def test_the_image_of_a_backtrack_goes_although_its_segment_stays() -> None:
+    assert plan(everywhere(image(3020, epoch=6), image(3090, epoch=7)), history=BACKTRACKED).images == ("3090",)
+
+
 def test_a_backtrack_replaces_older_images_once_another_epoch_follows_it() -> None:
     points = ((Epoch(5), Lsn(3000)), (Epoch(6), Lsn(3020)))
     assert [leads_to_end(BACKTRACKED[:-1], *point) for point in points] == [True, False]
