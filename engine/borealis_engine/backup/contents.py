@@ -115,6 +115,7 @@ class Contents:
                 return parse_image(await self.store.get(self.folder + name))
 
         found = {**self.images, **dict(zip(new, await asyncio.gather(*map(get, new)), strict=True))}
+        images.sort(key=lambda name: (found[name].log_start, found[name].end))  # a name has only the segment
         self.images = {name: found[name] for name in images}
         self._find_earliest()
         # Some may have been written since the listing, and others are gone

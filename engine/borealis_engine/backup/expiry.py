@@ -30,7 +30,7 @@ async def expire(contents: Contents, *, days: int) -> None:
         await contents.read()
         images, blobs = await _list_times(contents, IMAGES), await _list_times(contents, BLOBS)
         now = max((*images.values(), *blobs.values()), default=0.0)
-        old = [name for name, at in images.items() if at <= now - days * DAY_S][:-1]
+        old = [name for name in contents.images if name in images and images[name] <= now - days * DAY_S][:-1]
         held = await _find_held(contents, blobs.keys())
         spared = {image.object_name for image, _ in held}
         expired = [await contents.forget_image(name) for name in old if name not in spared]

@@ -68,3 +68,19 @@ async def test_two_makers_of_one_image_keep_the_blobs_of_each_other(tmp_path: Pa
     again = Contents(other.store, "shop/uid/")
     await again.read()
     assert all(each.places <= blobs for each in again.images.values())
+
+
+async def test_images_of_one_segment_are_ordered_by_their_position(tmp_path: Path) -> None:
+    """A backtrack makes such images. The names of their objects differ in their digests alone."""
+    backup = FakeBackup(tmp_path)
+    await backup.contents.put_history((EpochStart(epoch=Epoch(1), start=Lsn(0)),))
+    await backup.image(0, age=9)
+    [first] = backup.contents.images.values()
+    for name, end in (("f" * 64, 10), ("a" * 64, 20)):
+        await backup.contents.put_image(image := replace(first, name=name, end=Lsn(end)))
+        backup.set_age(image.object_name, 8)
+    await backup.contents.read()
+    assert [each.image.end for each in backup.contents.find_restorable()] == [0, 10, 20]
+    await backup.blob(7, age=0)
+    await expire(backup.contents, days=7)
+    assert [each.end for each in backup.contents.images.values()] == [20]
