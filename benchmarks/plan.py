@@ -47,7 +47,7 @@ from benchmarks.tpcb import BOREALIS, Say, Target
 FIRST_PORT: Final = 25390  # below the range of ports that systems use for outgoing connections
 PARTS: Final = (
     "tpcb", "copy", "gray", "repair", "stages", "cluster", "sustained", "lag", "pages", "attach", "reading",
-    "hydrated", "backup", "travel", "rpo", "history", "capture", "footprint",
+    "hydrated", "backup", "travel", "clones", "rpo", "history", "capture", "footprint",
 )  # fmt: skip
 ROOMY: Final[Mapping[str, object]] = {"size": "50Gi"}
 _AGAINST_STOCK: Final = frozenset(("tpcb", "copy"))
@@ -129,7 +129,8 @@ class Plan:
         others: Mapping[str, Callable[[], Mapping[str, str | float]]] = {
             "cluster": self._cluster, "sustained": self._sustained, "lag": self._lag, "pages": self._pages,
             "attach": self._attach, "reading": self._reading, "hydrated": self._hydrated, "backup": self._backup,
-            "travel": self._travel, "rpo": self._rpo, "history": self._history, "capture": self._capture,
+            "travel": self._travel, "clones": self._clones,
+            "rpo": self._rpo, "history": self._history, "capture": self._capture,
             "footprint": lambda: footprint.measure(self.scratch / "footprint"),
         }  # fmt: skip
         for part, measure in others.items():
@@ -295,12 +296,15 @@ class Plan:
                 ours = settings.ask(cluster.database)
                 travel.load(bench, cluster, gigabytes=gigabytes)
                 found |= travel.measure(bench, cluster, gigabytes=gigabytes, rounds=rounds, say=self.say)
-                if gigabytes == min(self.size.travel_gb):
-                    self.say(f"{self.size.clones} clones at once")
-                    found |= travel.measure_many(cluster, self.size.clones)
             with self._stock("fsync", ours, checkpoints={}) as stock:
                 found |= travel.measure_native(bench, stock, gigabytes=gigabytes, rounds=rounds)
         return found
+
+    def _clones(self) -> dict[str, float]:
+        self.say(f"{self.size.clones} clones at once")
+        with self._running("clones", readers=0, parameters={}) as cluster:
+            travel.load(PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch), cluster, gigabytes=0.1)
+            return travel.measure_many(cluster, self.size.clones)
 
     def _history(self) -> dict[str, float]:
         size, bench = self.size, PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch)

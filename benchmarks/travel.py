@@ -74,6 +74,10 @@ def measure_many(cluster: Cluster, count: int) -> dict[str, float]:
     wanted, began = _ask(cluster), time.monotonic()
     source = {"cluster": cluster.name, "mode": "copyOnWrite"}
     clones = [cluster.beside(f"clone-{number}", {"source": source, **SPEC}) for number in range(count)]
+    cluster.until(
+        lambda: all(clone.status().get("status") == "available" for clone in clones),
+        "the clones do not begin", seconds=count * WAIT_S / 4, pause=count * ASK_S,
+    )  # fmt: skip
     took = max(_await_clone(clone, wanted) for clone in clones) - began
     for clone in clones:
         clone.delete()
