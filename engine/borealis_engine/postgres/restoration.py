@@ -2,7 +2,7 @@
 
 A PostgreSQL of its own replays from the newest image before the point, is promoted and shut down. Where the origin's
 blobs stay readable, it fetches only the pages that replay touches, and the new image names the old blobs for the rest.
-So the time depends on the log since that image, and not on the size of the database. The origin is not changed.
+So the time depends on the log since that image, and not on the size of the database.
 """
 
 import asyncio
@@ -182,7 +182,7 @@ async def _lay_out(attached: Attached, scratch: Path, *, shares_blobs: bool) -> 
 
 @asynccontextmanager
 async def _fetching_all(attached: Attached) -> AsyncIterator[None]:
-    """Fetch all pages during a block that takes long. So a long replay is no slower than after a whole copy."""
+    """Fetch all pages during a block that takes long. So a long replay does not ask for each page alone."""
 
     async def fetch() -> None:
         await asyncio.sleep(BRIEF_S)
