@@ -3,8 +3,8 @@
 import asyncio
 import hashlib
 import shutil
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, cast
 
@@ -70,17 +70,26 @@ def backup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeBackup:
 
 
 @asynccontextmanager
-async def copying(backup: FakeBackup, images: Images) -> AsyncIterator[None]:
+async def copying(backup: FakeBackup, images: Images) -> AsyncIterator[Callable[[], Awaitable[None]]]:
+    """Run a copier. Yield a function that waits until it rests between two rounds."""
+    done = asyncio.Event()
+
+    async def rests() -> None:
+        done.clear()
+        async with asyncio.timeout(DEADLINE_S):
+            await done.wait()
+
     async def describe(contents: Contents, image: StartingImage) -> None:
         await backup.begin()
 
     copier = ImageCopier(backup.contents, cast(Any, images), cast(Any, None), days=7, describe=describe)
-    task = asyncio.create_task(copier.run(lambda: HISTORY, lambda: None))
+    task = asyncio.create_task(copier.run(lambda: HISTORY, done.set))
     try:
-        yield
+        yield rests
     finally:
         task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
+        with suppress(asyncio.CancelledError):
+            await task
 
 
 async def until(condition: Callable[[], bool]) -> None:
@@ -104,8 +113,9 @@ async def copied(backup: FakeBackup, images: Images) -> None:
 async def test_a_blob_that_somebody_has_deleted_is_copied_again(backup: FakeBackup) -> None:
     images = Images()
     images.make(1)
-    async with copying(backup, images):
+    async with copying(backup, images) as rests:
         await copied(backup, images)
+        await rests()
         [blob] = backup.folder.rglob(digest(OLD))
         blob.unlink()
         images.make(2)
@@ -115,10 +125,12 @@ async def test_a_blob_that_somebody_has_deleted_is_copied_again(backup: FakeBack
 async def test_a_backup_that_somebody_has_deleted_begins_anew(backup: FakeBackup) -> None:
     images = Images()
     images.make(1)
-    async with copying(backup, images):
+    async with copying(backup, images) as rests:
         await copied(backup, images)
+        await rests()  # a round that sees half of the deletion copies the image again at once
         shutil.rmtree(backup.folder / "shop")
-        await until(lambda: not backup.contents.images)
+        await rests()
+        assert not backup.contents.images
         assert not backup.contents.earliest
         images.make(2)
         await copied(backup, images)

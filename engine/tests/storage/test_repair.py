@@ -224,16 +224,29 @@ async def test_a_failed_sync_is_never_over_by_itself(
                 monkeypatch.setattr(JournalFile, "fileno", lambda self: pipe[0])
             with node.shell.lock:  # the library hears of it when that is left
                 pass
-            await driver.append(b"after")
-            await until(lambda: not node.fit)
+            flushed = await append_until_unfit(driver, node)
+            assert way == "library" or flushed == elected.end + 6
             monkeypatch.undo()
             assert ("Input/output error" if way == "python" else "Illegal seek") in node.status().message
             await driver.append(b"goes on")
-            assert (node.state, node.status().flush_lsn) == (StorageState.FAILED, elected.end + 6)
+            assert (node.state, node.status().flush_lsn) == (StorageState.FAILED, flushed)
             assert not node._worth_another_start()
         await nodes.start(4, format_disk=False)  # somebody judged the disk to be good
         end = await driver.append(b".")
         await nodes.reaches(4, flush=end)
+
+
+async def append_until_unfit(driver: WriterDriver, node: StorageNode) -> int:
+    """Return where the append begins that fails the node. The library leaves some to Python, such as a catch-up."""
+
+    def settled() -> bool:
+        return not node.fit or node.status().flush_lsn == end
+
+    async with asyncio.timeout(DEADLINE_S):
+        while node.fit:
+            end = await driver.append(b".")
+            await until(settled)
+    return end - 1
 
 
 def refuse_to_write(*_: object) -> int:
