@@ -120,7 +120,7 @@ class ApiServer:
                 answer = await self._api.call_api(*request)
                 data = await answer.read()
         except (TimeoutError, OSError, aiohttp.ClientError) as error:
-            raise KubeDown(f"{method} {path}: {error or type(error).__name__}") from error
+            raise KubeDown(f"{method} {path}: {str(error) or type(error).__name__}") from error
         return _decode(method, path, answer.status, data)
 
 

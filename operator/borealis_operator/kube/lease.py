@@ -1,6 +1,6 @@
 """The operator's own Lease: of several operators only its holder works, and an operator that may have lost it exits.
 
-The holder renews every third of the lease and gives up after two thirds without success, so it is gone before another
+The holder renews every second and gives up after two thirds of the lease without success, so it is gone before another
 operator may take over. That one counts from when it first sees the record, by its own clock: clocks need not agree.
 """
 
@@ -18,7 +18,7 @@ from borealis_operator.kube.port import Kube
 log = logging.getLogger(__name__)
 
 DURATION_S: Final = 6.0
-RETRY_S: Final = 1.0
+RETRY_S: Final = 1.0  # less than a third of the lease: a holder whose renewal fails late works for so much longer
 
 
 class LeaseLost(KubeError):
@@ -51,14 +51,14 @@ class Lease:
         clock = asyncio.get_running_loop().time
         renewed = clock()
         while True:
-            await asyncio.sleep(DURATION_S / 3)
+            await asyncio.sleep(RETRY_S)
             try:
                 async with asyncio.timeout(max(0.1, renewed + DURATION_S * 2 / 3 - clock())):
                     started = clock()
                     held = await self._try(started)
             except (KubeError, TimeoutError) as error:
                 if clock() - renewed >= DURATION_S * 2 / 3:
-                    raise LeaseLost(f"could not renew: {error or 'no answer'}") from error
+                    raise LeaseLost(f"could not renew: {str(error) or 'no answer'}") from error
                 continue
             if not held or started - renewed > DURATION_S:
                 raise LeaseLost("another operator took over" if not held else "this operator stood still")

@@ -153,7 +153,7 @@ class AgentLinks:
                     raise refusal(f"{method} {path} of {link.pod.name}: {response.status} {text}")
                 return await response.read()
         except (TimeoutError, OSError, aiohttp.ClientError) as error:
-            raise AgentDown(f"{method} {path} of {link.pod.name}: {error or 'no answer'}") from error
+            raise AgentDown(f"{method} {path} of {link.pod.name}: {str(error) or 'no answer'}") from error
 
 
 def open_session(credentials: Credentials, role: str) -> aiohttp.ClientSession:

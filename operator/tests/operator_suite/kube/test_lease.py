@@ -1,6 +1,7 @@
 """The Lease: one holder, takeover when it is silent, and no holder that is not sure."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 from borealis_operator.api.errors import KubeDown
@@ -76,3 +77,15 @@ async def test_the_holder_gives_up_before_another_may_take_over(monkeypatch: pyt
         async with asyncio.timeout(5):
             await lease.keep()
     assert asyncio.get_running_loop().time() - began < leases.DURATION_S + 0.2
+
+
+async def test_the_holder_outlasts_several_failed_renewals(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leases, "DURATION_S", 6.0)
+    kube = FakeKube()
+    lease = claim(kube, "a")
+    await lease.acquire()
+    own = await kube.get("Lease", "system", "operator")
+    taken = {**own, "spec": {**own["spec"], "holderIdentity": "b"}}
+    monkeypatch.setattr(FakeKube, "get", AsyncMock(side_effect=[*[KubeDown("busy")] * 3, own, taken]))
+    with pytest.raises(LeaseLost, match="took over"):
+        await lease.keep()
