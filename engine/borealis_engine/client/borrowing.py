@@ -32,7 +32,7 @@ LOOK_S: Final = 0.05
 RENEW_S: Final = 3600.0  # seconds between two renewals of a loan in a backup
 AGAIN_S: Final = 5.0  # seconds between two rounds over the borrowed blobs
 RETRY_S: Final = 60.0  # seconds until a step that has failed is repeated; a round may take hours
-LOAN: Final = "loan"  # the step that renews or ends it; one that copies a blob has the blob's name
+LOAN: Final = "loan"  # the step that renews it; one that copies a blob has the blob's name
 LISTING: Final = "listing"  # the step that finds the borrowed blobs
 
 
@@ -87,10 +87,21 @@ class Borrower:
                     await self._work(connections, backup)
                     await asyncio.sleep(AGAIN_S)
             if backup is not None:
-                with self._noting(LOAN):  # after a failure the loan lapses
-                    await backup.release()
+                await self._release(backup)
         finally:
             self._keep_failures(())
+
+    async def _release(self, backup: BlobStore) -> None:
+        """End the loan, unless the origin comes back. If this writer ends first, the loan lapses."""
+        self._keep_failures(())
+        while not self._members.config.borrows:
+            try:
+                await backup.release()
+            except VolumeError as error:
+                log.warning("the loan in the source's backup cannot be ended now: %s", error)
+                await asyncio.sleep(RETRY_S)
+            else:
+                return
 
     async def _work(self, connections: Connections, backup: BlobStore | None) -> None:
         """Do one round. A blob that is damaged holds up no other."""

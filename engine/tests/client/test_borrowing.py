@@ -91,3 +91,14 @@ async def test_blobs_are_copied_if_the_origin_comes_back_into_the_configuration(
     await asyncio.sleep(0)
     writer.members.config.borrows = True
     await writer.next_copy()
+
+
+async def test_a_loan_ends_although_the_store_is_away_at_first(writer: Writer, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(borrowing, "RETRY_S", 0.0)
+    writer.members.config.copy_on_write = True
+    writer.members.backup.renew.side_effect = lambda: setattr(writer.members.config, "borrows", False)
+    writer.members.backup.release = writer.copy
+    writer.start()
+    (await writer.next_copy()).set_exception(BlobUnavailable("away"))
+    await writer.next_copy()
+    assert not writer.borrower.trouble
