@@ -45,7 +45,7 @@ def merge(earlier: Results, later: Results, parts: Sequence[str]) -> Results:
     measured = {_POINT.sub(".*", key) for key in figures}
     kept = {key: value for key, value in earlier.items() if key in figures or _POINT.sub(".*", key) not in measured}
     note = (
-        f"measured on {later['run.date']}, {later['run.rounds']} rounds, {later['machine.cores']} cores of "
+        f"measured on {later['run.date']}, {later['machine.cores']} cores of "
         f"{later['machine.processor']}. {_caveat(later).strip()}"
     )
     return {**kept, **figures, **{f"run.{part}": note.strip() for part in parts}}

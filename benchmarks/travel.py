@@ -91,11 +91,9 @@ def _store(cluster: Cluster) -> Path:
 
 def _await_backup(cluster: Cluster) -> None:
     """Wait until the backup has all commits, and the materializer all pages."""
-    now, makers = time.time(), StatusReader.of(_client(cluster), cluster.name).materializers
-    cluster.until(
-        lambda: any(each.backup and each.backup.latest > now and not each.missing_pages for each in makers()),
-        "the backup stays behind",
-    )
+    now, statuses = time.time(), StatusReader.of(_client(cluster), cluster.name)
+    cluster.until(lambda: statuses.is_backed_up(now), "the backup stays behind")
+    cluster.until(lambda: any(not each.missing_pages for each in statuses.materializers()), "pages stay missing")
 
 
 def _travel(cluster: Cluster) -> dict[str, float]:

@@ -53,6 +53,10 @@ class StatusReader:
         """Return the statuses of the materializers that answer."""
         return self._ask("materializer", InstanceStatus)
 
+    def is_backed_up(self, until: float) -> bool:
+        """Return whether the backup has all commits up to a time, in seconds since 1970."""
+        return any(each.backup and each.backup.latest > until for each in self.materializers())
+
     def _ask(self, component: str, kind: type[S]) -> list[S]:
         labels = f"borealis.dev%2Fcluster%3D{self.cluster}%2Cborealis.dev%2Fcomponent%3D{component}"
         pods = self.client.items(f"{CORE}/pods?labelSelector={labels}")

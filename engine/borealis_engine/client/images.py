@@ -11,8 +11,8 @@ import io
 import logging
 import tempfile
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import IO, Final, TypeAlias, TypeVar
@@ -119,8 +119,8 @@ class ImageClient:
         """Do what `read_blob` does, but into a nameless file in `folder`, which the caller closes."""
 
         async def ask(volume: ImageClient, member: Member, hearing: Hearing) -> IO[bytes]:
-            with ExitStack() as failure:
-                file, digest = failure.enter_context(tempfile.TemporaryFile(dir=folder)), hashlib.sha256()
+            with _spooling(folder) as file:
+                digest = hashlib.sha256()
 
                 async def take(piece: BlobData) -> None:
                     hearing.note()
@@ -131,15 +131,11 @@ class ImageClient:
                     await get_blob(conversation, GetBlob(blob=name), take)
                 if digest.hexdigest() != name:
                     raise Disconnected(f"{member.name} sent something else for blob {name}")
-                file.flush()
-                failure.pop_all()
             return file
 
         async def ask_store(store: BlobStore) -> IO[bytes]:
-            with ExitStack() as failure:
-                await store.download(name, file := failure.enter_context(tempfile.TemporaryFile(dir=folder)))
-                file.flush()
-                failure.pop_all()
+            with _spooling(folder) as file:
+                await store.download(name, file)
             return file
 
         return await self._ask(name, ask, ask_store)
@@ -352,3 +348,13 @@ def _describe_errors(errors: Mapping[str, Exception]) -> str:
 def _is_absence(error: Exception) -> bool:
     """Return whether a node has said that it does not hold a blob. Silence and other errors say nothing."""
     return isinstance(error, RequestRefused) and error.refused.reason is Reason.UNKNOWN
+
+
+@contextmanager
+def _spooling(folder: Path) -> Iterator[IO[bytes]]:
+    """Yield a nameless file. Flush it after the block, or close it if that fails."""
+    with ExitStack() as failure:
+        file = failure.enter_context(tempfile.TemporaryFile(dir=folder))
+        yield file
+        file.flush()
+        failure.pop_all()

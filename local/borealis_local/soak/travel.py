@@ -146,10 +146,7 @@ class TravelSoak(Soak):
 
     def _await_backup(self) -> None:
         now = time.time()
-        self._local.until(
-            lambda: any(each.backup and each.backup.latest > now for each in self._statuses.materializers()),
-            "the backup stays behind", seconds=IMAGE_S,
-        )  # fmt: skip
+        self._local.until(lambda: self._statuses.is_backed_up(now), "the backup stays behind", seconds=IMAGE_S)
 
     def _restore(self, book: list[Attempt]) -> None:
         """Restore the moment of one of these commits from the backup."""

@@ -34,11 +34,7 @@ def write(local: LocalCluster, statement: str) -> None:
     """Run a statement, and wait until the backup has it."""
     local.borealis("local", "psql", "--", "-qc", statement)
     written, statuses = time.time(), StatusReader.of(local.client(), "quickstart")
-
-    def reached() -> bool:
-        return any(each.backup is not None and each.backup.latest > written for each in statuses.materializers())
-
-    local.until(reached, "the backup does not reach what was written")
+    local.until(lambda: statuses.is_backed_up(written), "the backup does not reach what was written")
 
 
 def stored(local: LocalCluster) -> dict[str, Any]:

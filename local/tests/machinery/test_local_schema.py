@@ -145,3 +145,10 @@ def test_pod_words() -> None:
     assert pod_status({"metadata": {}, "status": waiting}) == "CrashLoopBackOff"
     assert pod_status({"metadata": {"deletionTimestamp": "t"}, "status": waiting}) == "Terminating"
     assert pod_status({"metadata": {}, "status": {"phase": "Running"}}) == "Running"
+
+
+def test_a_value_that_breaks_a_rule_may_stay_unless_the_rule_is_on_its_transition() -> None:
+    plain, transition = ({"x-kubernetes-validations": [{"rule": rule}]} for rule in ("self < 5", "self > oldSelf"))
+    assert not list(cel.violations(7, plain, 7))
+    assert list(cel.violations(7, plain, 6))
+    assert list(cel.violations(7, transition, 7))
