@@ -19,7 +19,8 @@ from borealis_operator.api.fields import Manifest, Object
 from borealis_operator.api.names import FIELD_MANAGER
 from borealis_operator.kube.kinds import KINDS
 
-TIMEOUT_S: Final = 5.0
+TIMEOUT_S: Final = 5.0  # of a request, without its wait for a turn
+IN_FLIGHT: Final = 8  # requests at once; each one more needs a TLS connection, and all clusters ask after a start
 JSON: Final = "application/json"
 MERGE: Final = "application/merge-patch+json"
 APPLY: Final = "application/apply-patch+yaml"
@@ -44,6 +45,7 @@ class ApiServer:
 
     def __init__(self, api: Any) -> None:
         self._api = api
+        self._turns = asyncio.Semaphore(IN_FLIGHT)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -108,7 +110,7 @@ class ApiServer:
         content: str = JSON,
     ) -> Object:
         try:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with self._turns, asyncio.timeout(TIMEOUT_S):
                 request = await self._api.param_serialize(
                     method,
                     path,

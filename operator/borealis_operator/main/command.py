@@ -169,7 +169,7 @@ async def lead(options: Options, catalogue: Catalogue, api: ApiServer, health: H
     keeper = asyncio.create_task(lease.keep(), name="lease")
     keeper.add_done_callback(_start_over)
     try:
-        await run_handlers(options, catalogue, api)
+        await run_handlers(options, catalogue)
     finally:
         keeper.remove_done_callback(_start_over)
         keeper.cancel()
@@ -180,8 +180,9 @@ async def lead(options: Options, catalogue: Catalogue, api: ApiServer, health: H
             log.info("the Lease is left to expire: %s", error)
 
 
-async def run_handlers(options: Options, catalogue: Catalogue, api: ApiServer) -> None:
+async def run_handlers(options: Options, catalogue: Catalogue) -> None:
     """Run kopf with the operator's handlers until a signal."""
+    api = await connect()  # not the client of the Lease, whose renewal must not wait behind passes
     wakeups: Wakeups[ClusterKey] = Wakeups()
     links = AgentLinks(wakeups.wake)
     reconciler = Reconciler(kube=api, agents=links, catalogue=catalogue, wall=time.time, clock=time.monotonic)
@@ -196,6 +197,7 @@ async def run_handlers(options: Options, catalogue: Catalogue, api: ApiServer) -
         )
     finally:
         await links.close()
+        await api.close()
 
 
 def _start_over(task: asyncio.Task[None]) -> None:

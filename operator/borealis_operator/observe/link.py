@@ -23,6 +23,7 @@ log = logging.getLogger(__name__)
 SILENCE_S: Final = 1.0
 PROBE_S: Final = 1.0
 PAUSE_S: Final = 0.25
+TURN_S: Final = 0.001  # at least between two new connections of all links
 ANSWERLESS: Final = (
     TimeoutError,
     OSError,
@@ -34,8 +35,10 @@ class Link:
     """The connection to one pod; a task keeps its status fresh until `close`."""
 
     def __init__(
-        self, session: aiohttp.ClientSession, pod: PodAddress, clock: RunningClock, on_change: Callable[[], None]
-    ) -> None:
+        self, session: aiohttp.ClientSession, pod: PodAddress, clock: RunningClock, on_change: Callable[[], None],
+        *, turns: asyncio.Lock,
+    ) -> None:  # fmt: skip
+        """All links share `turns`."""
         host = f"[{pod.address}]" if ":" in pod.address else pod.address
         self.pod = pod
         self.url = f"https://{host}:{CONTROL_PORT}"
@@ -43,6 +46,7 @@ class Link:
         self.decided = asyncio.Event()  # set for good by the first status or the first failed probe
         self._session = session
         self._clock = clock
+        self._turns = turns
         self._on_change = on_change
         self._status: PodStatus | None = None
         self._heard = clock.now
@@ -82,7 +86,17 @@ class Link:
             await self._probe()
             await asyncio.sleep(PAUSE_S)
 
+    async def _await_turn(self) -> None:
+        """Let the event loop work between two new connections.
+
+        If all links shake hands at once on a busy processor, all time out, suspect their pods, and try again together.
+        The turn ends before the connection is made, so a pod that does not answer delays no other.
+        """
+        async with self._turns:
+            await asyncio.sleep(TURN_S)
+
     async def _listen(self) -> None:
+        await self._await_turn()
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=PROBE_S, sock_read=SILENCE_S)
         async with self._session.get(self.url + EVENTS, timeout=timeout) as response:
             response.raise_for_status()
@@ -91,6 +105,7 @@ class Link:
                     self._hear(parse_status(line, self.pod))
 
     async def _probe(self) -> None:
+        await self._await_turn()
         timeout = aiohttp.ClientTimeout(total=PROBE_S)
         try:
             async with self._session.get(self.url + STATUS, timeout=timeout) as response:

@@ -39,6 +39,7 @@ class AgentLinks:
     def __init__(self, on_change: Callable[[ClusterKey], None]) -> None:
         self._on_change = on_change
         self._clock = RunningClock()
+        self._turns = asyncio.Lock()
         self._clusters: dict[ClusterKey, _ClusterLinks] = {}
 
     async def listen(self, key: ClusterKey, credentials: Credentials, addresses: Mapping[str, PodAddress]) -> None:
@@ -127,7 +128,7 @@ class AgentLinks:
     def _link(self, key: ClusterKey, cluster: _ClusterLinks, pod: PodAddress) -> Link:
         if pod.role not in cluster.sessions:
             cluster.sessions[pod.role] = open_session(cluster.credentials, pod.role)
-        return Link(cluster.sessions[pod.role], pod, self._clock, lambda: self._on_change(key))
+        return Link(cluster.sessions[pod.role], pod, self._clock, lambda: self._on_change(key), turns=self._turns)
 
     def _find_pod(self, uid: str) -> PodAddress:
         link = self._find(uid)

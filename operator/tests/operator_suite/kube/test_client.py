@@ -1,5 +1,6 @@
 """The client of the real API: where it looks for it, who it says it is, and what it makes of the answers."""
 
+import asyncio
 import json
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
@@ -10,7 +11,7 @@ import yaml
 from aiohttp import web
 from borealis_operator.api.errors import AlreadyExists, Conflict, KubeDown, KubeError, NotFound
 from borealis_operator.kube import credentials
-from borealis_operator.kube.client import ApiServer, connect
+from borealis_operator.kube.client import IN_FLIGHT, ApiServer, connect
 
 Told = list[tuple[str, str, dict[str, str], Any]]
 
@@ -21,6 +22,7 @@ class Server:
     def __init__(self) -> None:
         self.status, self.answer = 200, b"{}"
         self.told: Told = []
+        self.connections = set[object]()
         self.url = ""
 
     async def serve(self) -> web.AppRunner:
@@ -34,6 +36,7 @@ class Server:
         return runner
 
     async def _answer(self, request: web.Request) -> web.Response:
+        self.connections.add(request.transport)
         body = await request.text()
         self.told.append((request.method, request.path_qs, dict(request.headers), json.loads(body) if body else None))
         return web.Response(status=self.status, body=self.answer)
@@ -140,3 +143,9 @@ async def test_discovery_names_what_is_served(api: ApiServer, server: Server) ->
     server.status = 503
     with pytest.raises(KubeDown):
         await api.served("borealis.dev", "v1alpha1")
+
+
+async def test_the_requests_of_many_clusters_share_a_few_connections(api: ApiServer, server: Server) -> None:
+    await asyncio.gather(*(api.list("Pod", "shop") for _ in range(50)))
+    assert len(server.told) == 50
+    assert len(server.connections) <= IN_FLIGHT

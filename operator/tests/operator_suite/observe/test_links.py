@@ -313,3 +313,20 @@ async def test_what_is_not_the_status_of_the_pod_that_was_asked_is_not_believed(
     agent.says = b""
     await until(lambda: link.latest("u1").status == agent.status)
     assert not link.latest("u1").suspect
+
+
+async def test_links_connect_one_after_the_other_but_wait_for_no_answer(
+    links: Linked, authority: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    events = list[str]()
+
+    @contextlib.asynccontextmanager
+    async def hang(*_: object, **__: object) -> AsyncIterator[None]:
+        events.append("connection")
+        asyncio.get_running_loop().call_soon(events.append, "other work")
+        yield await asyncio.Future[None]()
+
+    monkeypatch.setattr("aiohttp.ClientSession.get", hang)
+    await links[0].listen(KEY, credentials(authority), dict.fromkeys("abcde", PLACE))
+    await until(lambda: len(events) == 10)
+    assert events == ["connection", "other work"] * 5
