@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -162,8 +163,11 @@ class Cluster:
 
     def materializer(self) -> tuple[str, int]:
         """Return the pod that makes images and its main process; an empty name while there is none."""
-        running = ((name, pids[0]) for name, pids in find_processes(self.supervisor).items())
-        return next(((name, pid) for name, pid in running if MATERIALIZER in command_of(pid)), ("", 0))
+        for name, pids in find_processes(self.supervisor).items():
+            with suppress(FileNotFoundError, ProcessLookupError):  # it has ended since
+                if MATERIALIZER in command_of(pids[0]):
+                    return name, pids[0]
+        return "", 0
 
     def age(self, pod: str) -> float:
         """Return for how many seconds the main process of a pod has run."""

@@ -4,6 +4,7 @@ Each part creates what it needs and deletes it; the figures of all parts become 
 """
 
 import asyncio
+import os
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -50,6 +51,7 @@ PARTS: Final = (
     "hydrated", "backup", "travel", "clones", "rpo", "history", "capture", "footprint",
 )  # fmt: skip
 ROOMY: Final[Mapping[str, object]] = {"size": "50Gi"}
+MOST_CLONES: Final = min(15, 4 * (os.cpu_count() or 1))  # eight idle clusters take a whole processor
 _AGAINST_STOCK: Final = frozenset(("tpcb", "copy"))
 _ALONE: Final = frozenset(("gray", "repair"))
 _PORTS: Final = (*tpcb.BASELINES, "any4tls", "capture")
@@ -97,7 +99,7 @@ FULL: Final = Size(
     probes=500, lag_s=10, commits=3000, long_scale=100, long_rounds=2, long_s=60,
     pages_rounds=3, pages_s=100, backup_s=20, restore_gb=(0.1, 1), disasters=20,
     attach_gb=(0.1, 1, 4, 16), attach_history_gb=10, reading_gb=4, history_gb=20,
-    capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8), clones=15,
+    capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8), clones=MOST_CLONES,
 )  # fmt: skip
 QUICK: Final = Size(
     scale=5, rounds=2, seconds=1, warm_s=2, copy_mb=100, gray_s=1, repairs=1, repair_mb=100, repair_s=1, kills=2,
