@@ -97,7 +97,7 @@ class Borrower:
         while not self._members.config.borrows:
             try:
                 await backup.release()
-            except VolumeError as error:
+            except (VolumeError, OSError) as error:
                 log.warning("the loan in the source's backup cannot be ended now: %s", error)
                 await asyncio.sleep(RETRY_S)
             else:

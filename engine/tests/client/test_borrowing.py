@@ -100,5 +100,6 @@ async def test_a_loan_ends_although_the_store_is_away_at_first(writer: Writer, m
     writer.members.backup.release = writer.copy
     writer.start()
     (await writer.next_copy()).set_exception(BlobUnavailable("away"))
+    (await writer.next_copy()).set_exception(FileNotFoundError("a key of the Secret"))
     await writer.next_copy()
     assert not writer.borrower.trouble
