@@ -1,4 +1,4 @@
-"""What all tests share: PostgreSQL's programs, and settings by which hypothesis never fails on a slow machine."""
+"""What all tests share: the SQL engines' programs, and settings by which hypothesis never fails on a slow machine."""
 
 import gc
 import os
@@ -6,6 +6,7 @@ import signal
 
 import pytest
 from borealis_engine.host.errors import BinariesMissing
+from borealis_engine.mysql.binaries import MysqlBinaries, find_mysql
 from borealis_engine.postgres.binaries import Binaries, find_binaries
 from hypothesis import HealthCheck, settings
 
@@ -32,4 +33,15 @@ def binaries() -> Binaries:
     try:
         return find_binaries(os.environ)
     except BinariesMissing as error:
+        pytest.skip(str(error))
+
+
+@pytest.fixture(scope="session")
+def mysql_binaries() -> MysqlBinaries:
+    """Return MySQL's programs; skip the test where there are none. With BOREALIS_NEEDS_MYSQL, as in CI, it fails."""
+    try:
+        return find_mysql(os.environ)
+    except BinariesMissing as error:
+        if os.environ.get("BOREALIS_NEEDS_MYSQL"):
+            raise
         pytest.skip(str(error))

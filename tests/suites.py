@@ -54,7 +54,7 @@ SLOW = (
     "operator/tests/operator_suite/storage/test_replacement.py",
     "operator/tests/operator_suite/storage/test_slow_members.py",
 )
-# Here every test that calls itself `slow` or `postgres` is long. So is every test that boots a local cluster.
+# Here every test that calls itself `slow` or `postgres` is long. So is each that boots a local cluster or mysqld.
 LONG = (
     "engine/tests/agent/",
     "engine/tests/backup/",
@@ -146,7 +146,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 def _is_long(test: str, markers: set[str]) -> bool:
     if test.startswith(SHORT):
         return False
-    return "cluster" in markers or (test.startswith(LONG) and not markers.isdisjoint({"slow", "postgres"}))
+    return not markers.isdisjoint({"cluster", "mysql"}) or (test.startswith(LONG) and not markers.isdisjoint({"slow", "postgres"}))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

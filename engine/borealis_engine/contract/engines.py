@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from borealis_engine.contract import mysql_parameters
 from borealis_engine.contract.settings import OWN
 
 
@@ -39,7 +40,20 @@ POSTGRESQL: Final = EngineProfile(
     ),
     own_parameters=OWN,
 )
+MYSQL: Final = EngineProfile(
+    name="mysql",
+    aliases=("aurora-mysql",),
+    title="MySQL",
+    versions=("8.4",),
+    os_user="mysql",
+    port=3306,
+    scheme="mysql",
+    default_database="",  # a session needs none
+    reserved_prefix="mysql.",
+    reserved_names=frozenset({"mysql", "information_schema", "performance_schema", "sys"}),
+    own_parameters=mysql_parameters.OWN,
+)
 DEFAULT_ENGINE: Final = POSTGRESQL  # where a spec or a pod's environment names none
 ENGINES: Final[Mapping[str, EngineProfile]] = {  # by name and by alias
-    name: engine for engine in (POSTGRESQL,) for name in (engine.name, *engine.aliases)
+    name: engine for engine in (POSTGRESQL, MYSQL) for name in (engine.name, *engine.aliases)
 }

@@ -36,7 +36,7 @@ ENV_MEMBER_ID: Final = "BOREALIS_MEMBER_ID"  # storage pods
 ENV_FORMAT: Final = "BOREALIS_FORMAT"  # "true": an empty disk may become this member
 ENV_LEASE_SECONDS: Final = "BOREALIS_LEASE_SECONDS"  # default DEFAULT_LEASE_S
 ENV_ENGINE: Final = "BOREALIS_ENGINE"  # name of the SQL engine, instance pods; default DEFAULT_ENGINE
-ENV_ENGINE_VERSION: Final = "BOREALIS_ENGINE_VERSION"  # PostgreSQL major, instance pods
+ENV_ENGINE_VERSION: Final = "BOREALIS_ENGINE_VERSION"  # its major version, instance pods
 ENV_SETTINGS: Final = "BOREALIS_SETTINGS"  # Settings as JSON, as known when the instance pod was made
 # If set, a new volume begins with another one's content: `latest`, or that of an LSN or a time (RFC 3339)
 ENV_SOURCE_POINT: Final = "BOREALIS_SOURCE_POINT"
@@ -58,10 +58,11 @@ ENV_POD_NAME: Final = "POD_NAME"
 ENV_POD_UID: Final = "POD_UID"
 ENV_POD_IP: Final = "POD_IP"
 ENV_PG_BIN: Final = "PG_BIN"  # directory of postgres, initdb, ...; overrides the search
+ENV_MYSQL_BIN: Final = "MYSQL_BIN"  # directory of mysqld and mysql_tzinfo_to_sql; overrides the search
 
 DEFAULT_LEASE_S: Final = 4.0
 
-# PostgreSQL roles that Borealis uses itself. No master user may have one of these names.
+# Database roles that Borealis uses itself. No master user may have one of these names.
 SUPERUSER: Final = "borealis_admin"  # the agent connects as it, without a password and only over its unix socket
 REPLICATION: Final = "borealis_replication"  # its members may use logical replication
 

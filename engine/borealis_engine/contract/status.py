@@ -161,6 +161,9 @@ class InstanceStatus(JsonValue):
     image_lsn: int = 0  # where the newest image begins that this writer or materializer knows to be complete
     disk_needed: int = 0  # bytes, if its disk does not hold what this materializer needs for one image
     retained: str = ""  # what holds the log back, as the writer sees it, such as a Snapshot; empty if nothing does
+    replay_error: str = ""  # why replay has stopped at a transaction, which is never skipped; empty if it has not
+    differing: tuple[str, ...] = ()  # some of the tables whose rows were not the writer's when they were last compared
+    compared_at: float = 0.0  # when it last compared a table with the writer's, in seconds since 1970; 0: never
     backup: BackupStatus | None = None  # of a materializer that makes one
     logs: LogStatus | None = None  # of an instance that has an audit log, or exports its server log
     key: KeyStatus | None = None  # of an agent of an encrypted volume

@@ -1,0 +1,71 @@
+"""MySQL's parameters that Borealis sets itself, with the reasons.
+
+The operator refuses the names in `OWN`. An instance also refuses the families in `OWN_FAMILIES`, and what its mysqld
+does not know.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+COMPARE_SECONDS: Final = "borealis_compare_seconds"  # between two comparisons of all tables; 0: never
+DEFAULT_COMPARE_S: Final = 86400
+LARGEST_TRANSACTION: Final = 2 << 30  # bytes of log; `max_binlog_cache_size` may be lower
+
+_DURABLE: Final = "durability is the volume's: it is the same whatever is set here"
+_FOLLOW: Final = "readers and failover depend on it"
+_EQUAL: Final = "all copies must store the same, also those that run without parameters"
+_PLACE: Final = "it follows from where the instance runs"
+_FILES: Final = "images and missing pages depend on how mysqld uses its files"
+_TLS: Final = "the operator issues the server's certificate; spec.tls says who needs it"
+_ESCAPE: Final = "it would let users get around the volume or the accounts"
+_LOGS: Final = "the agent reads mysqld's log, and passes it on"
+
+OWN: Final[Mapping[str, str]] = {
+    **dict.fromkeys(("sync_binlog", "innodb_flush_log_at_trx_commit", "innodb_force_recovery"), _DURABLE),
+    **dict.fromkeys(
+        (
+            "binlog_checksum", "binlog_encryption", "binlog_error_action", "binlog_format", "binlog_order_commits",
+            "binlog_row_image", "binlog_row_value_options", "binlog_transaction_compression", "enforce_gtid_consistency",
+            "gtid_mode", "log_replica_updates", "log_slave_updates", "max_binlog_size", "max_binlog_stmt_cache_size",
+            "max_relay_log_size", "offline_mode", "read_only", "server_id", "super_read_only", "sync_relay_log",
+            "xa_detach_on_prepare",
+        ),
+        _FOLLOW,
+    ),
+    **dict.fromkeys(
+        (
+            "automatic_sp_privileges", "default_storage_engine", "default_table_encryption", "default_week_format",
+            "disabled_storage_engines", "div_precision_increment", "innodb_default_row_format", "innodb_strict_mode",
+            "lower_case_table_names", "mysql_native_password", "ngram_token_size",
+        ),
+        _EQUAL,
+    ),
+    **dict.fromkeys(
+        ("basedir", "bind_address", "datadir", "pid_file", "port", "skip_name_resolve", "socket", "tmpdir", "user"),
+        _PLACE,
+    ),
+    **dict.fromkeys(
+        (
+            "innodb_checksum_algorithm", "innodb_dedicated_server", "innodb_fast_shutdown", "innodb_file_per_table",
+            "innodb_flush_method", "innodb_page_size", "innodb_read_only", "innodb_use_native_aio",
+        ),
+        _FILES,
+    ),
+    **dict.fromkeys(("auto_generate_certs", "require_secure_transport", "ssl_ca", "ssl_cert", "ssl_key"), _TLS),
+    **dict.fromkeys(
+        ("init_file", "init_replica", "init_slave", "mandatory_roles", "partial_revokes", "secure_file_priv"), _ESCAPE
+    ),
+    "performance_schema": "the agent finds the sessions that block replay in it",
+    "innodb_buffer_pool_size": "it follows from the memory of the instance class",
+}  # fmt: skip
+
+OWN_FAMILIES: Final[Mapping[str, str]] = {  # by regular expression
+    r"(log_bin|relay_log|gtid|replicate|rpl|source|master|slave|binlog_expire|binlog_(do|ignore)|report).*": _FOLLOW,
+    r"replica_(?!parallel_workers$).*|performance_schema_max_(thread|metadata|table)_.*": _FOLLOW,
+    r"innodb_ft_(.*token_size|.*stopword.*)": _EQUAL,
+    r".*(dir|directory|directories|_file|_path|_filename)|(admin|mysqlx|ndb).*|skip_networking": _PLACE,
+    r"innodb_(doublewrite|log_file|redo_log|undo_log_encrypt|buffer_pool_(dump|load|chunk)|validate).*": _FILES,
+    r"ssl_(capath|crl|crlpath|fips_mode)|.*_auto_generate_rsa_keys": _TLS,
+    r"(skip|plugin|early_plugin|persist|initialize|keyring|borealis|aws).*|upgrade|chroot|daemonize": _ESCAPE,
+    r"log_error.*|log_raw|log_timestamps|log_output|general_log|lc_messages": _LOGS,
+}
