@@ -87,21 +87,127 @@ spec:
                   message: "spec.kmsKeyId: needs the address of Vault; name a Secret with VAULT_ADDR in spec.kmsSecret.name"
                 - rule: "!has(self.readerAutoscaling) || self.readers >= 1"
                   message: "spec.readers: must be 1 or more beside spec.readerAutoscaling, because a HorizontalPodAutoscaler does not act on 0; leave it out"
+                # What depends on the engine. Each name of an engine ends with its plain one.
+                - rule: "!has(self.engineVersion) || self.engine.endsWith('mysql') || self.engineVersion != '8.4'"
+                  message: "spec.engineVersion: is a version of MySQL; set spec.engine to mysql, or use a version of PostgreSQL such as '17'"
+                - rule: "!has(self.engineVersion) || !self.engine.endsWith('mysql') || self.engineVersion == '8.4'"
+                  message: "spec.engineVersion: is no version of MySQL; use '8.4', or leave it out"
+                - rule: "!has(self.extensions) || !self.engine.endsWith('mysql')"
+                  message: "spec.extensions: MySQL has no extensions; leave it out"
+                - rule: "has(self.databaseName) && self.engine.endsWith('postgresql') ? !self.databaseName.startsWith('pg_') && !(self.databaseName in ['postgres', 'template0', 'template1']) : true"
+                  message: "spec.databaseName: is reserved by PostgreSQL; choose another name, or leave it out to use postgres"
+                - rule: "has(self.databaseName) && self.engine.endsWith('mysql') ? !(self.databaseName in ['information_schema', 'mysql', 'performance_schema', 'sys']) : true"
+                  message: "spec.databaseName: is reserved by MySQL; choose another name, or leave it out"
+                - rule: "self.engine.endsWith('postgresql') ? !self.masterUsername.startsWith('pg_') && !(self.masterUsername in ['postgres', 'public', 'none', 'current_user', 'session_user', 'user']) : true"
+                  message: "spec.masterUsername: is reserved by PostgreSQL; choose another name, such as borealis"
+                - rule: "self.engine.endsWith('mysql') ? !(self.masterUsername in ['information_schema', 'mysql', 'performance_schema', 'sys']) : true"
+                  message: "spec.masterUsername: is reserved by MySQL; choose another name, such as borealis"
+                - rule: "!self.engine.endsWith('mysql') || size(self.masterUsername) <= 32"
+                  message: "spec.masterUsername: must have 32 characters at most with MySQL; choose a shorter name"
+                # Borealis's own parameters: a test compares the names with those of the engines' contract.
+                - rule: >-
+                    has(self.parameters) && self.engine.endsWith('postgresql') ? !['allow_in_place_tablespaces',
+                    'allow_system_table_mods', 'archive_cleanup_command', 'archive_command', 'archive_library',
+                    'archive_mode', 'bonjour', 'bonjour_name', 'cluster_name', 'config_file', 'data_directory',
+                    'data_sync_retry', 'debug_deadlocks', 'default_transaction_read_only', 'dynamic_shared_memory_type',
+                    'event_source', 'external_pid_file', 'fsync', 'full_page_writes', 'hba_file', 'hot_standby',
+                    'ident_file', 'ignore_checksum_failure', 'ignore_invalid_pages', 'ignore_system_indexes',
+                    'io_method', 'lc_messages', 'listen_addresses', 'log_destination', 'log_directory',
+                    'log_error_verbosity', 'log_file_mode', 'log_filename', 'log_line_prefix', 'log_min_messages',
+                    'logging_collector', 'max_connections', 'max_locks_per_transaction', 'max_prepared_transactions',
+                    'max_replication_slots', 'max_wal_senders', 'max_worker_processes', 'password_encryption', 'port',
+                    'primary_conninfo', 'primary_slot_name', 'promote_trigger_file', 'recovery_end_command',
+                    'recovery_init_sync_method', 'recovery_min_apply_delay', 'recovery_target',
+                    'recovery_target_action', 'recovery_target_inclusive', 'recovery_target_lsn',
+                    'recovery_target_name', 'recovery_target_time', 'recovery_target_timeline', 'recovery_target_xid',
+                    'remove_temp_files_after_crash', 'reserved_connections', 'restart_after_crash', 'restore_command',
+                    'shared_buffers', 'shared_memory_type', 'ssl', 'ssl_ca_file', 'ssl_cert_file', 'ssl_crl_dir',
+                    'ssl_crl_file', 'ssl_dh_params_file', 'ssl_key_file', 'ssl_passphrase_command',
+                    'ssl_passphrase_command_supports_reload', 'superuser_reserved_connections',
+                    'sync_replication_slots', 'synchronous_commit', 'synchronous_standby_names', 'syslog_facility',
+                    'syslog_ident', 'transaction_read_only', 'unix_socket_directories', 'unix_socket_group',
+                    'unix_socket_permissions', 'wal_receiver_create_temp_slot', 'wal_receiver_status_interval',
+                    'wal_receiver_timeout', 'wal_retrieve_retry_interval', 'wal_sender_timeout', 'wal_sync_method',
+                    'zero_damaged_pages'].exists(n, n in self.parameters) : true
+                  messageExpression: >-
+                    'spec.parameters: ' + ['allow_in_place_tablespaces', 'allow_system_table_mods',
+                    'archive_cleanup_command', 'archive_command', 'archive_library', 'archive_mode', 'bonjour',
+                    'bonjour_name', 'cluster_name', 'config_file', 'data_directory', 'data_sync_retry',
+                    'debug_deadlocks', 'default_transaction_read_only', 'dynamic_shared_memory_type', 'event_source',
+                    'external_pid_file', 'fsync', 'full_page_writes', 'hba_file', 'hot_standby', 'ident_file',
+                    'ignore_checksum_failure', 'ignore_invalid_pages', 'ignore_system_indexes', 'io_method',
+                    'lc_messages', 'listen_addresses', 'log_destination', 'log_directory', 'log_error_verbosity',
+                    'log_file_mode', 'log_filename', 'log_line_prefix', 'log_min_messages', 'logging_collector',
+                    'max_connections', 'max_locks_per_transaction', 'max_prepared_transactions',
+                    'max_replication_slots', 'max_wal_senders', 'max_worker_processes', 'password_encryption', 'port',
+                    'primary_conninfo', 'primary_slot_name', 'promote_trigger_file', 'recovery_end_command',
+                    'recovery_init_sync_method', 'recovery_min_apply_delay', 'recovery_target',
+                    'recovery_target_action', 'recovery_target_inclusive', 'recovery_target_lsn',
+                    'recovery_target_name', 'recovery_target_time', 'recovery_target_timeline', 'recovery_target_xid',
+                    'remove_temp_files_after_crash', 'reserved_connections', 'restart_after_crash', 'restore_command',
+                    'shared_buffers', 'shared_memory_type', 'ssl', 'ssl_ca_file', 'ssl_cert_file', 'ssl_crl_dir',
+                    'ssl_crl_file', 'ssl_dh_params_file', 'ssl_key_file', 'ssl_passphrase_command',
+                    'ssl_passphrase_command_supports_reload', 'superuser_reserved_connections',
+                    'sync_replication_slots', 'synchronous_commit', 'synchronous_standby_names', 'syslog_facility',
+                    'syslog_ident', 'transaction_read_only', 'unix_socket_directories', 'unix_socket_group',
+                    'unix_socket_permissions', 'wal_receiver_create_temp_slot', 'wal_receiver_status_interval',
+                    'wal_receiver_timeout', 'wal_retrieve_retry_interval', 'wal_sender_timeout', 'wal_sync_method',
+                    'zero_damaged_pages'].filter(n, n in self.parameters)[0] +
+                    ' is set by Borealis itself; leave it out'
+                  message: "spec.parameters: has a name that Borealis sets itself; leave it out"
+                - rule: >-
+                    has(self.parameters) && self.engine.endsWith('mysql') ? !['auto_generate_certs',
+                    'automatic_sp_privileges', 'basedir', 'bind_address', 'binlog_checksum', 'binlog_encryption',
+                    'binlog_error_action', 'binlog_format', 'binlog_order_commits', 'binlog_row_image',
+                    'binlog_row_value_options', 'binlog_transaction_compression', 'datadir', 'default_storage_engine',
+                    'default_table_encryption', 'default_week_format', 'disabled_storage_engines',
+                    'div_precision_increment', 'enforce_gtid_consistency', 'gtid_mode', 'init_file', 'init_replica',
+                    'init_slave', 'innodb_buffer_pool_size', 'innodb_checksum_algorithm', 'innodb_dedicated_server',
+                    'innodb_default_row_format', 'innodb_fast_shutdown', 'innodb_file_per_table',
+                    'innodb_flush_log_at_trx_commit', 'innodb_flush_method', 'innodb_force_recovery',
+                    'innodb_page_size', 'innodb_read_only', 'innodb_strict_mode', 'innodb_use_native_aio',
+                    'log_replica_updates', 'log_slave_updates', 'lower_case_table_names', 'mandatory_roles',
+                    'max_binlog_size', 'max_binlog_stmt_cache_size', 'max_relay_log_size', 'mysql_native_password',
+                    'ngram_token_size', 'offline_mode', 'partial_revokes', 'performance_schema', 'pid_file', 'port',
+                    'read_only', 'require_secure_transport', 'secure_file_priv', 'server_id', 'skip_name_resolve',
+                    'socket', 'ssl_ca', 'ssl_cert', 'ssl_key', 'super_read_only', 'sync_binlog', 'sync_relay_log',
+                    'tmpdir', 'user', 'xa_detach_on_prepare'].exists(n, n in self.parameters) : true
+                  messageExpression: >-
+                    'spec.parameters: ' + ['auto_generate_certs', 'automatic_sp_privileges', 'basedir', 'bind_address',
+                    'binlog_checksum', 'binlog_encryption', 'binlog_error_action', 'binlog_format',
+                    'binlog_order_commits', 'binlog_row_image', 'binlog_row_value_options',
+                    'binlog_transaction_compression', 'datadir', 'default_storage_engine', 'default_table_encryption',
+                    'default_week_format', 'disabled_storage_engines', 'div_precision_increment',
+                    'enforce_gtid_consistency', 'gtid_mode', 'init_file', 'init_replica', 'init_slave',
+                    'innodb_buffer_pool_size', 'innodb_checksum_algorithm', 'innodb_dedicated_server',
+                    'innodb_default_row_format', 'innodb_fast_shutdown', 'innodb_file_per_table',
+                    'innodb_flush_log_at_trx_commit', 'innodb_flush_method', 'innodb_force_recovery',
+                    'innodb_page_size', 'innodb_read_only', 'innodb_strict_mode', 'innodb_use_native_aio',
+                    'log_replica_updates', 'log_slave_updates', 'lower_case_table_names', 'mandatory_roles',
+                    'max_binlog_size', 'max_binlog_stmt_cache_size', 'max_relay_log_size', 'mysql_native_password',
+                    'ngram_token_size', 'offline_mode', 'partial_revokes', 'performance_schema', 'pid_file', 'port',
+                    'read_only', 'require_secure_transport', 'secure_file_priv', 'server_id', 'skip_name_resolve',
+                    'socket', 'ssl_ca', 'ssl_cert', 'ssl_key', 'super_read_only', 'sync_binlog', 'sync_relay_log',
+                    'tmpdir', 'user', 'xa_detach_on_prepare'].filter(n, n in self.parameters)[0] +
+                    ' is set by Borealis itself; leave it out'
+                  message: "spec.parameters: has a name that Borealis sets itself; leave it out"
               properties:
                 engine:
-                  description: SQL engine. aurora-postgresql is accepted as another name of postgresql.
+                  description: >-
+                    SQL engine: PostgreSQL on port 5432, or MySQL on port 3306. aurora-postgresql and aurora-mysql are
+                    other names of the two.
                   type: string
-                  enum: [postgresql, aurora-postgresql]
+                  enum: [postgresql, aurora-postgresql, mysql, aurora-mysql]
                   default: postgresql
                   x-kubernetes-validations:
                     - rule: "self == oldSelf"
                       message: "spec.engine: cannot change; make a new cluster"
                 engineVersion:
                   description: >-
-                    Major version of the engine, as a string such as "17". Left out, it is the newest one that the
-                    operator has an image for when the cluster is made.
+                    Major version of the engine, as a string: "15" to "18" for PostgreSQL, "8.4" for MySQL. Left out, it
+                    is the newest one of that engine that the operator has an image for when the cluster is made.
                   type: string
-                  enum: ["15", "16", "17", "18"]
+                  enum: ["15", "16", "17", "18", "8.4"]
                 readers:
                   description: >-
                     Number of readers wanted, next to the writer. The scale subresource sets it, so that kubectl scale
@@ -159,14 +265,12 @@ spec:
                 databaseName:
                   description: >-
                     Name of a database to create with the cluster, once: what becomes of it afterwards is yours. Left out,
-                    none is created, and the master user has the schema public of postgres.
+                    none is created; with PostgreSQL, the master user then has the schema public of postgres.
                   type: string
                   maxLength: 63
                   x-kubernetes-validations:
                     - rule: "self.matches('^[a-z_][a-z0-9_]*$')"
-                      message: "is no plain name of PostgreSQL; use lower case letters, digits and underscores, such as shop_1"
-                    - rule: "!self.startsWith('pg_') && !(self in ['postgres', 'template0', 'template1'])"
-                      message: "spec.databaseName: is reserved by PostgreSQL; choose another name, or leave it out to use postgres"
+                      message: "is no plain name; use lower case letters, digits and underscores, such as shop_1"
                 backup:
                   description: >-
                     Continuous backup to an object store: every commit is there within seconds, and a new cluster can begin
@@ -193,7 +297,7 @@ spec:
                       maximum: 100
                     verifySchedule:
                       description: >-
-                        When to restore the backup into a scratch PostgreSQL and check it with amcheck, in the form of
+                        When to restore the backup into a scratch server and check its tables and indexes, in the form of
                         snapshotSchedule. The materializer's disk needs space for a second copy of the database. Condition
                         BackupVerified has the outcome.
                       type: string
@@ -264,7 +368,7 @@ spec:
                       maximum: 3653
                 serverLogExport:
                   description: >-
-                    Copy the log of each instance's PostgreSQL to spec.logStore, without passwords; `serverLogExport: {}` turns
+                    Copy the log of each instance's server to spec.logStore, without passwords; `serverLogExport: {}` turns
                     that on. RDS has enableCloudwatchLogsExports for it. A change restarts the instances one by one. Condition
                     LogsExported has the state.
                   type: object
@@ -462,17 +566,15 @@ spec:
                           maxLength: 253
                           x-kubernetes-validations: *name
                 masterUsername:
-                  description: Name of the master user, who owns the databases but is no superuser.
+                  description: Name of the master user, who owns the databases but is no superuser. MySQL allows 32 characters.
                   type: string
                   maxLength: 63
                   default: borealis
                   x-kubernetes-validations:
                     - rule: "self.matches('^[a-z_][a-z0-9_]*$')"
-                      message: "is no plain name of PostgreSQL; use lower case letters, digits and underscores, such as shop_1"
+                      message: "is no plain name; use lower case letters, digits and underscores, such as shop_1"
                     - rule: "self == oldSelf"
                       message: "spec.masterUsername: cannot change; create further users with CREATE ROLE"
-                    - rule: "!self.startsWith('pg_') && !(self in ['postgres', 'public', 'none', 'current_user', 'session_user', 'user'])"
-                      message: "spec.masterUsername: is reserved by PostgreSQL; choose another name, such as borealis"
                     - rule: "!(self in ['borealis_admin', 'borealis_replication'])"
                       message: "spec.masterUsername: is a role of Borealis's own; choose another name, such as borealis"
                 masterUserSecret:
@@ -667,7 +769,7 @@ spec:
                   description: >-
                     Extensions of PostgreSQL to have, in the first database or another one. Condition ExtensionsReady says
                     which cannot be used, and why. Taking one away here drops nothing. Not needed for those that the
-                    master user can make by CREATE EXTENSION.
+                    master user can make by CREATE EXTENSION. Refused with MySQL.
                   type: array
                   maxItems: 100
                   x-kubernetes-list-type: atomic
@@ -701,7 +803,7 @@ spec:
                             message: "spec.extensions: is a template of PostgreSQL's own; name another database"
                 allowedClients:
                   description: >-
-                    Who may connect to PostgreSQL, as peers of a NetworkPolicy. Left out, everybody may. It needs a
+                    Who may connect to the database, as peers of a NetworkPolicy. Left out, everybody may. It needs a
                     network plugin that enforces NetworkPolicies, and networkPolicies.enabled in the operator's chart.
                   type: array
                   minItems: 1
@@ -793,72 +895,19 @@ spec:
                               x-kubernetes-validations: *block
                 parameters:
                   description: >-
-                    Parameters of PostgreSQL by name, for all instances, such as work_mem or "32MB". One that needs a
-                    restart is rolled through the instances, readers first. Write on, off and fractions in quotes.
+                    Parameters of the engine by name, for all instances, such as PostgreSQL's work_mem or MySQL's
+                    max_connections. One that needs a restart is rolled through the instances, readers first. Write on,
+                    off and fractions in quotes.
                   type: object
                   maxProperties: 100
                   additionalProperties:
-                    description: Value of one parameter, as in postgresql.conf.
+                    description: Value of one parameter, as in postgresql.conf or my.cnf.
                     x-kubernetes-int-or-string: true
                     anyOf: [{type: integer}, {type: string}]
                     maxLength: 1000
                   x-kubernetes-validations:
                     - rule: "self.all(n, n.matches('^[a-z_][a-z0-9_]{0,62}([.][a-z_][a-z0-9_]{0,62})?$'))"
-                      message: "spec.parameters: a name is not one of PostgreSQL; write it in lower case, with digits, underscores and at most one dot, such as work_mem"
-                    # Borealis's own: a test compares the names with those of the engine's contract.
-                    - rule: >-
-                        !['allow_in_place_tablespaces', 'allow_system_table_mods', 'archive_cleanup_command',
-                        'archive_command', 'archive_library', 'archive_mode', 'bonjour', 'bonjour_name',
-                        'cluster_name', 'config_file', 'data_directory', 'data_sync_retry', 'debug_deadlocks',
-                        'default_transaction_read_only', 'dynamic_shared_memory_type', 'event_source',
-                        'external_pid_file', 'fsync', 'full_page_writes', 'hba_file', 'hot_standby',
-                        'ident_file', 'ignore_checksum_failure', 'ignore_invalid_pages',
-                        'ignore_system_indexes', 'io_method', 'lc_messages', 'listen_addresses', 'log_destination',
-                        'log_directory', 'log_error_verbosity', 'log_file_mode', 'log_filename', 'log_line_prefix',
-                        'log_min_messages', 'logging_collector', 'max_connections', 'max_locks_per_transaction',
-                        'max_prepared_transactions', 'max_replication_slots', 'max_wal_senders',
-                        'max_worker_processes', 'password_encryption', 'port', 'primary_conninfo',
-                        'primary_slot_name', 'promote_trigger_file', 'recovery_end_command',
-                        'recovery_init_sync_method', 'recovery_min_apply_delay', 'recovery_target',
-                        'recovery_target_action', 'recovery_target_inclusive', 'recovery_target_lsn',
-                        'recovery_target_name', 'recovery_target_time', 'recovery_target_timeline',
-                        'recovery_target_xid', 'remove_temp_files_after_crash', 'reserved_connections',
-                        'restart_after_crash', 'restore_command', 'shared_buffers', 'shared_memory_type', 'ssl',
-                        'ssl_ca_file', 'ssl_cert_file', 'ssl_crl_dir', 'ssl_crl_file', 'ssl_dh_params_file',
-                        'ssl_key_file', 'ssl_passphrase_command', 'ssl_passphrase_command_supports_reload',
-                        'superuser_reserved_connections', 'sync_replication_slots', 'synchronous_commit',
-                        'synchronous_standby_names', 'syslog_facility', 'syslog_ident', 'transaction_read_only',
-                        'unix_socket_directories', 'unix_socket_group', 'unix_socket_permissions',
-                        'wal_receiver_create_temp_slot', 'wal_receiver_status_interval', 'wal_receiver_timeout',
-                        'wal_retrieve_retry_interval', 'wal_sender_timeout', 'wal_sync_method',
-                        'zero_damaged_pages'].exists(n, n in self)
-                      messageExpression: >-
-                        'spec.parameters: ' + ['allow_in_place_tablespaces', 'allow_system_table_mods',
-                        'archive_cleanup_command', 'archive_command', 'archive_library', 'archive_mode', 'bonjour',
-                        'bonjour_name', 'cluster_name', 'config_file', 'data_directory', 'data_sync_retry',
-                        'debug_deadlocks', 'default_transaction_read_only', 'dynamic_shared_memory_type',
-                        'event_source', 'external_pid_file', 'fsync', 'full_page_writes', 'hba_file', 'hot_standby',
-                        'ident_file', 'ignore_checksum_failure', 'ignore_invalid_pages',
-                        'ignore_system_indexes', 'io_method', 'lc_messages', 'listen_addresses', 'log_destination',
-                        'log_directory', 'log_error_verbosity', 'log_file_mode', 'log_filename', 'log_line_prefix',
-                        'log_min_messages', 'logging_collector', 'max_connections', 'max_locks_per_transaction',
-                        'max_prepared_transactions', 'max_replication_slots', 'max_wal_senders',
-                        'max_worker_processes', 'password_encryption', 'port', 'primary_conninfo',
-                        'primary_slot_name', 'promote_trigger_file', 'recovery_end_command',
-                        'recovery_init_sync_method', 'recovery_min_apply_delay', 'recovery_target',
-                        'recovery_target_action', 'recovery_target_inclusive', 'recovery_target_lsn',
-                        'recovery_target_name', 'recovery_target_time', 'recovery_target_timeline',
-                        'recovery_target_xid', 'remove_temp_files_after_crash', 'reserved_connections',
-                        'restart_after_crash', 'restore_command', 'shared_buffers', 'shared_memory_type', 'ssl',
-                        'ssl_ca_file', 'ssl_cert_file', 'ssl_crl_dir', 'ssl_crl_file', 'ssl_dh_params_file',
-                        'ssl_key_file', 'ssl_passphrase_command', 'ssl_passphrase_command_supports_reload',
-                        'superuser_reserved_connections', 'sync_replication_slots', 'synchronous_commit',
-                        'synchronous_standby_names', 'syslog_facility', 'syslog_ident', 'transaction_read_only',
-                        'unix_socket_directories', 'unix_socket_group', 'unix_socket_permissions',
-                        'wal_receiver_create_temp_slot', 'wal_receiver_status_interval', 'wal_receiver_timeout',
-                        'wal_retrieve_retry_interval', 'wal_sender_timeout', 'wal_sync_method',
-                        'zero_damaged_pages'].filter(n, n in self)[0] + ' is set by Borealis itself; leave it out'
-                      message: "spec.parameters: has a name that Borealis sets itself; leave it out"
+                      message: "spec.parameters: has a name that no parameter can have; write it in lower case, with digits, underscores and at most one dot, such as work_mem or time_zone"
                 deletionProtection:
                   description: >-
                     While true, the DBCluster cannot be deleted, provided that the chart's policy for it is installed. Set
@@ -1299,7 +1348,7 @@ spec:
                   description: Name of the pod that makes images of the pages and the backup; empty while there is nothing to do.
                   type: string
                 epoch:
-                  description: Number of the present writer's leadership, which is also its PostgreSQL timeline.
+                  description: Number of the present writer's leadership, which is also its timeline in PostgreSQL.
                   type: integer
                   format: int64
                 readers:

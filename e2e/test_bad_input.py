@@ -24,7 +24,8 @@ AUTOSCALING = {"minReaders": 3, "maxReaders": 2}
 REFUSED: dict[str, tuple[dict[str, Any], tuple[str, ...]]] = {
     "readers-16": ({"readers": 16}, ("spec.readers", "less than or equal to 15")),
     "readers-minus-1": ({"readers": -1}, ("spec.readers", "greater than or equal to 0")),
-    "engine": ({"engine": "mysql"}, ("spec.engine", "postgresql")),
+    "engine": ({"engine": "oracle"}, ("spec.engine", "postgresql", "mysql")),
+    "mysql-parameter": ({"engine": "mysql", "parameters": {"sync_binlog": 0}}, ("sync_binlog", "leave it out")),
     "version": ({"engineVersion": "9.6"}, ("spec.engineVersion", '"17"')),
     "reserved-parameter": ({"parameters": {"fsync": "off"}}, ("spec.parameters", "fsync", "leave it out")),
     "parameter-name": ({"parameters": {"Work Mem": "4MB"}}, ("spec.parameters", "lower case")),

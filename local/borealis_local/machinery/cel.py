@@ -166,7 +166,7 @@ def _applies(rule: str, value: Any, old: Any) -> bool:
 def _broken(rule: Mapping[str, Any], context: dict[str, Any], kind: str, path: str) -> Iterator[Cause]:
     try:
         holds = bool(evaluate(rule["rule"], context))
-        message = _message(rule, context)
+        message = "" if holds else _message(rule, context)
     except RuleFailed as error:
         holds, message = False, f"rule evaluation error: {error}"
     if not holds:

@@ -68,27 +68,27 @@ def refusal(client: ApiClient, kind: str, spec: dict[str, Any], name: str = "bad
             id="readers below zero",
         ),
         pytest.param(
-            {"engine": "mysql"},
-            '[spec.engine: Unsupported value: "mysql": supported values: "postgresql", "aurora-postgresql", '
-            f"{UNCHECKED}]",
+            {"engine": "oracle"},
+            '[spec.engine: Unsupported value: "oracle": supported values: "postgresql", "aurora-postgresql", '
+            f'"mysql", "aurora-mysql", {UNCHECKED}]',
             id="unknown engine",
         ),
         pytest.param(
             {"engineVersion": "9.6"},
-            '[spec.engineVersion: Unsupported value: "9.6": supported values: "15", "16", "17", "18", '
+            '[spec.engineVersion: Unsupported value: "9.6": supported values: "15", "16", "17", "18", "8.4", '
             + UNCHECKED
             + "]",
             id="unknown version",
         ),
         pytest.param(
             {"parameters": {"fsync": "off"}},
-            'spec.parameters: Invalid value: "object": spec.parameters: fsync is set by Borealis itself; leave it out',
+            'spec: Invalid value: "object": spec.parameters: fsync is set by Borealis itself; leave it out',
             id="reserved parameter",
         ),
         pytest.param(
             {"parameters": {"Work_Mem": "4MB"}},
-            'spec.parameters: Invalid value: "object": spec.parameters: a name is not one of PostgreSQL; write it in '
-            "lower case, with digits, underscores and at most one dot, such as work_mem",
+            'spec.parameters: Invalid value: "object": spec.parameters: has a name that no parameter can have; write '
+            "it in lower case, with digits, underscores and at most one dot, such as work_mem or time_zone",
             id="impossible parameter",
         ),
         pytest.param(
@@ -116,7 +116,7 @@ def refusal(client: ApiClient, kind: str, spec: dict[str, Any], name: str = "bad
         ),
         pytest.param(
             {"databaseName": "postgres"},
-            'spec.databaseName: Invalid value: "string": spec.databaseName: is reserved by PostgreSQL; choose '
+            'spec: Invalid value: "object": spec.databaseName: is reserved by PostgreSQL; choose '
             "another name, or leave it out to use postgres",
             id="reserved database",
         ),
@@ -129,7 +129,7 @@ def refusal(client: ApiClient, kind: str, spec: dict[str, Any], name: str = "bad
         ),
         pytest.param(
             {"masterUsername": "pg_admin"},
-            'spec.masterUsername: Invalid value: "string": spec.masterUsername: is reserved by PostgreSQL; choose '
+            'spec: Invalid value: "object": spec.masterUsername: is reserved by PostgreSQL; choose '
             "another name, such as borealis",
             id="reserved user",
         ),

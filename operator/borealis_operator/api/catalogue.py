@@ -1,6 +1,7 @@
 """Parse the settings of an installation: images of the engine, instance classes, and the operator's own pods.
 
-The images decide which versions are available, so the default is never a version that cannot start.
+The images decide which versions are available, so the default is never a version that cannot start. No two
+engines have the same version, so a version alone names its image.
 """
 
 import json
@@ -8,49 +9,48 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from borealis_engine.contract.engines import POSTGRESQL
+from borealis_engine.contract.engines import ENGINES, POSTGRESQL, EngineProfile
 
 from borealis_operator.api.clients import Peer
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.pods.classes import DEFAULT_CLASSES
 from borealis_operator.api.pods.resources import Resources
 
-ENV_ENGINE_IMAGES: Final = "BOREALIS_ENGINE_IMAGES"  # JSON: {"17": "image:tag", ...}
+ENV_ENGINE_IMAGES: Final = "BOREALIS_ENGINE_IMAGES"  # JSON: {"17": "image:tag", "8.4": "image:tag", ...}
 ENV_OPERATOR_PEER: Final = "BOREALIS_OPERATOR_PEER"  # JSON: the operator's pods as a peer of a NetworkPolicy
 ENV_OPENSHIFT: Final = "BOREALIS_OPENSHIFT"  # `true` where admission assigns the user of each pod
+ENGINE_OF: Final[Mapping[str, EngineProfile]] = {major: e for e in ENGINES.values() for major in e.versions}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Catalogue:
     """The settings of one installation."""
 
-    images: Mapping[str, str]  # by PostgreSQL major; never empty
+    images: Mapping[str, str]  # by major version, of any engine; never empty
     classes: Mapping[str, Resources] = field(default_factory=lambda: DEFAULT_CLASSES)
     operator_peer: Peer | None = None  # the operator's own pods; None: clusters get no NetworkPolicy
     openshift: bool = False
 
-    @property
-    def default(self) -> str:
-        """The newest major that has an image."""
-        return max(self.images, key=_order)
+    def list_majors(self, engine: EngineProfile) -> list[str]:
+        """Return the engine's majors that have an image, oldest first; ConfigInvalid if there is none."""
+        if majors := [major for major in engine.versions if major in self.images]:
+            return majors
+        remedy = f'add one for "{engine.versions[-1]}" to engine.images of the chart'
+        raise ConfigInvalid("spec.engine", f"{engine.title} has no engine image in this operator", remedy)
 
-    def image(self, major: str) -> str:
-        """Return the engine image of `major`; ConfigInvalid names the majors that have one."""
+    def image(self, engine: EngineProfile, major: str) -> str:
+        """Return the engine image of `major`; ConfigInvalid names the engine's majors that have one."""
         if major not in self.images:
-            there = ", ".join(sorted(self.images, key=_order))
+            there = ", ".join(self.list_majors(engine))
             remedy = f"make the DBCluster anew with one of {there}, or add an image to engine.images of the chart"
             raise ConfigInvalid("spec.engineVersion", f"{major} has no engine image in this operator", remedy)
         return self.images[major]
 
 
-def _order(major: str) -> list[int]:
-    return [int(part) for part in major.split(".")]
-
-
 def parse_catalogue(text: str) -> Catalogue:
     """Parse `BOREALIS_ENGINE_IMAGES`, a JSON object from major to image; ConfigInvalid if it is anything else."""
-    majors = POSTGRESQL.versions
-    remedy = f'give a JSON object such as {{"{majors[-1]}": "image:tag"}} with majors of {", ".join(majors)}'
+    example = POSTGRESQL.versions[-1]
+    remedy = f'give a JSON object such as {{"{example}": "image:tag"}} with majors of {", ".join(ENGINE_OF)}'
     try:
         raw = json.loads(text)
     except ValueError as error:
@@ -58,7 +58,7 @@ def parse_catalogue(text: str) -> Catalogue:
     if not isinstance(raw, dict) or not raw:
         raise ConfigInvalid(ENV_ENGINE_IMAGES, "is not a JSON object with at least one major", remedy)
     for major, image in raw.items():
-        if major not in majors or not isinstance(image, str) or not image:
+        if major not in ENGINE_OF or not isinstance(image, str) or not image:
             raise ConfigInvalid(ENV_ENGINE_IMAGES, f"has the unknown entry {major!r}", remedy)
     return Catalogue(images=raw)
 

@@ -1,8 +1,4 @@
-"""Parse a DBCluster: the spec of its user, and the status that the operator wrote before.
-
-The engine version is decided once: a cluster that did not ask for one keeps the default of the day on which it was
-made.
-"""
+"""Parse a DBCluster: the spec of its user, and the status that the operator wrote before."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -10,8 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from borealis_engine.contract.audit import LogExport
-from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, EngineProfile
-from borealis_engine.contract.names import REPLICATION, SUPERUSER
+from borealis_engine.contract.engines import EngineProfile
 from borealis_engine.contract.volume import MEMBERS, PAGE_COPIES
 
 from borealis_operator.api.autoscaling import MAX_READERS, Autoscaling, parse_autoscaling
@@ -19,6 +14,7 @@ from borealis_operator.api.backup import Backup, SnapshotSchedule, parse_backup,
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.clients import Peer, parse_clients
 from borealis_operator.api.encryption import KeyReference, parse_encryption
+from borealis_operator.api.engine import parse_database_name, parse_engine, parse_master_username, parse_version
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.extensions import Extensions, parse_extensions
 from borealis_operator.api.fields import (
@@ -50,9 +46,6 @@ DEFAULT_DELAY: Final = "5m"
 DEFAULT_REPLAY: Final = "5s"
 NODES_PER_ZONE: Final = 2  # members of the volume
 MAX_NODES_PER_ZONE: Final = 100
-DEFAULT_MASTER: Final = "borealis"
-IDENTIFIER: Final = r"[a-z_][a-z0-9_]{0,62}"
-AGENTS: Final = frozenset({SUPERUSER, REPLICATION})
 WINDOW: Final = "spec.backtrackWindow"
 MAX_WINDOW: Final = 72  # hours
 MAX_NAME: Final = 45  # leaves room for "-instance-<n>-<5 characters>" in a label of 63
@@ -219,17 +212,17 @@ def parse_status(raw: Raw) -> ClusterStatus:
 
 def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, created: float = 0.0) -> ClusterSpec:
     """Parse the spec with its defaults; ConfigInvalid names the first field that is wrong."""
-    version = _version(spec, status, catalogue)
-    autoscaling = subsection(spec, "readerAutoscaling")
-    engine = _engine(spec)
+    running, autoscaling = str(status.raw.get("engineVersion", "")), subsection(spec, "readerAutoscaling")
+    engine = parse_engine(spec, running)
+    version = parse_version(spec, engine, running, catalogue)
     return ClusterSpec(
         engine=engine,
         engine_version=version,
-        image=catalogue.image(version),
+        image=catalogue.image(engine, version),
         readers=number(spec, "readers", "spec.readers", default=DEFAULT_READERS, low=0, high=MAX_READERS),
         storage=_storage(spec),
-        database_name=_identifier(spec, "databaseName", engine, default=""),
-        master_username=_identifier(spec, "masterUsername", engine, default=DEFAULT_MASTER),
+        database_name=parse_database_name(spec, engine),
+        master_username=parse_master_username(spec, engine),
         master_secret=_secret_name(spec),
         resources=parse_resources(spec, INSTANCE),
         scratch=parse_scratch(spec),
@@ -246,7 +239,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         clients=parse_clients(spec),
         tls=parse_tls(spec),
         iam=parse_iam(spec),
-        extensions=parse_extensions(spec),
+        extensions=parse_extensions(spec, engine),
         kms_key=parse_encryption(spec),
         backup=parse_backup(spec),
         log_export=parse_log_export(spec),
@@ -302,31 +295,3 @@ def _secret_name(spec: Raw) -> str:
     remedy = "use the name of a Secret in the namespace of the DBCluster"
     given = section(spec, "masterUserSecret")
     return text(given, "name", "spec.masterUserSecret.name", pattern=OBJECT_NAME, remedy=remedy)
-
-
-def _engine(spec: Raw) -> EngineProfile:
-    engine = text(spec, "engine", "spec.engine", default=DEFAULT_ENGINE.name)
-    if engine not in ENGINES:
-        raise ConfigInvalid("spec.engine", f"{engine!r} is unknown", f"use one of {', '.join(ENGINES)}")
-    return ENGINES[engine]
-
-
-def _version(spec: Raw, status: ClusterStatus, catalogue: Catalogue) -> str:
-    asked = text(spec, "engineVersion", "spec.engineVersion", remedy='quote the major, as in "17"')
-    running = str(status.raw.get("engineVersion", ""))
-    if asked and running and asked != running:
-        raise ConfigInvalid(
-            "spec.engineVersion", f"the cluster runs {running} and cannot change to {asked}", f"set it to {running}"
-        )
-    return running or asked or catalogue.default
-
-
-def _identifier(spec: Raw, key: str, engine: EngineProfile, *, default: str) -> str:
-    field, prefix = f"spec.{key}", engine.reserved_prefix
-    remedy = f"use lower case letters, digits and underscores, 63 at most, not starting with a digit or {prefix}"
-    name = text(spec, key, field, default=default, pattern=IDENTIFIER, remedy=remedy)
-    if name.startswith(prefix) or name in engine.reserved_names:
-        raise ConfigInvalid(field, f"{name!r} is reserved by {engine.title}", "choose another name")
-    if key == "masterUsername" and name in AGENTS:
-        raise ConfigInvalid(field, f"{name!r} is a role of Borealis's own", "choose another name")
-    return name

@@ -6,6 +6,7 @@ The CRD refuses forbidden names, and this parser does so again, because PostgreS
 from collections.abc import Mapping
 from typing import Any, Final
 
+from borealis_engine.contract.engines import POSTGRESQL, EngineProfile
 from borealis_engine.contract.extensions import ALLOWED, find_refusal
 
 from borealis_operator.api.errors import ConfigInvalid
@@ -20,9 +21,11 @@ TEMPLATES: Final = ("template0", "template1")
 Extensions = Mapping[str, tuple[str, ...]]  # names by database
 
 
-def parse_extensions(spec: Raw) -> Extensions:
+def parse_extensions(spec: Raw, engine: EngineProfile) -> Extensions:
     """Return the extensions of each database; ConfigInvalid says which entry is wrong, and how."""
     given = spec.get("extensions") or []
+    if "extensions" in spec and engine is not POSTGRESQL:
+        raise ConfigInvalid(FIELD, f"{engine.title} has no extensions", "leave it out")
     if not isinstance(given, list) or len(given) > MOST:
         raise ConfigInvalid(FIELD, f"is not a list of {MOST} extensions at most", "write it as - name: postgres_fdw")
     found = dict[str, set[str]]()

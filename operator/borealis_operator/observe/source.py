@@ -7,9 +7,10 @@ from borealis_engine.contract.names import ROLE_GUEST
 from borealis_engine.contract.volume import OriginVolume
 
 from borealis_operator.api.backup import Backup
-from borealis_operator.api.catalogue import Catalogue
-from borealis_operator.api.cluster import DEFAULT_MASTER, Cluster
+from borealis_operator.api.catalogue import ENGINE_OF, Catalogue
+from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.encryption import KeyReference
+from borealis_operator.api.engine import DEFAULT_MASTER
 from borealis_operator.api.errors import ConfigInvalid, NotFound, SourceMissing
 from borealis_operator.api.fields import Object, Raw, section, timestamp
 from borealis_operator.api.names import tls_name, volume_name
@@ -50,8 +51,7 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
     await _find(kube, "Secret", cluster, tls_name(name, ROLE_GUEST), "spec.source.cluster")
     architecture = section(live, "status").get("architecture", "")
     origin = Origin(cluster=name, point=point, architecture=architecture, kms_key=key)
-    spec = replace(cluster.spec, origin=origin, engine_version=version, image=catalogue.image(version))
-    return replace(cluster, spec=spec)
+    return _with_version(cluster, origin, version, catalogue)
 
 
 async def find_source_volume(kube: Kube, cluster: Cluster, own: Volume | None) -> OriginVolume | None:
@@ -98,12 +98,20 @@ async def _with_stored(
         await _find(kube, "Secret", cluster, backup.secret, f"spec.source.snapshot needs the keys of {backup.url}")
     key = choose_source_key(source, own=cluster.spec.kms_key, theirs=snapshot.kms_key)
     origin = Origin(cluster=snapshot.cluster, point=str(snapshot.status["lsn"]), backup=backup, kms_key=key)
-    spec = replace(cluster.spec, origin=origin, engine_version=version, image=catalogue.image(version))
-    return replace(cluster, spec=spec)
+    return _with_version(cluster, origin, version, catalogue)
+
+
+def _with_version(cluster: Cluster, origin: Origin, version: str, catalogue: Catalogue) -> Cluster:
+    image = catalogue.image(cluster.spec.engine, version)
+    return replace(cluster, spec=replace(cluster.spec, origin=origin, engine_version=version, image=image))
 
 
 def _require_same(cluster: Cluster, asked: Raw, *, version: str, user: str) -> None:
-    """Raise ConfigInvalid unless the cluster can have the engine version and the master user of its source."""
+    """Raise ConfigInvalid unless the cluster can have the engine, its version and the master user of its source."""
+    own = cluster.spec.engine
+    if (theirs := ENGINE_OF.get(version, own)) is not own:
+        remedy = f"delete this DBCluster, and make it anew with engine: {theirs.name}"
+        raise ConfigInvalid("spec.engine", f"the source runs {theirs.title}, not {own.title}", remedy)
     if asked.get("engineVersion") not in (None, version):
         raise ConfigInvalid("spec.engineVersion", f"the source runs {version}", "leave it out")
     if cluster.spec.master_username != user:

@@ -8,6 +8,7 @@ from typing import Final
 
 from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
+from borealis_engine.contract.engines import DEFAULT_ENGINE
 from borealis_engine.contract.volume import Member, VolumeConfig
 
 from borealis_operator.api.backup import STORE
@@ -205,10 +206,12 @@ def render_materializer_pod(
 def _database_container(
     cluster: Cluster, name: str, command: str, config: VolumeConfig, zone: str, scratch: Scratch
 ) -> tuple[Object, list[Object]]:
-    """Return a container with a PostgreSQL that is attached to the volume, and the pod's volumes."""
+    """Return a container with a database server that is attached to the volume, and the pod's volumes."""
+    engine = cluster.spec.engine
     env = {
         **_common_env(cluster, zone, config),
         names.ENV_RUN_DIR: RUN_PATH,
+        **({} if engine is DEFAULT_ENGINE else {names.ENV_ENGINE: engine.name}),
         names.ENV_ENGINE_VERSION: cluster.spec.engine_version,
         **({} if scratch.size else {names.ENV_DATA_SHARED: "true"}),
     }

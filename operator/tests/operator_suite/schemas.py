@@ -5,13 +5,12 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from borealis_engine.contract.engines import POSTGRESQL
 from borealis_local.machinery import cel, schema
-from borealis_operator.api.catalogue import Catalogue
+from borealis_operator.api.catalogue import ENGINE_OF, Catalogue
 
 ROOT = Path(__file__).parents[3]
 CRDS = {c["spec"]["names"]["kind"]: c for c in (yaml.safe_load(p.read_text()) for p in (ROOT / "crds").glob("*.yaml"))}
-CATALOGUE = Catalogue(images={major: f"engine:{major}" for major in POSTGRESQL.versions})
+CATALOGUE = Catalogue(images={major: f"engine:{major}" for major in ENGINE_OF})
 
 
 def crd_schema(kind: str) -> dict[str, Any]:

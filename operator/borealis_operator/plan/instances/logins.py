@@ -24,7 +24,7 @@ from borealis_engine.contract.logins import (
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.versions import Level
 
-from borealis_operator.api.cluster import AGENTS
+from borealis_operator.api.engine import AGENTS
 from borealis_operator.api.iam import IamSpec
 from borealis_operator.api.live import read_secret
 from borealis_operator.plan.compatibility import find_older

@@ -4,6 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import DatabaseSpec, InstanceStatus
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.extensions import parse_extensions
@@ -82,7 +83,7 @@ async def test_a_writer_that_does_not_speak_of_them_has_not_made_them(running: S
 )
 def test_others_are_refused_by_name_with_the_reason(name: str, why: str) -> None:
     with pytest.raises(ConfigInvalid, match=why) as refused:
-        parse_extensions({"extensions": [{"name": name}]})
+        parse_extensions({"extensions": [{"name": name}]}, POSTGRESQL)
     assert str(refused.value).startswith(f"spec.extensions: {name!r} is not made: ")
 
 

@@ -12,7 +12,7 @@ from ..stage import KEY, Stage, told
 BAD: dict[str, tuple[dict[str, Any], str]] = {
     "too-many-readers": ({"readers": 16}, "spec.readers"),
     "no-number": ({"readers": "two"}, "spec.readers"),
-    "engine": ({"engine": "mysql"}, "spec.engine"),
+    "engine": ({"engine": "oracle"}, "spec.engine"),
     "another-version": ({"engineVersion": "15"}, "spec.engineVersion"),
     "unquoted-version": ({"engineVersion": 17}, "spec.engineVersion"),
     "size": ({"storage": {"size": "lots"}}, "spec.storage.size"),
@@ -131,7 +131,7 @@ async def test_the_readers_of_a_wrong_spec_stay_as_many_as_they_are(stage: Stage
 
 
 async def test_all_wrong_fields_are_named(running: Stage) -> None:
-    spoil(running, {"readers": 16, "engine": "mysql", "databaseName": "No Good"})
+    spoil(running, {"readers": 16, "engine": "oracle", "databaseName": "No Good"})
     await running.settle()
     message = told(running)["Reconciled"]["message"]
     assert all(field in message for field in ("spec.readers", "spec.engine", "spec.databaseName"))

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 from borealis_engine.contract import extensions
-from borealis_engine.contract.settings import OWN
+from borealis_engine.contract.engines import MYSQL, POSTGRESQL, EngineProfile
 from borealis_local.machinery import schema
 from borealis_operator.api.cluster import ClusterSpec, StorageSpec, parse_cluster
 from borealis_operator.api.errors import ConfigInvalid
@@ -218,7 +218,7 @@ REFUSED = {
     "plain-issuer": {"iam": {"oidc": {"issuerURL": "http://login.example.com"}}},
     "plain-sts": {"iam": {"sts": {"endpoint": "http://127.0.0.1.example.com"}}},
     "host-with-port": {"iam": {"hostnames": ["db.example.com:5432"]}},
-    "engine": {"engine": "mysql"},
+    "engine": {"engine": "oracle"},
     "version": {"engineVersion": "14"},
     "version-number": {"engineVersion": 17},
     "too-many-readers": {"readers": 16},
@@ -456,10 +456,12 @@ def test_readers_are_left_out_beside_autoscaling_or_one_at_least() -> None:
     assert "spec.readers: must be 1 or more beside spec.readerAutoscaling" in cause
 
 
-def test_the_schema_refuses_the_parameters_that_are_borealis_own() -> None:
-    (rule,) = (r for r in _parameter_rules() if "messageExpression" in r)
+@pytest.mark.parametrize("engine", [POSTGRESQL, MYSQL], ids=lambda engine: engine.name)
+def test_the_schema_refuses_the_parameters_that_are_borealis_own(engine: EngineProfile) -> None:
+    rules = crd_schema("DBCluster")["properties"]["spec"]["x-kubernetes-validations"]
+    (rule,) = (r for r in rules if f"has(self.parameters) && self.engine.endsWith('{engine.name}')" in r["rule"])
     for text in (rule["rule"], rule["messageExpression"]):
-        assert re.findall(r"'([a-z_]+)'", text) == sorted(OWN)
+        assert re.findall(r"'([a-z_0-9]+)'[],]", text) == sorted(engine.own_parameters)
 
 
 @pytest.mark.parametrize("name", ["fsync", "max_connections", "ssl"])
@@ -473,11 +475,6 @@ def test_parameters_are_texts_and_whole_numbers() -> None:
     assert admit(manifest(spec)) == []
     parsed = parse_cluster(manifest(spec), CATALOGUE).spec.parameters
     assert parsed == {"work_mem": "32MB", "random_page_cost": "1.1", "pg_stat_statements.max": "500"}
-
-
-def _parameter_rules() -> list[dict[str, Any]]:
-    spec = crd_schema("DBCluster")["properties"]["spec"]["properties"]
-    return list(spec["parameters"]["x-kubernetes-validations"])
 
 
 CLASSES = {

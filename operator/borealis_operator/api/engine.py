@@ -1,0 +1,66 @@
+"""Parse the fields of a DBCluster whose rules depend on its SQL engine: the engine, its version, and names in SQL.
+
+The version is decided once: a cluster that did not ask for one keeps the default of the day on which it was made.
+"""
+
+from typing import Final
+
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, MYSQL, EngineProfile
+from borealis_engine.contract.names import REPLICATION, SUPERUSER
+
+from borealis_operator.api.catalogue import ENGINE_OF, Catalogue
+from borealis_operator.api.errors import ConfigInvalid
+from borealis_operator.api.fields import Raw, text
+
+DEFAULT_MASTER: Final = "borealis"
+AGENTS: Final = frozenset({SUPERUSER, REPLICATION})
+IDENTIFIER: Final = r"[a-z_][a-z0-9_]{0,62}"
+LONGEST_MYSQL_USER: Final = 32
+
+
+def parse_engine(spec: Raw, running: str) -> EngineProfile:
+    """Return the engine. `running` is the version in the status, if any: its engine counts if the spec names none."""
+    present = ENGINE_OF.get(running)
+    name = text(spec, "engine", "spec.engine", default=(present or DEFAULT_ENGINE).name)
+    if name not in ENGINES:
+        raise ConfigInvalid("spec.engine", f"{name!r} is unknown", f"use one of {', '.join(ENGINES)}")
+    if present and present is not ENGINES[name]:
+        problem = f"the cluster runs {present.title} and cannot change to {ENGINES[name].title}"
+        raise ConfigInvalid("spec.engine", problem, f"set it to {present.name}")
+    return ENGINES[name]
+
+
+def parse_version(spec: Raw, engine: EngineProfile, running: str, catalogue: Catalogue) -> str:
+    """Return the major version: the running one, or the one that is asked for, or the newest with an image."""
+    field = "spec.engineVersion"
+    asked = text(spec, "engineVersion", field, remedy='quote the major, as in "17" or "8.4"')
+    if asked and running and asked != running:
+        raise ConfigInvalid(field, f"the cluster runs {running} and cannot change to {asked}", f"set it to {running}")
+    if (other := ENGINE_OF.get(asked, engine)) is not engine:
+        remedy = f"make the DBCluster anew with engine: {other.name}, or without this field"
+        raise ConfigInvalid(field, f"{asked} is a version of {other.title}, not of {engine.title}", remedy)
+    return running or asked or catalogue.list_majors(engine)[-1]
+
+
+def parse_database_name(spec: Raw, engine: EngineProfile) -> str:
+    """Return the name of the first database; empty if none is to be created."""
+    return _parse_identifier(spec, "databaseName", engine, default="")
+
+
+def parse_master_username(spec: Raw, engine: EngineProfile) -> str:
+    """Return the name of the master user."""
+    field, name = "spec.masterUsername", _parse_identifier(spec, "masterUsername", engine, default=DEFAULT_MASTER)
+    if name in AGENTS:
+        raise ConfigInvalid(field, f"{name!r} is a role of Borealis's own", "choose another name")
+    if engine is MYSQL and len(name) > LONGEST_MYSQL_USER:
+        raise ConfigInvalid(field, f"has more than MySQL's {LONGEST_MYSQL_USER} characters", "choose a shorter name")
+    return name
+
+
+def _parse_identifier(spec: Raw, key: str, engine: EngineProfile, *, default: str) -> str:
+    field, prefix = f"spec.{key}", engine.reserved_prefix
+    remedy = f"use lower case letters, digits and underscores, 63 at most, not starting with a digit or {prefix}"
+    name = text(spec, key, field, default=default, pattern=IDENTIFIER, remedy=remedy)
+    if name.startswith(prefix) or name in engine.reserved_names:
+        raise ConfigInvalid(field, f"{name!r} is reserved by {engine.title}", "choose another name")
+    return name
