@@ -1,0 +1,1 @@
+"""The agent's SQL on its own mysqld."""
