@@ -21,13 +21,19 @@ from typing import Final
 from borealis_engine.host.account import choose_account, require_reachable
 from borealis_engine.host.errors import InstanceError
 from borealis_engine.postgres.binaries import find_binaries
+from borealis_manage.errors import CommandError
 
 from benchmarks import machine, picture, results
-from benchmarks.plan import FULL, PARTS, QUICK, Plan
+from benchmarks.mysql import plan as mysql
+from benchmarks.plan import parts as postgresql
+from benchmarks.plan.run import Run
+from benchmarks.plan.sizes import FULL, QUICK
 from benchmarks.processes import BenchmarkFailed
 from benchmarks.tables import Results
 
 PLACE: Final = Path("/var/tmp")  # on a disk; /tmp is in memory on many machines
+ENGINES: Final = {"postgresql": postgresql.PARTS, "mysql": mysql.PARTS}
+PARTS: Final = (*postgresql.PARTS, *mysql.PARTS)
 
 
 class Progress:
@@ -51,7 +57,7 @@ def main() -> None:
     say = Progress()
     try:
         found = _measure(given, say)
-    except (BenchmarkFailed, InstanceError) as failure:
+    except (BenchmarkFailed, CommandError, InstanceError) as failure:
         sys.exit(f"benchmarks: {failure}")
     except KeyboardInterrupt:
         sys.stderr.write("benchmarks: interrupted; everything that was started has ended\n")
@@ -73,8 +79,13 @@ def _measure(given: argparse.Namespace, say: Progress) -> Results:
         around = machine.describe(scratch, binaries)
         machine.warn_if_busy(float(around["machine.busy_before"]), say)
         size = QUICK if given.quick else FULL
-        plan = Plan(size=size, scratch=scratch, binaries=binaries, account=account, say=say)
-        found = plan.measure(given.parts)
+        plan = Run(size=size, scratch=scratch, binaries=binaries, account=account, say=say)
+        # Before the first part, so that a missing program does not end a run after hours
+        wanted = set(mysql.PARTS) & set(given.parts)
+        mysql_run = mysql.MysqlRun.prepare(scratch, quick=given.quick, say=say) if wanted else None
+        found = postgresql.measure(plan, given.parts)
+        if mysql_run is not None:
+            found |= mysql_run.measure(given.parts)
     run = {
         "run.mode": "quick" if given.quick else "full",
         "run.date": f"{datetime.now(UTC):%Y-%m-%d}",
@@ -89,7 +100,7 @@ def _measure(given: argparse.Namespace, say: Progress) -> Results:
 
 @contextmanager
 def _scratch(directory: Path) -> Iterator[Path]:
-    """Create a directory for this run that PostgreSQL's account may enter, and delete it afterwards."""
+    """Create a directory for this run that the servers' account may enter, and delete it afterwards."""
     scratch = Path(tempfile.mkdtemp(prefix="borealis-bench-", dir=directory))
     scratch.chmod(0o755)
     try:
@@ -110,12 +121,20 @@ def _interrupted(signum: int, frame: FrameType | None) -> None:
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--quick", action="store_true", help="about 15 minutes, for a first impression")
-    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS), help="default: all")
+    parser.add_argument("--quick", action="store_true", help="small and short, for a first impression")
+    parser.add_argument(
+        "--parts",
+        nargs="+",
+        choices=(*ENGINES, *PARTS),
+        default=PARTS,
+        help="parts, or engines for all of theirs; default: all",
+    )
     parser.add_argument("--directory", type=Path, default=PLACE, help=f"on the disk to measure (default {PLACE})")
     parser.add_argument("--output", type=Path, default=results.LATEST, help="default: benchmarks/results/latest.json")
     parser.add_argument("--render", action="store_true", help="only make docs/reference/performance.md anew")
-    return parser.parse_args()
+    given = parser.parse_args()
+    given.parts = [part for name in given.parts for part in ENGINES.get(name, (name,))]
+    return given
 
 
 if __name__ == "__main__":

@@ -11,21 +11,21 @@ import signal
 import statistics
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Final
 
 import psycopg
-from borealis_engine.images.pace import WORTHWHILE
 
-from benchmarks import bulk, pages
+from benchmarks import bulk
 from benchmarks.cluster import Cluster
 from benchmarks.pgbench import SIMPLE, Database, PgBench
-from benchmarks.processes import COMMAND_S, BenchmarkFailed, end, run, start
+from benchmarks.processes import COMMAND_S, BenchmarkFailed, end, loading, run, start
+from benchmarks.rounds import Say
+from benchmarks.settling import remove_reader, request_reader
 from benchmarks.stock import ADDRESS, USER, StockServer
-from benchmarks.tpcb import Say
 from benchmarks.usage import written_bytes
 
 SCALE_OF_A_GB: Final = 67  # of pgbench's tables, indexes included
@@ -35,7 +35,6 @@ POLL_S: Final = 0.02
 REST_S: Final = 20.0  # after a load: the last image of it is begun within 15 s
 RATE: Final = 200  # commits a second of pgbench
 CLIENTS: Final = 4
-SETTLE_S: Final = 1.0
 GB: Final = 1_000_000_000
 FILLFACTOR: Final = 14  # eight rows in a page, so a database needs a seventh of the rows and of the log
 GB_OF_A_SCALE: Final = 0.1046  # with that, indexes included
@@ -70,13 +69,6 @@ def choose_sizes(sizes: Sequence[float], free: int, say: Say) -> list[float]:
 def load(bench: PgBench, database: Database, gigabytes: float) -> None:
     """Create pgbench's tables with that size."""
     bench.load(database, max(1, round(gigabytes / GB_OF_A_SCALE)), fillfactor=FILLFACTOR)
-
-
-def await_image(cluster: Cluster) -> None:
-    """Wait until an image has what was loaded."""
-    end = cluster.flushed() - WORTHWHILE
-    cluster.until(lambda: cluster.imaged() >= end, "no image is made", seconds=COMMAND_S)
-    pages.await_idle(cluster)
 
 
 def write_history(database: Database, gigabytes: float, say: Say) -> None:
@@ -146,35 +138,16 @@ def _fail_over(cluster: Cluster) -> float:
     return took
 
 
-@contextmanager
-def _writing(bench: PgBench, database: Database) -> Iterator[None]:
+def _writing(bench: PgBench, database: Database) -> AbstractContextManager[None]:
     """Have pgbench commit at a fixed rate during the block."""
     words = [*SIMPLE, f"--rate={RATE}", f"--client={CLIENTS}", f"--time={COMMAND_S:.0f}", "--no-vacuum"]
-    log, password = bench.scratch / "writing.log", {"PGPASSWORD": database.password}
-    load = start([bench.program, *words, database.conninfo], cwd=bench.scratch, log=log, env=password)
-    try:
-        time.sleep(SETTLE_S)
-        yield
-        if load.poll() is not None:
-            raise BenchmarkFailed(f"pgbench has ended: {log.read_text(errors='replace')[-1500:]}")
-    finally:
-        end(load, signal.SIGTERM)  # a job in the background of a script ignores SIGINT
-
-
-def remove_reader(cluster: Cluster) -> None:
-    """Have no reader, and wait until the last one is gone."""
-    cluster.scale(0)
-    cluster.until(lambda: len(cluster.instances()) == 1, "the reader is not deleted")  # it may never have been ready
-    cluster.until(lambda: cluster.whole(0) and not cluster.has_ending_pods(), "the reader does not go")
+    return loading([bench.program, *words, database.conninfo], cwd=bench.scratch, env={"PGPASSWORD": database.password})
 
 
 def start_reader(cluster: Cluster) -> str:
     """Add a reader to a cluster without one; return its pod once it answers and has all log of this moment."""
-    end, writer = cluster.flushed(), cluster.status()["writer"]
-    cluster.scale(1)
-    cluster.until(lambda: len(cluster.instances()) == 2, "there is no pod for the new reader")
-    (pod,) = set(cluster.instances()) - {writer}
-
+    end = cluster.flushed()
+    pod = request_reader(cluster)
     find_reader = cache(cluster.instance)
 
     def answers() -> bool:

@@ -11,12 +11,12 @@ from typing import Any, Final
 
 from borealis_operator.api.fields import timestamp
 
-from benchmarks import pages
 from benchmarks.attach import SCALE_OF_A_GB, add_standby
 from benchmarks.cluster import Cluster
-from benchmarks.pgbench import PgBench, PgBenchResult, percentile
+from benchmarks.pgbench import PgBench, PgBenchResult
+from benchmarks.rounds import Say, order, percentile, spread
+from benchmarks.settling import await_idle
 from benchmarks.stock import StockServer
-from benchmarks.tpcb import Say, order, spread
 
 CLIENTS: Final = 16
 CASES: Final = ("with", "without")
@@ -75,7 +75,7 @@ def back_up(cluster: Cluster, store: Path | None) -> None:
     before = cluster.materializer()[0]
     if cluster.change({"backup": wanted}):
         cluster.until(lambda: cluster.materializer()[0] not in ("", before), "the materializer is not replaced")
-    pages.await_idle(cluster)
+    await_idle(cluster)
 
 
 def _restorable_until(cluster: Cluster) -> float:

@@ -10,7 +10,8 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from benchmarks.pgbench import Database
-from benchmarks.tpcb import BASELINES, BOREALIS, Say, Target, order, spread
+from benchmarks.rounds import BOREALIS, Say, order, spread
+from benchmarks.tpcb import BASELINES, Target
 
 MB: Final = 1_000_000
 ROW: Final = b"x" * 999 + b"\n"

@@ -15,7 +15,7 @@ from borealis_engine.proto.manifest import ImagePoint, parse_manifest
 
 from benchmarks.pgbench import Database, PgBench
 from benchmarks.processes import BenchmarkFailed
-from benchmarks.tpcb import Say
+from benchmarks.rounds import Say
 
 MB: Final = 1_000_000
 PAGE: Final = 8192

@@ -1,23 +1,25 @@
 """Failover and new readers under load: the seconds that a client notices.
 
-A kill is SIGKILL to the writer's PostgreSQL. The time of a failover is the time without an acknowledged commit, as
+A kill is SIGKILL to the writer's server. The time of a failover is the time without an acknowledged commit, as
 recorded by the ledger's clients, which connect to the writer endpoint like any application.
 """
 
+import asyncio
 import statistics
 import time
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from borealis_local.ledger.audit import audit
 from borealis_local.ledger.book import Outcome, is_acked_after, read_book
-from borealis_local.ledger.clients import SELECT
+from borealis_local.ledger.clients import read_ids
 
 from benchmarks.cluster import Cluster
+from benchmarks.local_cluster import LocalCluster
 from benchmarks.processes import BenchmarkFailed, end
-from benchmarks.tpcb import Say
+from benchmarks.rounds import Say
 
 READERS: Final = 2
 CLIENTS: Final = 4
@@ -33,8 +35,8 @@ class Kills:
     lost: int  # acknowledged commits that are not in the database
 
 
-def measure_kills(cluster: Cluster, scratch: Path, *, count: int, say: Say) -> Kills:
-    """Kill the writer's PostgreSQL `count` times under load, and look for all acknowledged commits at the end."""
+def measure_kills(cluster: LocalCluster[Any], scratch: Path, *, count: int, say: Say) -> Kills:
+    """Kill the writer's server `count` times under load, and look for all acknowledged commits at the end."""
     book, moments = scratch / "book.jsonl", list[float]()
     load = cluster.ledger(book, scratch / "ledger.log", clients=CLIENTS)
     try:
@@ -53,12 +55,10 @@ def measure_kills(cluster: Cluster, scratch: Path, *, count: int, say: Say) -> K
     return Kills(gaps_s=gaps(book, moments), lost=lost)
 
 
-def count_lost(cluster: Cluster, book: Path) -> int:
+def count_lost(cluster: LocalCluster[Any], book: Path) -> int:
     """Return how many acknowledged commits of a ledger's book are not in the database."""
     run, entries = read_book(book)
-    with cluster.endpoint.connect() as connection:
-        rows = connection.execute(SELECT, (run,)).fetchall()
-    return len(audit(entries, (int(str(row[0])) for row in rows)).lost)
+    return len(audit(entries, asyncio.run(read_ids(cluster.login.uri, run, patience=LIMIT_S))).lost)
 
 
 def summarise(kills: Kills) -> dict[str, float]:

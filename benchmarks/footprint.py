@@ -20,6 +20,7 @@ from borealis_engine.proto.pages import EXTENT, Layer, pack_pages
 from borealis_engine.proto.tree import FileEntry, FileTree, LargeFile, SmallFile, count_pages, render_extents
 
 from benchmarks.processes import run
+from benchmarks.usage import memory_of
 
 MIB: Final = 1 << 20
 CASES: Final = {"relations": (100_000, MIB), "terabyte": (1024, 1024 * MIB)}  # number and size of the files
@@ -59,7 +60,7 @@ async def _serve(folder: Path, count: int, size: int) -> dict[str, float]:
     async def read(piece: Piece) -> bytes:
         return content[piece.offset % EXTENT :][: piece.size]
 
-    memory, descriptors = _memory("VmRSS"), len(os.listdir("/proc/self/fd"))
+    memory, descriptors = memory_of(os.getpid(), "VmRSS"), len(os.listdir("/proc/self/fd"))
     tree = _make_up(folder, count, size)
     missing = MissingPages(folder, tree.files, sockets=folder)
     async with PageFaults(missing, tree, read).serve():
@@ -68,7 +69,7 @@ async def _serve(folder: Path, count: int, size: int) -> dict[str, float]:
         grown, opened = map(int, said.split())
         return {
             "map_mib": (folder / MAP).stat().st_size / MIB,
-            "agent_mib": (_memory("VmHWM") - memory) / MIB,
+            "agent_mib": (memory_of(os.getpid(), "VmHWM") - memory) / MIB,
             "agent_descriptors": len(os.listdir("/proc/self/fd")) - descriptors,
             "library_mib": grown / MIB,
             "library_descriptors": opened,
@@ -89,8 +90,3 @@ def _make_up(folder: Path, count: int, size: int) -> FileTree:
         else:
             files[path], lists[path] = LargeFile(path=path, size=size, extents=pieces[0]), render_extents(extents, blob)
     return FileTree(files=files, lists=lists)
-
-
-def _memory(field: str) -> int:
-    """Return a figure of /proc/self/status in bytes."""
-    return 1024 * int(Path("/proc/self/status").read_text().partition(f"{field}:")[2].split()[0])

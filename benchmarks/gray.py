@@ -14,8 +14,8 @@ from typing import Final
 
 from benchmarks.cluster import Cluster
 from benchmarks.members import Member, await_current, delayed, frozen
-from benchmarks.pgbench import Database, PgBench, percentile
-from benchmarks.tpcb import Say, order, spread
+from benchmarks.pgbench import Database, PgBench
+from benchmarks.rounds import Say, order, percentile, spread
 
 CLIENTS: Final = 4
 CURRENT_S: Final = 60.0

@@ -13,7 +13,7 @@ from typing import Final
 from benchmarks.cluster import Cluster
 from benchmarks.failover import add_reader
 from benchmarks.pgbench import PgBench
-from benchmarks.tpcb import Say
+from benchmarks.rounds import Say
 
 CLAIM: Final = 2 << 30
 STORAGE: Final = {"size": "2Gi", "maxSize": "2Gi"}  # claims that may not grow

@@ -23,8 +23,8 @@ from benchmarks.capture import LARGEST_BLOB, POINT
 from benchmarks.pgbench import TPCB, Database, PgBench
 from benchmarks.processes import BenchmarkFailed
 from benchmarks.reading import CLIENTS, SELECT, scan
+from benchmarks.rounds import Say, order, spread
 from benchmarks.stock import StockServer
-from benchmarks.tpcb import Say, order, spread
 
 SCALE: Final = 10
 BUFFERS: Final = "1GB"  # so much that a scan brings all tables into them

@@ -14,14 +14,14 @@ from typing import Final
 
 import psycopg
 
-from benchmarks import pages
 from benchmarks.attach import standby
 from benchmarks.cluster import Cluster
 from benchmarks.lag import LIMIT_S, Connection
-from benchmarks.pgbench import SIMPLE, Database, PgBench, percentile
+from benchmarks.pgbench import SIMPLE, Database, PgBench
 from benchmarks.processes import BenchmarkFailed
+from benchmarks.rounds import Say, order, percentile, spread
+from benchmarks.settling import have_readers
 from benchmarks.stock import StockServer
-from benchmarks.tpcb import Say, order, spread
 from benchmarks.usage import Meter
 
 SCALE: Final = 10
@@ -58,13 +58,13 @@ def measure(
     for database in (cluster.database, stock.database):
         bench.load(database, SCALE)
     with standby(stock) as native:
-        _scale(cluster, max(CASES.values()))
+        have_readers(cluster, max(CASES.values()))
         most = bench.measure(cluster.database, clients=CLIENTS, seconds=seconds, script=SIMPLE).tps
         found = LoadedLag(rates={rate: min(rate, round(SHARE * most)) for rate in RATES})
         say(f"at most {most:.0f} commits a second with five readers; rates: {found.rates}")
         for number in range(rounds):
             for case in order(list(CASES), number):
-                _scale(cluster, CASES[case])
+                have_readers(cluster, CASES[case])
                 if case in ("readers0", "readers5"):
                     _use(bench, cluster, found, case, seconds)
                     used = f"writer {found.writer_s[case][-1]:.3f}, storage nodes {found.storage_s[case][-1]:.3f}"
@@ -75,14 +75,6 @@ def measure(
                     last = ", ".join(f"{found.p50_ms[rate, case][-1]:.2f}" for rate in RATES)
                     say(f"round {number + 1}/{rounds}, {case}: median lag {last} ms")
     return found
-
-
-def _scale(cluster: Cluster, readers: int) -> None:
-    """Have so many readers, with all pages, and nothing else to do."""
-    cluster.scale(readers)
-    cluster.until(lambda: cluster.whole(readers), f"there are not {readers} readers")
-    cluster.until(lambda: not cluster.missing_pages(), "the readers do not get all pages")
-    pages.await_idle(cluster)
 
 
 def _sides(cluster: Cluster, number: int) -> tuple[Database, Database]:

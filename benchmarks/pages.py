@@ -8,7 +8,6 @@ before each round so much other log is written that an image falls into it.
 """
 
 import statistics
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
@@ -16,17 +15,16 @@ from typing import Final
 
 from benchmarks import bulk
 from benchmarks.cluster import Cluster
-from benchmarks.pgbench import PgBench, percentile
-from benchmarks.tpcb import Say, order, spread
-from benchmarks.usage import beneath, written_bytes
+from benchmarks.pgbench import PgBench
+from benchmarks.rounds import Say, order, percentile, spread
+from benchmarks.settling import await_idle, processor_s
+from benchmarks.usage import written_bytes
 
 STORAGE: Final[Mapping[str, object]] = {"size": "50Gi", "replayTarget": "1s"}
 PARAMETERS: Final[Mapping[str, str]] = {"checkpoint_timeout": "30"}  # seconds: an image begins at a checkpoint
 FILL_MB: Final = 150.0  # more than an instance reads in a second
 CLIENTS: Final = 16
 CASES: Final = ("with", "without")
-IDLE: Final = 0.1  # share of a processor that a materializer without work uses at most
-IDLE_S: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,23 +54,6 @@ def measure(bench: PgBench, cluster: Cluster, *, rounds: int, seconds: float, sa
         last = ", ".join(f"{case} {rows[-1].tps:.0f}" for case, rows in found.items())
         say(f"round {number + 1}/{rounds}, with and without the materializer: {last} tps")
     return found
-
-
-def await_idle(cluster: Cluster) -> None:
-    """Wait until there is a materializer that has nothing to do."""
-
-    def idle() -> bool:
-        pod, used = cluster.materializer()[0], processor_s(cluster)
-        time.sleep(IDLE_S)
-        return bool(pod) and pod == cluster.materializer()[0] and processor_s(cluster) - used < IDLE * IDLE_S
-
-    cluster.until(idle, "the materializer does not come to rest")
-
-
-def processor_s(cluster: Cluster) -> float:
-    """Return the processor seconds that the present materializer has used, PostgreSQL included; 0 if there is none."""
-    pod, main = cluster.materializer()
-    return sum(process.own_s + process.reaped_s for process in beneath([main])) if pod else 0.0
 
 
 @contextmanager

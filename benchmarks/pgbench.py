@@ -106,11 +106,3 @@ def parse(output: str) -> PgBenchResult:
 def parse_log(texts: Iterable[str]) -> tuple[float, ...]:
     """Return the latency of each transaction in milliseconds, from the third column of pgbench's logs."""
     return tuple(int(line.split(" ", 3)[2]) / 1000 for text in texts for line in text.splitlines())
-
-
-def percentile(values: Iterable[float], share: float) -> float:
-    """Return the value below which `share` of all values lie; BenchmarkFailed if there are none."""
-    ordered = sorted(values)
-    if not ordered:
-        raise BenchmarkFailed("no transaction was logged")
-    return ordered[min(len(ordered) - 1, int(len(ordered) * share))]

@@ -8,7 +8,9 @@ import ctypes
 import os
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -16,6 +18,7 @@ from borealis_engine.host.account import Account
 
 COMMAND_S: Final = 1800.0  # enough to load or copy 16 GB at 10 MB/s
 STOP_S: Final = 60.0
+WARM_S: Final = 1.0
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _PR_SET_PDEATHSIG: Final = 1
 
@@ -32,7 +35,7 @@ def run(
     env: Mapping[str, str] | None = None,
     timeout: float = COMMAND_S,
 ) -> str:
-    """Run a command and return its stdout; BenchmarkFailed with the end of its stderr if it fails."""
+    """Run a command and return its stdout; BenchmarkFailed with the end of its complaint if it fails."""
     process = _spawn(command, cwd=cwd, account=account, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     with process:
         try:
@@ -42,7 +45,7 @@ def run(
         finally:
             process.kill()
     if process.returncode != 0:
-        said = complaint.decode(errors="replace")[-1500:]
+        said = (complaint or output).decode(errors="replace")[-1500:]
         raise BenchmarkFailed(f"{command[0]} ended with {process.returncode}: {said}")
     return output.decode(errors="replace")
 
@@ -69,6 +72,20 @@ def end(process: "subprocess.Popen[bytes]", signum: signal.Signals = signal.SIGI
     except subprocess.TimeoutExpired:
         process.kill()
         process.wait()
+
+
+@contextmanager
+def loading(command: Sequence[str], *, cwd: Path, env: Mapping[str, str] | None = None) -> Iterator[None]:
+    """Run a load from a second before the block until its end; BenchmarkFailed if it ends earlier."""
+    log = cwd / "load.log"
+    load = start(command, cwd=cwd, log=log, env=env)
+    try:
+        time.sleep(WARM_S)
+        yield
+        if load.poll() is not None:
+            raise BenchmarkFailed(f"{command[0]} has ended: {log.read_text(errors='replace')[-1500:]}")
+    finally:
+        end(load, signal.SIGTERM)  # a job in the background of a script ignores SIGINT
 
 
 def _spawn(

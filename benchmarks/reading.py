@@ -8,12 +8,13 @@ from typing import Final
 
 from borealis_engine.proto.pages import PAGE
 
-from benchmarks.attach import GB, remove_reader, start_reader
+from benchmarks.attach import GB, start_reader
 from benchmarks.cluster import Cluster
 from benchmarks.pgbench import Database, PgBench
 from benchmarks.processes import COMMAND_S, BenchmarkFailed
+from benchmarks.rounds import Say, order, spread
+from benchmarks.settling import remove_reader
 from benchmarks.stock import StockServer
-from benchmarks.tpcb import Say, order, spread
 
 SELECT: Final = ("--builtin=select-only",)
 CLIENTS: Final = 4

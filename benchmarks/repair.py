@@ -23,9 +23,8 @@ from benchmarks import bulk
 from benchmarks.cluster import Cluster
 from benchmarks.gray import Commits, wait_until_current
 from benchmarks.members import Member, MemberReport, read_report
-from benchmarks.pgbench import percentile
 from benchmarks.processes import BenchmarkFailed
-from benchmarks.tpcb import Say, spread
+from benchmarks.rounds import Say, percentile, spread
 
 LIMIT_S: Final = 300.0
 POLL_S: Final = 0.05

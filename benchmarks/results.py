@@ -13,6 +13,7 @@ from typing import Final
 
 from benchmarks import tables
 from benchmarks.machine import QUIET_BUSY
+from benchmarks.mysql import tables as mysql_tables
 from benchmarks.tables import Results
 from tools.markdown_blocks import fill_blocks, join_paragraphs, render_table
 
@@ -22,6 +23,7 @@ SCENARIOS: Final = ROOT / "e2e" / "reports" / "scenarios.json"
 PAGE: Final = ROOT / "docs/reference/performance.md"
 PICTURE: Final = ROOT / "docs/reference/filling.svg"
 _POINT: Final = re.compile(r"\.[0-9.]+(gb|s)$")  # the end of a key in a series
+_BLOCKS: Final = {**tables.BLOCKS, **mysql_tables.BLOCKS}
 _DOUBT: Final = "**Not to be quoted**"
 
 
@@ -56,7 +58,8 @@ def merge(earlier: Results, later: Results, parts: Sequence[str]) -> Results:
 def render_page(text: str, results: Results) -> str:
     """Return the page with its blocks rendered anew. Raise ValueError if it lacks a block."""
     blocks = {"results": _caveat(results), "scenarios": _render_scenarios(), "machine": _render_machine(results)}
-    for name, (part, renderers) in tables.BLOCKS.items():
+    blocks["mysql limits"] = mysql_tables.render_limits(results)
+    for name, (part, renderers) in _BLOCKS.items():
         shown = join_paragraphs(render(results) for render in renderers)
         note = results.get(f"run.{part}", f"measured on {results['run.date']}.") if shown else "not measured."
         blocks[name] = join_paragraphs((shown, f"Part `{part}`, {note}"))
@@ -85,7 +88,7 @@ def _render_scenarios() -> str:
 
 def _render_machine(results: Results) -> str:
     """Return the table of the machine and of the last whole run. The notes on single parts stand at their tables."""
-    notes = {f"run.{part}" for part, _ in tables.BLOCKS.values()}
+    notes = {f"run.{part}" for part, _ in _BLOCKS.values()}
     shown = (key for key in results if key.startswith(("machine.", "run.")) and key not in notes)
     rows = ((key.partition(".")[2], str(results[key])) for key in shown)
     return render_table(("machine and last whole run", ""), rows)

@@ -22,7 +22,7 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.clones import RestoredNodes
 
-from benchmarks.tpcb import Say
+from benchmarks.rounds import Say
 
 SPEC: Final = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
 PROMISED_S: Final = 5.0  # commits that were acknowledged longer before the end must be in the store

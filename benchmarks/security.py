@@ -18,7 +18,8 @@ from benchmarks import attach, bulk
 from benchmarks.cluster import Cluster
 from benchmarks.pgbench import TPCB, Database, PgBench
 from benchmarks.processes import BenchmarkFailed
-from benchmarks.tpcb import Say, order, spread
+from benchmarks.rounds import Say, order, spread
+from benchmarks.settling import await_image
 
 CLIENTS: Final = 8  # fewer than the rows of pgbench_branches, for which more would wait
 SCALE: Final = 10
@@ -54,7 +55,7 @@ def measure_encryption(
         attach.load(bench, cluster.database, gigabytes)
         bulk.load(cluster.database, 100)  # so much log that an image is due
     for cluster in pair:
-        attach.await_image(cluster)
+        await_image(cluster)
     found = _compare(
         "encrypted.reader_ratio", pair, lambda cluster: attach.measure_reader(bench, cluster).ready_s, readers, say
     )

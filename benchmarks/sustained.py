@@ -12,8 +12,9 @@ from typing import Final
 
 from benchmarks.pgbench import Database, PgBench
 from benchmarks.processes import BenchmarkFailed
+from benchmarks.rounds import BOREALIS, Say, order, spread
 from benchmarks.settings import ask
-from benchmarks.tpcb import BOREALIS, Say, Target, order, spread
+from benchmarks.tpcb import Target
 
 CLIENTS: Final = 16
 KEY: Final = f"sustained.c{CLIENTS}"

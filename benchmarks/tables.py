@@ -6,6 +6,8 @@ from typing import Final, TypeAlias
 from tools.markdown_blocks import render_table
 
 Results: TypeAlias = Mapping[str, str | float]
+# For each block of the page: the part of the benchmarks that measures it, and its tables
+Blocks: TypeAlias = Mapping[str, tuple[str, tuple[Callable[[Results], str], ...]]]
 CONFIGURATIONS: Final = {
     "borealis": "Borealis, local mode",
     "any4": "PostgreSQL, six receivers, ANY 4",
@@ -242,7 +244,9 @@ def by_size(columns: Mapping[str, str]) -> Callable[[Results], str]:
     def render(results: Results) -> str:
         first = f"{next(iter(columns))}."
         sizes = (key.removeprefix(first).removesuffix("gb") for key in results if key.startswith(first))
-        rows = [(size, *(_cell(results, f"{key}.{size}gb") for key in columns)) for size in sorted(sizes, key=float)]
+        rows = [
+            (size, *(render_cell(results, f"{key}.{size}gb") for key in columns)) for size in sorted(sizes, key=float)
+        ]
         return render_table(("database of, GB", *columns.values()), rows)
 
     return render
@@ -262,7 +266,9 @@ def figures(title: str, rows: Mapping[str, str]) -> Callable[[Results], str]:
     """Return the renderer of a table of single figures. `rows` has the title of each figure by its key."""
 
     def render(results: Results) -> str:
-        return render_table((title, ""), ((name, _cell(results, key)) for key, name in rows.items() if key in results))
+        return render_table(
+            (title, ""), ((name, render_cell(results, key)) for key, name in rows.items() if key in results)
+        )
 
     return render
 
@@ -284,7 +290,7 @@ def _clients(count: int) -> str:
     return "1 client" if count == 1 else f"{count} clients"
 
 
-def _cell(results: Results, key: str) -> str:
+def render_cell(results: Results, key: str) -> str:
     """Return a ratio with its spread, or a single figure."""
     return _ratio(results, key) if f"{key}.min" in results else _figure(results, key)
 
@@ -299,8 +305,7 @@ def _ratio(results: Results, key: str) -> str:
     return f"**{results[key]:g}** ({results[f'{key}.min']:g} to {results[f'{key}.max']:g})"
 
 
-# For each block of the page: the part of the benchmarks that measures it, and its tables
-BLOCKS: Final[Mapping[str, tuple[str, tuple[Callable[[Results], str], ...]]]] = {
+BLOCKS: Final[Blocks] = {
     "rates": ("tpcb", (rates("tpcb", "TPC-B"), rates("simple", "simple update"), latencies, processor)),
     "sustained": ("sustained", (sustained,)),
     "copy": ("copy", (copy,)),

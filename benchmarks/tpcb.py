@@ -5,15 +5,14 @@ changes from round to round. Latency and processor time come from the same runs.
 """
 
 import statistics
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from benchmarks.pgbench import SIMPLE, TPCB, Database, PgBench, PgBenchResult, percentile
+from benchmarks.pgbench import SIMPLE, TPCB, Database, PgBench, PgBenchResult
+from benchmarks.rounds import BOREALIS, Say, order, percentile, spread, sum_processor
 from benchmarks.usage import Meter
 
-Say = Callable[[str], None]
-BOREALIS: Final = "borealis"
 BASELINES: Final = ("any4", "fsync", "nofsync")
 SCRIPTS: Final[Mapping[str, Sequence[str]]] = {"tpcb": TPCB, "simple": SIMPLE}
 CLOSELY: Final = (1, 16)  # numbers of clients for which TPC-B's latency and processor time are shown
@@ -39,12 +38,6 @@ class Target:
 Rounds = Mapping[int, Mapping[str, Sequence[Sample]]]  # clients -> configuration -> one sample a round
 
 
-def order(names: Sequence[str], number: int) -> list[str]:
-    """Return the order of a round; each round begins with another configuration."""
-    turn = number % len(names)
-    return [*names[turn:], *names[:turn]]
-
-
 def measure(
     bench: PgBench, targets: Mapping[str, Target], *, clients: Sequence[int], rounds: int, seconds: float, say: Say,
 ) -> dict[str, Rounds]:  # fmt: skip
@@ -66,21 +59,6 @@ def _sample(bench: PgBench, target: Target, script: str, clients: int, seconds: 
     meter = Meter(target.roots)
     measured = bench.measure(target.database, clients=clients, seconds=seconds, script=SCRIPTS[script])
     return Sample(measured=measured, used=meter.read())
-
-
-def ratio(ours: Sequence[float], theirs: Sequence[float]) -> float:
-    """Return the median of the ratios by round; above 1 is faster."""
-    return statistics.median(a / b for a, b in zip(ours, theirs, strict=True))
-
-
-def spread(key: str, ours: Sequence[float], theirs: Sequence[float]) -> dict[str, float]:
-    """Return the median of the rounds' ratios under `key`, and the smallest and the largest beside it."""
-    each = [a / b for a, b in zip(ours, theirs, strict=True)]
-    return {
-        key: round(ratio(ours, theirs), 3),
-        f"{key}.min": round(min(each), 3),
-        f"{key}.max": round(max(each), 3),
-    }  # fmt: skip
 
 
 def summarise(found: Rounds, script: str = "tpcb") -> dict[str, float]:
@@ -117,12 +95,8 @@ def processor(found: Rounds) -> dict[str, float]:
     summary: dict[str, float] = {}
     for count, samples in _closely(found):
         for name, row in samples.items():
-            commits = sum(sample.measured.transactions for sample in row) / 1000
-            for group in dict.fromkeys(group for sample in row for group in sample.used):
-                seconds = sum(sample.used.get(group, 0.0) for sample in row)
-                summary[f"cpu.c{count}.{name}.{group.replace(' ', '_')}_s"] = round(seconds / commits, 3)
-            every = sum(sum(sample.used.values()) for sample in row)
-            summary[f"cpu.c{count}.{name}.all_s"] = round(every / commits, 3)
+            commits = sum(sample.measured.transactions for sample in row)
+            summary |= sum_processor(f"cpu.c{count}.{name}", [sample.used for sample in row], commits)
     return summary
 
 

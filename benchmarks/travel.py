@@ -19,18 +19,19 @@ from borealis_local.soak.travel import SNAPSHOTS
 from borealis_local.state import State
 from borealis_local.statuses import StatusReader
 from borealis_manage.kube.client import ApiClient
-from borealis_manage.operations.backtracks import await_backtrack, begin_backtrack
 from borealis_manage.operations.clusters import render_object
 from borealis_manage.operations.times import render_time
 
-from benchmarks import attach, bulk, pages
+from benchmarks import attach, bulk
 from benchmarks.attach import add_standby
 from benchmarks.backup import back_up
-from benchmarks.cluster import WAIT_S, Cluster
+from benchmarks.cluster import Cluster
+from benchmarks.local_cluster import WAIT_S
 from benchmarks.pgbench import SIMPLE, PgBench
 from benchmarks.processes import BenchmarkFailed
+from benchmarks.rounds import Say
+from benchmarks.settling import await_idle, await_image
 from benchmarks.stock import StockServer
-from benchmarks.tpcb import Say
 
 WRITING: Final = (*SIMPLE, "--rate=200")
 WRITE_S: Final = 3.0
@@ -52,7 +53,7 @@ def load(bench: PgBench, cluster: Cluster, *, gigabytes: float) -> None:
     """Load the cluster, wait for the image of it, and begin the backup with that."""
     attach.load(bench, cluster.database, gigabytes)
     bulk.load(cluster.database, 100)  # so much log that an image is due
-    attach.await_image(cluster)
+    await_image(cluster)
     cluster.change({"backtrackWindow": 1})
     _store(cluster).mkdir()
     back_up(cluster, _store(cluster))
@@ -126,14 +127,12 @@ def _travel(cluster: Cluster) -> dict[str, float]:
         clone, found[key] = _clone(cluster, source, wanted)
         clone.delete()
     began = time.monotonic()
-    await_backtrack(
-        client, begin_backtrack(client, "default", cluster.name, {"time": now}), lambda _: None, timeout=WAIT_S
-    )
+    cluster.backtrack(now)
     found["backtrack_s"] = _await_answer(cluster, wanted) - began
     client.request("DELETE", f"{SNAPSHOTS}/point")
     cluster.until(lambda: not cluster.missing_pages(), "the writer does not get all pages")
     _await_backup(cluster)
-    pages.await_idle(cluster)
+    await_idle(cluster)
     return found
 
 

@@ -6,7 +6,7 @@ children. For processes that run during the whole measurement, two readings of /
 
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -67,18 +67,28 @@ def totals(processes: Iterable[Process]) -> dict[str, float]:
     return found
 
 
+def totals_by_root(groups: Mapping[int, str], processes: Iterable[Process]) -> dict[str, float]:
+    """Return the processor seconds of each group. A process counts for the nearest ancestor in `groups`, or itself."""
+    known, found = {process.pid: process for process in processes}, dict.fromkeys(groups.values(), 0.0)
+    for process in known.values():
+        root = process.pid
+        while root not in groups:
+            root = known[root].parent
+        found[groups[root]] += process.own_s + process.reaped_s
+    return found
+
+
 class Meter:
     """Measures the processor seconds of each group from its creation until `read`."""
 
-    def __init__(self, roots: Iterable[int]) -> None:
-        self._roots = tuple(roots)
-        self._before = totals(beneath(self._roots))
+    def __init__(self, roots: Iterable[int], add_up: Callable[[list[Process]], Mapping[str, float]] = totals) -> None:
+        self._roots, self._add_up = tuple(roots), add_up
+        self._before = add_up(beneath(self._roots))
 
     def read(self) -> Mapping[str, float]:
         """Return the groups that used processor time, with their seconds."""
         time.sleep(SETTLE_S)
-        after = totals(beneath(self._roots))
-        used = {name: after[name] - self._before[name] for name in GROUPS}
+        used = {name: after - self._before[name] for name, after in self._add_up(beneath(self._roots)).items()}
         return {name: seconds for name, seconds in used.items() if seconds > 0}
 
 
@@ -100,6 +110,11 @@ def age_of(pid: int) -> float:
     """Return for how many seconds a process has run (proc(5): its start is field 22, in ticks since the boot)."""
     started = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]) * TICK_S
     return time.clock_gettime(time.CLOCK_BOOTTIME) - started
+
+
+def memory_of(pid: int, field: str) -> int:
+    """Return a figure of /proc/<pid>/status in bytes, such as VmHWM, the peak of the resident memory."""
+    return 1024 * int(Path(f"/proc/{pid}/status").read_text().partition(f"{field}:")[2].split()[0])
 
 
 def written_bytes(pid: int) -> int:

@@ -41,6 +41,7 @@ from benchmarks.pgbench import PgBenchResult
 from benchmarks.processes import BenchmarkFailed
 from benchmarks.reading import FillingTurn, Reading
 from benchmarks.repair import CommitSlice, LoadedReturn, MemberReturn, RepairTimes
+from benchmarks.rounds import order, percentile, ratio
 from benchmarks.sustained import Turn
 from benchmarks.tpcb import Sample
 
@@ -101,11 +102,11 @@ def test_a_page_without_its_marks_is_refused() -> None:
 
 def test_the_median_is_that_of_the_ratios_and_not_of_the_figures() -> None:
     slow_then_fast = [10.0, 100.0, 1000.0]
-    assert tpcb.ratio([20.0, 150.0, 3000.0], slow_then_fast) == 2.0
+    assert ratio([20.0, 150.0, 3000.0], slow_then_fast) == 2.0
 
 
 def test_each_round_begins_with_another_configuration() -> None:
-    assert [tpcb.order("abc", number) for number in range(4)] == [list("abc"), list("bca"), list("cab"), list("abc")]
+    assert [order("abc", number) for number in range(4)] == [list("abc"), list("bca"), list("cab"), list("abc")]
 
 
 def test_rounds_become_ratios_and_medians() -> None:
@@ -142,7 +143,7 @@ def test_processor_time_is_told_for_a_thousand_commits() -> None:
 def test_pgbenchs_log_is_read() -> None:
     assert pgbench.parse_log(["0 1 2431 0 1700 5\n1 1 100 0 1700 6\n", "2 1 7 0 1700 7\n"]) == (2.431, 0.1, 0.007)
     with pytest.raises(BenchmarkFailed):
-        pgbench.percentile([], 0.99)
+        percentile([], 0.99)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,64 @@
+"""A mysqld as its clients see it, stock or of Borealis, and how far it has come by its GTIDs."""
+
+from dataclasses import dataclass, field
+from typing import Any, Final, TypeAlias
+
+import pymysql
+
+from benchmarks.processes import COMMAND_S, BenchmarkFailed
+
+Session: TypeAlias = "pymysql.Connection[Any]"
+FOLLOW_S: Final = 600  # for which a replica may be behind
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Server:
+    """Address and credentials of a database."""
+
+    host: str
+    port: int
+    user: str
+    name: str
+    password: str = field(default="", repr=False)
+
+    def connect(self) -> Session:
+        """Open a session in autocommit mode, over TLS if the server offers it."""
+        return pymysql.connect(
+            host=self.host, port=self.port, user=self.user, password=self.password, database=self.name,
+            autocommit=True, connect_timeout=10, read_timeout=COMMAND_S,
+        )  # fmt: skip
+
+    def ask(self, *statements: str) -> Any:
+        """Run statements in a session of their own, and return what `ask` returns for the last one."""
+        with self.connect() as session:
+            return [ask(session, statement) for statement in statements][-1]
+
+
+def ask(session: Session, statement: str, *values: object) -> Any:
+    """Run a statement, and return the first value of its result; None if it has no rows."""
+    with session.cursor() as cursor:
+        cursor.execute(statement, values or None)
+        row = cursor.fetchone()
+    return row[0] if row else None
+
+
+def executed(session: Session) -> str:
+    """Return the set of all GTIDs that a server has committed."""
+    return str(ask(session, "SELECT @@global.gtid_executed"))
+
+
+def count_missing(replica: Session, gtids: str) -> int:
+    """Return how many of these transactions a replica has not committed yet."""
+    return count_gtids(ask(replica, "SELECT GTID_SUBTRACT(%s, @@global.gtid_executed)", gtids))
+
+
+def await_gtids(replica: Session, gtids: str) -> None:
+    """Wait until a replica has committed these transactions. The server waits, so nothing is polled."""
+    if ask(replica, "SELECT WAIT_FOR_EXECUTED_GTID_SET(%s, %s)", gtids, FOLLOW_S) != 0:
+        raise BenchmarkFailed(f"the replica at {replica.host}:{replica.port} does not follow within {FOLLOW_S} s")
+
+
+def count_gtids(gtids: str) -> int:
+    """Return the size of a set without tags, such as `uuid:1-5:7,other:1`."""
+    intervals = (each.split("-") for of_server in gtids.split(",") for each in of_server.split(":")[1:])
+    return sum(int(ends[-1]) - int(ends[0]) + 1 for ends in intervals)

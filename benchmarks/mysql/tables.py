@@ -1,0 +1,138 @@
+"""MySQL's tables of docs/reference/performance.md, and the limits that its figures have to keep."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from benchmarks.tables import FAILOVER, Blocks, Results, by_size, figures, render_cell
+from tools.markdown_blocks import render_table
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Limit:
+    """What a figure has to be at least, or at most, and what is aimed at."""
+
+    title: str
+    least: float | None = None
+    most: float | None = None
+    aim: float | None = None
+
+    def __str__(self) -> str:
+        return f"at most {self.most:g}" if self.least is None else f"at least {self.least:g}"
+
+    def admits(self, figure: float) -> bool:
+        """Return whether a figure keeps the limit."""
+        return (self.least is None or figure >= self.least) and (self.most is None or figure <= self.most)
+
+
+LIMITS: Final = {
+    "mysql.c16.vs_semisync4": Limit(title="commits a second / stock with four of six receivers", least=1.4, aim=5),
+    "mysql.c16.vs_replicas": Limit(title="with two readers / stock with two replicas", least=1, aim=2),
+    "mysql.failover.median_s": Limit(title="failover, median, s", most=2, aim=1),
+    "mysql.failover.lost": Limit(title="acknowledged commits that failovers lost", most=0),
+    "mysql.lag.p99_ms": Limit(title="lag at 500 commits of one row a second, p99, ms", most=20, aim=10),
+    "mysql.lag.tps": Limit(title="commits a second that were reached then", least=475),
+    "mysql.reader.ready_s.4gb": Limit(title="a new reader of 4 GB, s", most=8, aim=3),
+    "mysql.backtrack_s.4gb": Limit(title="a backtrack of 4 GB, s", most=8, aim=3),
+    "mysql.transaction.writer_mib": Limit(title="the writer's agent in a large transaction, MiB", most=300),
+    "mysql.transaction.reader_mib": Limit(title="the reader's agent, MiB", most=300),
+}
+SIDES: Final = {
+    "borealis": "Borealis",
+    "held": "Borealis, materializer held",
+    "semisync4": "MySQL, four of six receivers",
+    "readers": "Borealis, two readers",
+    "replicas": "MySQL, two replicas",
+}
+RATES: Final = {
+    "mysql.c16.{}.tps": "oltp_write_only: tps",
+    "mysql.c16.{}.latency_ms": "latency, ms",
+    "mysql.c16.read_write.{}.tps": "oltp_read_write: tps",
+    "mysql.c16.read_write.{}.latency_ms": "latency, ms",
+    "mysql.c16.{}.behind": "slowest replica at the end: transactions behind",
+    "mysql.c16.{}.catch_up_s": "until it has them, s",
+}
+RATIOS: Final = {
+    "mysql.c16.vs_semisync4": "oltp_write_only, against four of six receivers",
+    "mysql.c16.held.vs_semisync4": "the same with the materializer held",
+    "mysql.c16.read_write.vs_semisync4": "oltp_read_write, against four of six receivers",
+    "mysql.c16.vs_replicas": "oltp_write_only, two readers against two replicas",
+    "mysql.c16.applied.vs_replicas": "the same, if a turn lasts until readers and replicas have all of it",
+}
+PROCESSOR: Final = {
+    "mysql.cpu.{}.mysqld_s": "the writer's mysqld",
+    "mysql.cpu.{}.log_writer_s": "log writer (agent)",
+    "mysql.cpu.{}.storage_nodes_s": "six storage nodes",
+    "mysql.cpu.{}.receivers_s": "six receivers",
+    "mysql.cpu.{}.materializer_s": "materializer",
+    "mysql.cpu.{}.replicas_s": "two readers or replicas",
+    "mysql.cpu.{}.all_s": "all",
+}
+KILLS: Final = {f"mysql.{key.replace('.sigkill', '')}": title for key, title in FAILOVER.items()}
+LOADS: Final = {"lag": "oltp_update_non_index", "lag.write_only": "oltp_write_only"}
+LAG: Final = {
+    "mysql.{}.tps": "commits a second that were reached",
+    "mysql.{}.p50_ms": "p50, ms",
+    "mysql.{}.p99_ms": "p99, ms",
+    "mysql.{}.probes": "probes",
+}
+TRANSACTION: Final = {
+    "mysql.transaction.log_mb": "its log, MB",
+    "mysql.transaction.commit_s": "its COMMIT, s",
+    "mysql.transaction.reader_s": "from then until the reader has it, s",
+    "mysql.transaction.writer_mib": "peak resident memory of the writer's agent, MiB",
+    "mysql.transaction.reader_mib": "of the reader's agent, MiB",
+    "mysql.transaction.materializer_mib": "of the materializer's agent, MiB",
+}
+LARGE: Final = {
+    "mysql.reader.ready_s": "new reader, from request to first query, s",
+    "mysql.reader.ready.max_s": "slowest",
+    "mysql.backtrack_s": "backtrack, s",
+    "mysql.backtrack.max_s": "slowest",
+    "mysql.stored_gb": "files of the tables, GB",
+}
+
+
+def find_shortcomings(results: Results) -> list[str]:
+    """Return a sentence for each measured figure that misses its limit."""
+    return [
+        f"{key} is {results[key]:g}, and should be {limit}"
+        for key, limit in LIMITS.items()
+        if key in results and not limit.admits(float(results[key]))
+    ]
+
+
+def render_limits(results: Results) -> str:
+    """Return the table of the measured figures that have a limit."""
+    rows = (
+        (
+            limit.title,
+            render_cell(results, key),
+            f"{limit}: {'kept' if limit.admits(float(results[key])) else '**missed**'}",
+            "" if limit.aim is None else f"{limit.aim:g}",
+        )
+        for key, limit in LIMITS.items()
+        if key in results
+    )
+    return render_table((f"MySQL {results.get('mysql.version', '')}", "measured", "limit", "aim"), rows)
+
+
+def _grid(results: Results, title: str, rows: Mapping[str, str], columns: Mapping[str, str]) -> str:
+    """Return a table whose keys are those of the columns, with that of the row in place of `{}`."""
+    cells = {name: [render_cell(results, key.format(row)) for key in columns] for row, name in rows.items()}
+    return render_table((title, *columns.values()), ((name, *row) for name, row in cells.items() if any(row)))
+
+
+BLOCKS: Final[Blocks] = {
+    "mysql rates": (
+        "mysql-throughput",
+        (
+            figures("commits a second of 16 clients, Borealis / stock", RATIOS),
+            lambda results: _grid(results, "16 clients", SIDES, RATES),
+            lambda results: _grid(results, "CPU seconds of 1,000 commits of oltp_write_only", SIDES, PROCESSOR),
+        ),
+    ),
+    "mysql failover": ("mysql-failover", (figures("failover with two readers", KILLS),)),
+    "mysql lag": ("mysql-lag", (lambda results: _grid(results, "lag of one reader", LOADS, LAG),)),
+    "mysql large": ("mysql-large", (figures("one large transaction", TRANSACTION), by_size(LARGE))),
+}
