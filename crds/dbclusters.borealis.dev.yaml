@@ -917,7 +917,7 @@ spec:
                 instance:
                   description: >-
                     What all instances of the cluster have in common. The materializer is placed like them. A change
-                    replaces the pods, readers first.
+                    replaces the pods, readers first. With MySQL, a class or a limit of memory must give 1Gi at least.
                   type: object
                   x-kubernetes-validations:
                     - rule: "!(has(self.dbInstanceClass) && has(self.resources))"
@@ -1393,7 +1393,7 @@ spec:
                           type: string
                           format: date-time
                         passed:
-                          description: Whether the backup was restored, and amcheck found no damage.
+                          description: Whether the backup was restored, and its check found no damage.
                           type: boolean
                         fault:
                           description: Why it failed; empty if it passed.
@@ -1570,6 +1570,7 @@ spec:
                     spec.readerAutoscaling; LoginsReady with spec.enableIAMDatabaseAuthentication or spec.tls.required;
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;
                     LogsExported with spec.serverLogExport;
+                    ReplayRunning and CopiesEqual with MySQL;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a

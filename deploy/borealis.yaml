@@ -1067,7 +1067,7 @@ spec:
                 instance:
                   description: >-
                     What all instances of the cluster have in common. The materializer is placed like them. A change
-                    replaces the pods, readers first.
+                    replaces the pods, readers first. With MySQL, a class or a limit of memory must give 1Gi at least.
                   type: object
                   x-kubernetes-validations:
                     - rule: "!(has(self.dbInstanceClass) && has(self.resources))"
@@ -1543,7 +1543,7 @@ spec:
                           type: string
                           format: date-time
                         passed:
-                          description: Whether the backup was restored, and amcheck found no damage.
+                          description: Whether the backup was restored, and its check found no damage.
                           type: boolean
                         fault:
                           description: Why it failed; empty if it passed.
@@ -1720,6 +1720,7 @@ spec:
                     spec.readerAutoscaling; LoginsReady with spec.enableIAMDatabaseAuthentication or spec.tls.required;
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;
                     LogsExported with spec.serverLogExport;
+                    ReplayRunning and CopiesEqual with MySQL;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
@@ -2303,7 +2304,7 @@ spec:
             timeoutSeconds: 3
           env:
             - name: BOREALIS_ENGINE_IMAGES
-              value: "{\"17\":\"borealis/engine:17-0.2.0\"}"
+              value: "{\"17\":\"borealis/engine:17-0.2.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.2.0\"}"
             # The operator's namespace and labels, for the NetworkPolicies of clusters; without them clusters get none.
             - name: BOREALIS_OPERATOR_PEER
               value: "{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"borealis-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"borealis\",\"app.kubernetes.io/name\":\"borealis-operator\"}}}"

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 from tests.repository import ROOT, texts
 
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
-IMAGE = re.compile(r"borealis/(?:operator:|client:|engine:\d+-)(\d+\.\d+\.\d+)")
+IMAGE = re.compile(r"borealis/(?:operator:|client:|engine:\d+-|engine-mysql:[\d.]+-)(\d+\.\d+\.\d+)")
 
 
 def test_the_chart_and_every_image_have_the_version_of_the_package() -> None:

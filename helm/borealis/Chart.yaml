@@ -1,8 +1,8 @@
 apiVersion: v2
 name: borealis
-description: Aurora-style PostgreSQL clusters - a quorum volume of six storage nodes under unmodified PostgreSQL
+description: Aurora-style database clusters - a quorum volume of six storage nodes under unmodified PostgreSQL or MySQL
 type: application
 version: 0.2.0
 appVersion: 0.2.0
 kubeVersion: ">=1.27.0-0"
-keywords: [postgresql, database, operator, aurora, high-availability]
+keywords: [postgresql, mysql, database, operator, aurora, high-availability]

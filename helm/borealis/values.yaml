@@ -39,12 +39,14 @@ operator:
   podLabels: {}
 
 engine:
-  # Image of storage nodes and instances for each PostgreSQL major. The highest is the default of a DBCluster's engineVersion.
+  # Image of storage nodes and instances for each engineVersion: "15" to "18" are PostgreSQL, "8.4" is MySQL. The highest of
+  # an engine is its default.
   images:
     "17": borealis/engine:17-0.2.0
+    "8.4": borealis/engine-mysql:8.4-0.2.0
 
 # Names for sizes of instances (spec.instance.dbInstanceClass), each as db.tiny: {cpu: 250m, memory: 512Mi}.
-# Empty: db.small to db.4xlarge. A table here replaces all of those.
+# Empty: db.small to db.4xlarge. A table here replaces all of those. MySQL needs 1Gi of memory at least.
 instanceClasses: {}
 
 deletionProtectionPolicy:
@@ -55,7 +57,7 @@ deletionProtectionPolicy:
 
 networkPolicies:
   # NetworkPolicies for the operator and for each DBCluster. Only the cluster's own pods and the operator reach its internal
-  # ports; spec.allowedClients (default: all pods) reach PostgreSQL. If disabled, the operator deletes existing ones too.
+  # ports; spec.allowedClients (default: all pods) reach the database. If disabled, the operator deletes existing ones too.
   enabled: true
 
 # Pods name no user or group, because OpenShift assigns them. Helm finds OpenShift by itself; set this for `helm template`.

@@ -19,13 +19,13 @@ def read_catalogue() -> Mapping[str, Any]:
     return catalogue
 
 
-def list_reasons(entry: Mapping[Any, Any]) -> Iterator[tuple[bool, str, str]]:
-    """Yield status, reason and meaning for each reason of a condition's entry in the catalogue."""
-    for holds in (True, False):
-        yield from ((holds, reason, meaning) for reason, meaning in entry.get(holds, {}).items())
+def list_reasons(entry: Mapping[Any, Any]) -> Iterator[tuple[bool | None, str, str]]:
+    """Yield status, reason and meaning for each reason of a condition's entry in the catalogue; None is Unknown."""
+    for key, holds in ((True, True), (False, False), ("unknown", None)):
+        yield from ((holds, reason, meaning) for reason, meaning in entry.get(key, {}).items())
 
 
-def find_event(kind: str, holds: bool, reason: str) -> tuple[str, bool] | None:
+def find_event(kind: str, holds: bool | None, reason: str) -> tuple[str, bool] | None:
     """Return reason and warning flag of the event with which a DBCluster's condition turns; None if it has none."""
     before = condition(kind, not holds, "", "")
     events = condition_events([before], [condition(kind, holds, reason, "")])
@@ -52,7 +52,7 @@ def _render_resource(resource: str, entries: Mapping[str, Any]) -> Iterator[str]
     of_cluster = resource == "DBCluster"
     for kind, entry in entries.items():
         rows = [
-            (str(holds), f"`{reason}`", meaning, _describe_event(kind, holds, reason) if of_cluster else "")
+            (_name_status(holds), f"`{reason}`", meaning, _describe_event(kind, holds, reason) if of_cluster else "")
             for holds, reason, meaning in list_reasons(entry)
         ]
         width = 4 if any(row[-1] for row in rows) else 3
@@ -61,7 +61,11 @@ def _render_resource(resource: str, entries: Mapping[str, Any]) -> Iterator[str]
         yield render_table(("status", "reason", "meaning", "event")[:width], (row[:width] for row in rows))
 
 
-def _describe_event(kind: str, holds: bool, reason: str) -> str:
+def _name_status(holds: bool | None) -> str:
+    return "Unknown" if holds is None else str(holds)
+
+
+def _describe_event(kind: str, holds: bool | None, reason: str) -> str:
     match find_event(kind, holds, reason):
         case (event, warning):
             return f"`{event}`{' (Warning)' if warning else ''}"

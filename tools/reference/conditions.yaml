@@ -1,5 +1,5 @@
 # What each condition, reason and event means. tests/test_repository_reference.py fails if this differs from the
-# operator's source. Below a condition, `true` and `false` list the reasons of that status.
+# operator's source. Below a condition, `true`, `false` and `unknown` list the reasons of that status.
 conditions:
   DBCluster:
     Ready:
@@ -49,6 +49,20 @@ conditions:
         Available: No fetch of a page fails.
       false:
         FetchFails: Neither a storage node nor the source has a page. Queries that need it fail.
+    ReplayRunning:
+      means: With MySQL, no reader and no materializer has stopped at a transaction that it cannot repeat.
+      true:
+        Running: No pod reports such a transaction.
+      false:
+        ReplayStopped: The message names pods and errors. Such a reader serves no client and cannot become the writer; such a materializer makes no images. Rollouts wait.
+    CopiesEqual:
+      means: With MySQL, readers and the materializer had the writer's rows at their last comparison. The parameter `borealis_compare_seconds` says how often they compare.
+      true:
+        Equal: The message names the pods that have compared.
+      false:
+        CopiesDiffer: The message names pods and tables. A failover prefers other readers, and rollouts wait.
+      unknown:
+        NotCompared: None of the present pods has compared yet.
     PodsCompatible:
       means: All pods speak a common version of the log protocol.
       true:
@@ -94,7 +108,7 @@ conditions:
       false:
         Pending: Some instances have not taken them yet.
         RestartPending: A parameter needs a restart, which is under way or waits.
-        ParameterRefused: PostgreSQL refuses a name or a value. The other parameters are in force.
+        ParameterRefused: The engine refuses a name or a value. The other parameters are in force.
         ParameterReserved: "[Borealis owns](parameters.md) the parameter."
     LoginsReady:
       means: Every instance enforces `spec.iam` and `spec.tls.required`. Present only with `spec.enableIAMDatabaseAuthentication` or that field.
@@ -188,7 +202,7 @@ conditions:
     BackupVerified:
       means: The last scheduled restore passed. Present only with `spec.backup.verifySchedule`.
       true:
-        Verified: The backup was restored, and amcheck found no damage.
+        Verified: The backup was restored, and the check of its tables and indexes found no damage.
       false:
         VerificationPending: The first verification has not ended.
         VerificationOverdue: A verification that was due has not ended.
@@ -295,6 +309,7 @@ conditions:
         Unschedulable: No Kubernetes node of its zone takes the pod.
         NotResponding: The pod does not answer the operator.
         CutOff: The reader hears no storage node, and lacks commits. It has left the reader endpoint.
+        ReplayStopped: The reader cannot repeat a transaction of MySQL's log. It has left the reader endpoint.
         LimitExceeded: The cluster has 16 instances already.
         UnknownClass: The operator has no such instance class.
         ConfigInvalid: A field is wrong. The message names field and remedy.

@@ -3,8 +3,10 @@ borealis_instance_attached_lsn: constant; higher after each new start
 borealis_instance_attachments_total: constant
 borealis_instance_commit_seconds: 'a few milliseconds: the disks'' sync and the network'
 borealis_instance_commits_waiting: no more than clients that write
+borealis_instance_compared_timestamp_seconds: with MySQL, not older than `borealis_compare_seconds` and the time of a comparison; absent before the first
 borealis_instance_connections: '`idle_in_transaction` short-lived'
 borealis_instance_connections_dropped_total: constant; see [unauthenticated connections](../design/security.md#unauthenticated-connections)
+borealis_instance_differing_tables: '0'
 borealis_instance_durable_lsn: rises with writes
 borealis_instance_epoch: the same on all
 borealis_instance_evicted_pages_total: 'constant, or rises slowly; fast: the disk is much smaller than what is read'
@@ -30,6 +32,7 @@ borealis_instance_receive_lsn: near `durable_lsn`
 borealis_instance_refused_parameters: '0'
 borealis_instance_reigns_ended_total: constant
 borealis_instance_replay_lsn: near `receive_lsn`
+borealis_instance_replay_stopped: '0'
 borealis_instance_role: one `writer`, one `materializer` at most, else `reader`
 borealis_instance_tokens_accepted_total: rises with logins by identity
 borealis_instance_tls: '1'
@@ -37,7 +40,7 @@ borealis_operator_actions_total: rises when something changes, is constant other
 borealis_operator_cluster_backup_lag_seconds: below 10; absent without a backup, and before the first
 borealis_operator_cluster_blobs_missing: 0, except for minutes after a loss or a new storage node
 borealis_operator_cluster_certificate_expiry_timestamp_seconds: 45 to 90 days ahead, with the default lifetime
-borealis_operator_cluster_condition: 1, except for `SnapshotsExist`, `ClonesExist`, `BackupIncomplete` and `StorageReplacement`
+borealis_operator_cluster_condition: 1, except for `SnapshotsExist`, `ClonesExist`, `BackupIncomplete` and `StorageReplacement`, and for `CopiesEqual` before the first comparison
 borealis_operator_cluster_epoch: rises by failovers only
 borealis_operator_cluster_failover_seconds: below 15; absent before the first
 borealis_operator_cluster_failovers_total: constant

@@ -52,6 +52,21 @@ groups:
           summary: "A reader of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is {{ $value | humanizeDuration }} behind"
           description: The slowest reader shows data that is older than ten seconds.
           runbook_url: RUNBOOKS/BorealisReaderLag.md
+      - alert: BorealisReplayStopped
+        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="ReplayRunning"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A replica of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has stopped at a transaction"
+          description: It cannot become the writer. If all replicas stop there, no failover is possible; condition ReplayRunning has the error.
+          runbook_url: RUNBOOKS/BorealisReplayStopped.md
+      - alert: BorealisCopiesDiffer
+        expr: borealis_operator_cluster_condition{condition="CopiesEqual",reason="CopiesDiffer"} == 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A replica of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has other rows than the writer"
+          description: A failover to it would make its rows the truth; condition CopiesEqual names pods and tables.
+          runbook_url: RUNBOOKS/BorealisCopiesDiffer.md
       - alert: BorealisPodsNotRunning
         expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="PodsRunning"}) == 0
         for: 15m
@@ -177,7 +192,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The backup of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is not verified"
-          description: It could not be restored, amcheck found damage, or the verification is overdue; condition BackupVerified says which.
+          description: It could not be restored, its check found damage, or the verification is overdue; condition BackupVerified says which.
           runbook_url: RUNBOOKS/BorealisBackupUnverified.md
       - alert: BorealisMemberLost
         expr: max by (namespace, pod) (borealis_storage_state{state=~"disk-lost|failed"}) == 1

@@ -1,4 +1,4 @@
-"""Parse `spec.allowedClients`: the clients that may connect to PostgreSQL, as peers of a NetworkPolicy.
+"""Parse `spec.allowedClients`: the clients that may connect to the database, as peers of a NetworkPolicy.
 
 Peers have the form in which an API server returns them, without empty fields. So a pass finds its own NetworkPolicy
 unchanged.

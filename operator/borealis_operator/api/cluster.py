@@ -33,6 +33,7 @@ from borealis_operator.api.iam import IamSpec, parse_iam
 from borealis_operator.api.log_export import parse_log_export
 from borealis_operator.api.names import INSTANCE, READER, STORAGE, WRITER
 from borealis_operator.api.pods.classes import CLASS_NAME
+from borealis_operator.api.pods.memory import describe_shortage
 from borealis_operator.api.pods.placement import Placement, parse_placement, parse_zones
 from borealis_operator.api.pods.resources import Resources, parse_resources
 from borealis_operator.api.pods.scratch import Scratch, parse_scratch
@@ -224,7 +225,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         database_name=parse_database_name(spec, engine),
         master_username=parse_master_username(spec, engine),
         master_secret=_secret_name(spec),
-        resources=parse_resources(spec, INSTANCE),
+        resources=_instance_resources(spec, engine),
         scratch=parse_scratch(spec),
         instance_class=_class(spec),
         instance_placement=parse_placement(spec, INSTANCE),
@@ -269,6 +270,13 @@ def _storage(spec: Raw) -> StorageSpec:
         ),
         resources=parse_resources(spec, STORAGE),
     )  # fmt: skip
+
+
+def _instance_resources(spec: Raw, engine: EngineProfile) -> Resources:
+    asked = parse_resources(spec, INSTANCE)
+    if shortage := describe_shortage(engine, asked):
+        raise ConfigInvalid("spec.instance.resources.memory", shortage, "raise it, or leave it out")
+    return asked
 
 
 def _class(spec: Raw) -> str:

@@ -42,7 +42,7 @@ WRITER: Final = "writer"
 READER: Final = "reader"
 
 TLS_ROLES: Final = ("storage", "instance", "operator")
-SERVER: Final = "server"  # no role: the certificate that PostgreSQL shows to clients
+SERVER: Final = "server"  # no role: the certificate that the database shows to clients
 VOLUME_KEY: Final = "volume"  # key in the volume ConfigMap
 
 
@@ -77,12 +77,12 @@ def ca_name(cluster: str) -> str:
 
 
 def tls_name(cluster: str, role: str) -> str:
-    """Return the name of the Secret with the leaf certificate of `role`, or with the one of PostgreSQL (`SERVER`)."""
+    """Return the name of the Secret with the leaf certificate of `role`, or with the server's one (`SERVER`)."""
     return f"{cluster}-tls-{role}"
 
 
 def server_ca_name(cluster: str) -> str:
-    """Return the name of the Secret by which clients check PostgreSQL's certificate; it is public."""
+    """Return the name of the Secret by which clients check the database's certificate; it is public."""
     return f"{cluster}-server-ca"
 
 

@@ -1,6 +1,6 @@
 """Issue the certificates of one cluster: its authority, and a leaf for each role of the internal protocols.
 
-A leaf names its role in a SAN URI. Only the operator reads the authority's key. The certificate that PostgreSQL shows
+A leaf names its role in a SAN URI. Only the operator reads the authority's key. The certificate that the server shows
 to clients names hosts and no role, and is valid for servers only, so no port of Borealis accepts it.
 """
 
@@ -86,7 +86,7 @@ def issue_leaf(authority: Pair, cluster_uid: str, role: str, validity: Validity)
 
 
 def issue_server(authority: Pair, hosts: Sequence[str], validity: Validity) -> Pair:
-    """Return the certificate that PostgreSQL shows to clients, valid for all DNS names in `hosts`."""
+    """Return the certificate that the server shows to clients, valid for all DNS names in `hosts`."""
     names = [x509.DNSName(host) for host in hosts]
     return _issue(authority, hosts[0], [ExtendedKeyUsageOID.SERVER_AUTH], names, validity)
 

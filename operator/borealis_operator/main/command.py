@@ -86,7 +86,7 @@ def parse_options(argv: Sequence[str] | None) -> Options:
     parser = argparse.ArgumentParser(
         prog="borealis-operator",
         description="Runs DBClusters on Kubernetes. Reaches the API by its service account, or by KUBECONFIG.",
-        epilog=f'{ENV_ENGINE_IMAGES} names the engine images: {{"17": "image:tag"}}',
+        epilog=f'{ENV_ENGINE_IMAGES} names the engine images: {{"17": "image:tag", "8.4": "image:tag"}}',
     )
     parser.add_argument(
         "--namespace",

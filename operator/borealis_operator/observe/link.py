@@ -150,7 +150,8 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
         parameters = (status.extensions, status.settings, status.refused, status.pending_restart)
         security = (status.tls, status.certificates, status.login_faults, status.key)
         backup = status.backup and (status.backup.snapshots, status.backup.verified_at, status.backup.key_version)
-        return (status.role, status.ready, status.backtrack, status.fetch_error, backup, *known, *parameters, *security)
+        copy = (status.fetch_error, status.replay_error, status.differing, status.compared_at > 0)
+        return (status.role, status.ready, status.backtrack, copy, backup, *known, *parameters, *security)
     if isinstance(status, StorageStatus):
         loan = ({image.borrows for image in status.images} - {""}, status.bytes_borrowed > 0)
         return (

@@ -124,7 +124,7 @@ class AgentLinks:
         await self._command("PUT", uid, DATABASE, database.to_json(), DATABASE_S)
 
     async def set_settings(self, uid: str, settings: Settings) -> None:
-        """Send PostgreSQL's parameters to an instance; AgentOutdated if its release takes none."""
+        """Send the engine's parameters to an instance; AgentOutdated if its release takes none."""
         try:
             await self._command("PUT", uid, SETTINGS, settings.to_json(), COMMAND_S)
         except AgentOutdated:

@@ -1,7 +1,7 @@
 """Check that the process at a pod's address is the one that the pod was made for.
 
 Kubernetes uses addresses of pods again, and the cluster's authority has also issued a certificate without a role, which
-PostgreSQL shows to clients. Invariant: no byte of a request leaves before the peer's certificate has named the expected
+the server shows to clients. Invariant: no byte of a request leaves before the peer's certificate has named the expected
 role, and a status counts only if it names the pod, and the member, that was asked.
 """
 

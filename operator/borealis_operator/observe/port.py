@@ -79,7 +79,7 @@ class Agents(Protocol):
         ...
 
     async def set_settings(self, uid: str, settings: Settings) -> None:
-        """Send PostgreSQL's parameters to an instance; AgentOutdated if its release takes none."""
+        """Send the engine's parameters to an instance; AgentOutdated if its release takes none."""
         ...
 
     async def forget(self, key: ClusterKey) -> None:

@@ -145,7 +145,7 @@ class SetDatabase:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetSettings:
-    """Send PostgreSQL's parameters to several instances at once; they apply what takes no restart."""
+    """Send the engine's parameters to several instances at once; they apply what takes no restart."""
 
     pods: tuple[Pod, ...]
     settings: Settings

@@ -6,9 +6,14 @@ from typing import Any, TypeAlias
 Condition: TypeAlias = dict[str, Any]
 
 
-def condition(kind: str, holds: bool, reason: str, message: str) -> Condition:
-    """Return one condition without its time."""
-    return {"type": kind, "status": "True" if holds else "False", "reason": reason, "message": message}
+def condition(kind: str, holds: bool | None, reason: str, message: str) -> Condition:
+    """Return one condition without its time; None stands for Unknown."""
+    return {
+        "type": kind,
+        "status": "Unknown" if holds is None else "True" if holds else "False",
+        "reason": reason,
+        "message": message,
+    }
 
 
 def stamp_conditions(

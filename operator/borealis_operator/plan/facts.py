@@ -110,6 +110,11 @@ class Pod:
         return status if isinstance(status, StorageStatus) and not self.agent.suspect else None
 
     @property
+    def replay_error(self) -> str:
+        """Why its replay has stopped at a transaction; empty if it has not, or its agent does not answer."""
+        return self.instance_status.replay_error if self.instance_status else ""
+
+    @property
     def answers(self) -> bool:
         """Whether the operator hears its agent."""
         return self.agent.status is not None and not self.agent.suspect

@@ -1,4 +1,4 @@
-"""Add to an instance pod what its clients need: PostgreSQL's parameters, and the certificate that PostgreSQL shows.
+"""Add to an instance pod what its clients need: the engine's parameters, and the certificate that the server shows.
 
 The agent takes later parameters from the operator, and a renewed certificate from the mounted Secret.
 """

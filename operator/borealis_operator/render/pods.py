@@ -30,6 +30,7 @@ from borealis_operator.api.names import (
     tls_name,
 )
 from borealis_operator.api.pods.containers import own_container
+from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import ANNOTATION_DIGEST, PodRequest
 from borealis_operator.api.pods.resources import ANNOTATION_RESOURCES, DEFAULT_CPU, Resources, describe_resources
 from borealis_operator.api.pods.scratch import DATA, Scratch
@@ -50,7 +51,7 @@ RUN_PATH: Final = "/run/borealis"
 TMP_PATH: Final = "/tmp"
 SHM_PATH: Final = "/dev/shm"  # PostgreSQL's dynamic shared memory; a container's own is 64 MiB
 GRACE_S: Final = {STORAGE: 15, INSTANCE: 30, MATERIALIZER: 10}
-DEFAULT_MEMORY: Final = {STORAGE: "128Mi", INSTANCE: "256Mi", MATERIALIZER: "256Mi"}  # requested, and no limit
+STORAGE_MEMORY: Final = "128Mi"  # requested if the spec names none, and no limit
 HINTS: Final = {  # annotations for other tools; the user's come before them
     "prometheus.io/scrape": "true",
     "prometheus.io/port": str(names.PROBE_PORT),
@@ -229,9 +230,9 @@ def _database_container(
     ]
 
 
-def _resources(asked: Resources, component: str) -> Object:
+def _resources(asked: Resources, default_memory: str) -> Object:
     """Return requests and limits of a container. It always requests CPU and memory, as a ResourceQuota demands."""
-    requests = {"cpu": asked.cpu or DEFAULT_CPU, "memory": asked.memory or DEFAULT_MEMORY[component]}
+    requests = {"cpu": asked.cpu or DEFAULT_CPU, "memory": asked.memory or default_memory}
     limits = {name: value for name, value in (("cpu", asked.cpu_limit), ("memory", asked.memory)) if value}
     return {"requests": requests, "limits": limits} if limits else {"requests": requests}
 
@@ -312,7 +313,8 @@ def _pod(
 ) -> Object:
     """Return a pod of the component after which its container is named."""
     component = container["name"]
-    container["resources"] = _resources(request.resources, component)
+    memory = STORAGE_MEMORY if component == STORAGE else NEEDS[cluster.spec.engine].request
+    container["resources"] = _resources(request.resources, memory)
     annotations = {
         **{key: value for key, value in HINTS.items() if key not in request.placement.annotations},
         ANNOTATION_ZONE: position.zone,

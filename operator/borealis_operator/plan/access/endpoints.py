@@ -50,14 +50,14 @@ def decide_writer_endpoint(live: Endpoint | None, writer: Pod | None, pods: Sequ
 def decide_reader_endpoint(
     live: Endpoint | None, writer: Endpoint, pods: Sequence[Pod], *, leaving: Collection[str] = ()
 ) -> Endpoint:
-    """Return the reader endpoint: every ready reader, or where the writer endpoint leads if there is none.
+    """Return the reader endpoint: every ready reader that follows, or where the writer endpoint leads if there is none.
 
     `leaving` are names of pods that are about to be deleted.
     """
     if live and live.epoch > heard_epoch(pods) > 0:
         return live
     there = [p for p in pods if p.ip and not p.terminating and p.name not in leaving]
-    ready = sorted(p.ip for p in there if p.serves(Role.READER) and not is_cut_off(p, pods))
+    ready = sorted(p.ip for p in there if p.serves(Role.READER) and not is_cut_off(p, pods) and not p.replay_error)
     return Endpoint(addresses=tuple(ready) or writer.addresses, epoch=writer.epoch)
 
 

@@ -11,6 +11,7 @@ from borealis_operator.plan.cluster.tasks import TASKS_RUNNING
 from borealis_operator.plan.compatibility import COMPATIBLE
 from borealis_operator.plan.conditions import Condition
 from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, VERIFIED
+from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE
 
@@ -20,6 +21,8 @@ GOOD: Final[Mapping[str, str]] = {
     TASKS_RUNNING: "True",
     KEY_AVAILABLE: "True",
     PAGES_AVAILABLE: "True",
+    REPLAY_RUNNING: "True",
+    COPIES_EQUAL: "True",
     "StorageSpace": "True",
     "LogTrimmed": "True",
     READY: "True",
@@ -38,6 +41,8 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     TASKS_RUNNING: TASKS_RUNNING,
     KEY_AVAILABLE: KEY_AVAILABLE,
     PAGES_AVAILABLE: PAGES_AVAILABLE,
+    REPLAY_RUNNING: REPLAY_RUNNING,
+    COPIES_EQUAL: COPIES_EQUAL,
     "StorageSpace": "StorageSpaceEnough",
     "LogTrimmed": "LogTrimmed",
     READY: READY,
@@ -47,7 +52,7 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     CERTIFICATES_READY: CERTIFICATES_READY,
 }
 # A condition that is not good yet for these reasons is not announced
-NO_NEWS: Final = (PENDING, UNVERIFIED, KEY_PENDING, EXPORT_PENDING)
+NO_NEWS: Final = (PENDING, UNVERIFIED, KEY_PENDING, EXPORT_PENDING, NOT_COMPARED)
 
 
 def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condition]) -> Iterator[Announce]:

@@ -36,6 +36,7 @@ from borealis_operator.plan.instances.backup import (
     render_backup_status,
     render_restorable_times,
 )
+from borealis_operator.plan.instances.copies import COPIES_EQUAL, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORTED, log_conditions
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
 from borealis_operator.plan.storage.loans import render_source_status
@@ -50,6 +51,8 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     WRITER_AVAILABLE,
     KEY_AVAILABLE,
     PAGES_AVAILABLE,
+    REPLAY_RUNNING,
+    COPIES_EQUAL,
     COMPATIBLE,
     "StorageHealthy",
     "ThreeZones",

@@ -108,7 +108,7 @@ def verification_conditions(facts: Facts, reached: BackupStatus | None) -> Itera
         remedy = "if the backup is damaged, begin a whole one by another folder in spec.backup.url"
         yield condition(VERIFIED, False, "VerificationFailed", f"at {at}: {reached.fault[:700]}; {remedy}")
     else:
-        yield condition(VERIFIED, True, "Verified", f"{asked.url} was restored at {at}, and amcheck found no damage")
+        yield condition(VERIFIED, True, "Verified", f"{asked.url} was restored at {at}, and its check found no damage")
 
 
 def _is_overdue(facts: Facts, reached: BackupStatus, schedule: str) -> bool:

@@ -52,8 +52,8 @@ def decide_promotion(
 
     The lowest promotion tier comes first, as in RDS, then the pod that has replayed most. A pod that was asked last and
     is a reader again could not do it, and lets the others try. `tiers` is by name of the DBInstance. Pods in `due` are
-    to be restarted soon, so they come after the others. Readers that do not replay come after those, and readers
-    that refuse to write come last.
+    to be restarted soon, so they come after the others. Readers that do not replay come after those, then
+    readers with other rows than the writer's. Readers that refuse to write or have stopped at a transaction come last.
     """
     alive = [p for p in pods if p.instance_status and not p.terminating and p.instance in tiers]
     under_way = [p for p in alive if p.plays(Role.PROMOTING) or _switches(p)]
@@ -69,9 +69,17 @@ def decide_promotion(
     vain = asked.pod if asked and ASKED_S <= asked.ago < VAIN_S else ""
     chosen = waiting or min(
         candidates,
-        key=lambda p: (_refuses(p), p.name == vain, not p.serves(Role.READER), p.name in due, *_rank(p, tiers)),
+        key=lambda p: (
+            _is_unable(p),
+            p.name == vain,
+            _differs(p),
+            not p.serves(Role.READER),
+            p.name in due,
+            *_rank(p, tiers),
+        ),
     )
-    return Promote(pod=chosen, reason=f"promotion tier {tiers[chosen.instance]}, replayed {_replayed(chosen)}")
+    reason = f"promotion tier {tiers[chosen.instance]}, replayed {_replayed(chosen)}"
+    return Promote(pod=chosen, reason=f"{reason}, although its rows differ" if _differs(chosen) else reason)
 
 
 def _describe_missing_key(pod: Pod) -> str:
@@ -82,8 +90,12 @@ def _describe_missing_key(pod: Pod) -> str:
     return key.message or "no instance has unwrapped the key ring yet"
 
 
-def _refuses(pod: Pod) -> bool:
-    return pod.instance_status is not None and WRITING in pod.instance_status.faults
+def _is_unable(pod: Pod) -> bool:
+    return bool(pod.replay_error) or (pod.instance_status is not None and WRITING in pod.instance_status.faults)
+
+
+def _differs(pod: Pod) -> bool:
+    return pod.instance_status is not None and bool(pod.instance_status.differing)
 
 
 def _switches(pod: Pod) -> bool:

@@ -12,6 +12,7 @@ from borealis_engine.contract.quantities import parse_bytes, parse_quantity
 from borealis_engine.contract.volume import WRITE_QUORUM, VolumeConfig
 
 from borealis_operator.api.names import materializer_name
+from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import PodRequest
 from borealis_operator.api.pods.scratch import Scratch, read_scratch
 from borealis_operator.plan.actions import Action, Announce, Create, Delete
@@ -113,13 +114,15 @@ def _render(facts: Facts, config: VolumeConfig, *, lost: list[Pod]) -> dict[str,
 
 
 def _request(facts: Facts) -> PodRequest:
-    """Return what the spec asks of the pod. It has an instance's limits, and as much memory up to a bound."""
+    """Return what the spec asks of the pod. It has an instance's limits, and as much memory within bounds."""
     spec = facts.cluster.spec
     asked = facts.classes.get(spec.instance_class, spec.resources)
+    needs = NEEDS[spec.engine]
+    least = needs.least_verifying if spec.backup and spec.backup.verify_schedule else needs.least
     resources = replace(
         asked,
         cpu=min(CPU, asked.cpu_limit or CPU, key=parse_quantity),
-        memory=asked.memory and min(asked.memory, MEMORY, key=parse_quantity),
+        memory=asked.memory and max(min(asked.memory, MEMORY, key=parse_quantity), least, key=parse_quantity),
     )
     return PodRequest(
         resources=resources,

@@ -13,7 +13,7 @@ from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.instance import Instance
 from borealis_operator.api.names import instance_name
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.instances.sizing import CLUSTER_FIELD, Size, class_fault, decide_size
+from borealis_operator.plan.instances.sizing import CLUSTER_FIELD, Size, decide_size, find_class_fault
 
 LIMIT: Final = MAX_READERS + 1
 
@@ -45,10 +45,10 @@ def entitle_instances(facts: Facts) -> tuple[Entitlement, ...]:
 
 
 def cluster_class_faults(facts: Facts) -> tuple[ConfigInvalid, ...]:
-    """Return the fault of an unknown class in the DBCluster; that of a DBInstance is reported on the DBInstance."""
-    asked = facts.cluster.spec.instance_class
-    known = not asked or asked in facts.classes
-    return () if known else (class_fault(CLUSTER_FIELD, asked, facts.classes),)
+    """Return the fault of a wrong class in the DBCluster; that of a DBInstance is reported on the DBInstance."""
+    spec = facts.cluster.spec
+    fault = find_class_fault(CLUSTER_FIELD, spec.instance_class, spec.engine, facts.classes)
+    return (fault,) if fault else ()
 
 
 def find_wrong_fields(facts: Facts) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.autoscaling import autoscaling_conditions
 from borealis_operator.plan.instances.backup import backup_conditions, verification_conditions
+from borealis_operator.plan.instances.copies import copy_conditions
 from borealis_operator.plan.instances.logins import login_conditions
 from borealis_operator.plan.instances.rollout import rollout_condition, rollout_events
 from borealis_operator.plan.instances.settings import parameters_condition
@@ -19,9 +20,10 @@ PAGES_AVAILABLE: Final = "PagesAvailable"
 
 
 def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
-    """Report on the writer, the pages, the parameters, the logins, the rollout, the autoscaler and the backup."""
+    """Report on the writer, the pages, the replicas, parameters, logins, the rollout, the autoscaler and the backup."""
     yield _writer_condition(a)
     yield _pages_condition(a.facts)
+    yield from copy_conditions(a.facts)
     yield parameters_condition(a.facts, a.settings, waits=a.rollout.waits)
     yield from login_conditions(a.facts, a.logins, a.settings)
     yield rollout_condition(a.rollout)

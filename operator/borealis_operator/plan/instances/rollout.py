@@ -24,6 +24,7 @@ from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.architecture import choose_architecture, describe_mismatch, find_strays
+from borealis_operator.plan.instances.copies import find_unfaithful
 from borealis_operator.plan.instances.instance_set import is_offered
 from borealis_operator.plan.instances.quota import Entitlement, find_wrong_fields
 from borealis_operator.plan.instances.settings import restart_names
@@ -187,6 +188,8 @@ def _find_obstacle(facts: Facts, entitlements: Sequence[Entitlement], heard: int
         return "waits for a writer"
     if heard < WRITE_QUORUM:
         return f"waits for {WRITE_QUORUM} storage nodes to answer, {heard} do"
+    if unfaithful := find_unfaithful(facts):  # the writer may have the only true copy
+        return f"waits because {unfaithful}"
     return _find_unrest(facts, entitlements)
 
 

@@ -1,16 +1,19 @@
 """Decide what an instance reserves: by its own class, else by the cluster's class, else by `spec.instance.resources`.
 
-A class that is not in the operator's table is the user's mistake, and changes nothing that runs: an instance that has
-had a pod keeps the class of that pod, also for the next one. One that never had a pod waits.
+A class that is not in the operator's table, or too small for the engine, is the user's mistake. It changes nothing that
+runs: an instance that has had a pod keeps the class of that pod, also for the next one. One that never had a pod waits.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
+
+from borealis_engine.contract.engines import EngineProfile
 
 from borealis_operator.api.cluster import ClusterSpec
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.instance import Instance
+from borealis_operator.api.pods.memory import describe_shortage
 from borealis_operator.api.pods.resources import Resources
 
 Classes: TypeAlias = Mapping[str, Resources]
@@ -24,20 +27,31 @@ class Size:
     name: str  # the class in force; empty: none
     resources: Resources | None  # None: nothing is known, so no pod is made
     fault: ConfigInvalid | None = None  # what is wrong with the class that was asked for
+    unknown: bool = False  # that class is not in the table
 
 
 def decide_size(spec: ClusterSpec, instance: Instance, classes: Classes) -> Size:
     """Return the size that an instance should have now."""
     asked = instance.instance_class or spec.instance_class
-    if asked and asked not in classes:
-        field = "spec.dbInstanceClass" if instance.instance_class else f"{CLUSTER_FIELD} of the DBCluster"
-        return _keep_size(spec, instance, classes, class_fault(field, asked, classes))
+    field = "spec.dbInstanceClass" if instance.instance_class else f"{CLUSTER_FIELD} of the DBCluster"
+    if fault := find_class_fault(field, asked, spec.engine, classes):
+        kept = _keep_size(spec, instance, _select_fitting(spec.engine, classes), fault)
+        return replace(kept, unknown=asked not in classes)
     return Size(name=asked, resources=classes[asked] if asked else spec.resources)
 
 
-def class_fault(field: str, asked: str, classes: Classes) -> ConfigInvalid:
-    """Say that a class is unknown, and which classes there are."""
-    return ConfigInvalid(field, f"there is no class {asked!r}", f"use one of {', '.join(classes)}")
+def find_class_fault(field: str, asked: str, engine: EngineProfile, classes: Classes) -> ConfigInvalid | None:
+    """Say that a class is unknown or too small, and which classes fit; None if it fits, or none is asked for."""
+    if not asked or asked in (fitting := _select_fitting(engine, classes)):
+        return None
+    remedy = f"use one of {', '.join(fitting)}" if fitting else "add a larger class to instanceClasses of the chart"
+    if asked in classes:
+        return ConfigInvalid(field, f"{asked} is too small: {describe_shortage(engine, classes[asked])}", remedy)
+    return ConfigInvalid(field, f"there is no class {asked!r}", remedy)
+
+
+def _select_fitting(engine: EngineProfile, classes: Classes) -> Classes:
+    return {name: resources for name, resources in classes.items() if not describe_shortage(engine, resources)}
 
 
 def _keep_size(spec: ClusterSpec, instance: Instance, classes: Classes, fault: ConfigInvalid) -> Size:

@@ -13,6 +13,7 @@ from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_operator.api.pods.resources import has_resources
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.copies import REPLAY_RUNNING
 from borealis_operator.plan.instances.cut_off import is_cut_off
 from borealis_operator.plan.instances.quota import LIMIT, Entitlement, has_generated_form
 from borealis_operator.render.objects import rfc3339
@@ -28,6 +29,9 @@ def render_instance_status(facts: Facts, entitlement: Entitlement, pod: Pod | No
     if pod and is_cut_off(pod, facts.instance_pods):
         message = f"{pod.name} hears no storage node, and lacks commits: check its network, or delete the pod"
         ready = condition("Ready", False, "CutOff", message)
+    if pod and pod.replay_error:
+        message = f"{pod.name} has stopped: {pod.replay_error[:700]}; see condition {REPLAY_RUNNING} of the DBCluster"
+        ready = condition("Ready", False, "ReplayStopped", message)
     fresh = [ready, *_reserved_conditions(facts.cluster.name, entitlement)]
     return {
         "status": _summarize_pod(entitlement, pod, status),
@@ -90,7 +94,7 @@ def _fault(entitlement: Entitlement) -> tuple[str, str]:
     if entitlement.excess:
         return "LimitExceeded", f"there are {LIMIT} instances already, the most of a cluster; delete another DBInstance"
     if entitlement.size.fault:
-        return "UnknownClass", str(entitlement.size.fault)
+        return "UnknownClass" if entitlement.size.unknown else "ConfigInvalid", str(entitlement.size.fault)
     return ("ConfigInvalid", entitlement.instance.fault) if entitlement.instance.fault else ("", "")
 
 

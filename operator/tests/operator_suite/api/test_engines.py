@@ -78,3 +78,10 @@ def test_a_running_cluster_keeps_its_engine(engine: str) -> None:
     cluster, faults = parse_running(live, CATALOGUE)
     assert (cluster.spec.engine, cluster.spec.image) == (MYSQL, "engine:8.4")
     assert [fault.field for fault in faults] == ["spec.engine"]
+
+
+def test_mysql_needs_more_memory_than_postgresql() -> None:
+    small = {"instance": {"resources": {"memory": "512Mi"}}}
+    assert parse_cluster(manifest(small), CATALOGUE).spec.resources.memory == "512Mi"
+    with pytest.raises(ConfigInvalid, match=r"^spec\.instance\.resources\.memory: .+ 1Gi that MySQL needs; raise it"):
+        parse_cluster(manifest(small | {"engine": "mysql"}), CATALOGUE)

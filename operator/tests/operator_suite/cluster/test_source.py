@@ -64,6 +64,19 @@ async def test_the_first_instance_reads_the_source(stocked: Stage, source: dict[
     ]
 
 
+@pytest.mark.parametrize("source", [{"cluster": "main"}, {"snapshot": "before"}, {"snapshot": "stored"}], ids=str)
+async def test_a_source_of_another_engine_is_refused(stocked: Stage, source: dict[str, str]) -> None:
+    stored = {"status": "available", "lsn": LSN, "engineVersion": "15", "backup": {"url": "s3://b"}}
+    put(stocked, "Snapshot", "stored", spec={"clusterName": "gone"}, status=stored)
+    stocked.declare({"engine": "mysql", "source": source})
+    await stocked.reconciler.once(KEY)
+    assert told(stocked)["Ready"]["message"] == (
+        "spec.engine: the source runs PostgreSQL, not MySQL; "
+        "delete this DBCluster, and make it anew with engine: postgresql"
+    )
+    assert stocked.named("Pod") == []
+
+
 BACKUP = {"url": "s3://bucket/shop", "cluster": KEY.name, "secret": {"name": "store"}}
 
 

@@ -15,6 +15,8 @@ SUCCESSION: dict[str, tuple[dict[str, Agent], str]] = {
     "lowest tier first": ({"i0": says(R, replay_lsn=1), "i2": says(R, replay_lsn=9)}, "i0"),
     "suspects are passed over": ({"i0": says(R, suspect=True), "i2": says(R)}, "i2"),
     "one that refuses to write comes last": ({"i0": says(R, faults={WRITING: "is refused"}), "i2": says(R)}, "i2"),
+    "other rows come after the writer's": ({"i0": says(R, differing=("app.t",)), "i2": says(R)}, "i2"),
+    "other rows rather than no writer": ({"i0": says(R, replay_error="1032"), "i2": says(R, differing=("a.t",))}, "i2"),
     "one under way": ({"i1": says(P, role_for=3.0), "i2": says(R)}, ""),
     "one that takes too long": ({"i1": says(P, role_for=21.0), "i2": says(R)}, "i2"),
     "first of an empty volume": ({"i1": says(S), "i2": says(S)}, "i1"),
