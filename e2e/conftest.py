@@ -52,6 +52,7 @@ THEMES = (
     "docs",
     "backup",
     "placement",
+    "mysql",
     "upgrade",
 )
 POSTPONED = {"test_rotated": "bad_input"}  # runs just before that theme, so that others use the time that it waits

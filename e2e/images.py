@@ -9,7 +9,7 @@ from e2e.kind import Kind
 from e2e.process import run
 
 MAJOR = "17"
-LIMITS_MB = {"operator": 200, "engine": 400}
+LIMITS_MB = {"operator": 200, "engine": 400, "engine-mysql": 450}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,23 +20,24 @@ class Images:
     engine: str
     client: str
     s3: str
+    mysql: str  # the engine image for MySQL; empty for a release that has none
 
 
 def build() -> Images:
     """Build all images, and return the names that docker has for them."""
     s3 = run("make", "--no-print-directory", "s3-image", timeout=600).split()[-1]
-    run("make", "images", timeout=1800)
-    operator, engine, client = run("make", "--no-print-directory", "image-names").split()
-    refuse_large([operator, engine])
-    return Images(operator=operator, engine=engine, client=client, s3=s3)
+    run("make", "images", "mysql-image", timeout=1800)
+    operator, engine, client, mysql = run("make", "--no-print-directory", "image-names").split()
+    refuse_large([operator, engine, mysql])
+    return Images(operator=operator, engine=engine, client=client, s3=s3, mysql=mysql)
 
 
 def publish(kind: Kind, built: Images) -> Images:
     """Bring all images to the cluster."""
     with ThreadPoolExecutor(2) as threads:  # the client's image has the engine's layers, so it comes last
-        names = (built.engine, built.operator, built.s3, built.client)
-        engine, operator, s3, client = threads.map(partial(publish_image, kind), names)
-    return Images(operator=operator, engine=engine, client=client, s3=s3)
+        names = (built.engine, built.operator, built.s3, built.mysql, built.client)
+        engine, operator, s3, mysql, client = threads.map(partial(publish_image, kind), names)
+    return Images(operator=operator, engine=engine, client=client, s3=s3, mysql=mysql)
 
 
 def refuse_large(images: list[str]) -> None:

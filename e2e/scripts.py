@@ -307,3 +307,25 @@ while True:
         time.sleep(0.25)
 print([connection.execute(statement) for statement in sys.argv[2:]][-1].fetchone()[0])
 """
+
+# Arguments: URI of MySQL's writer endpoint, host of the reader endpoint, the CA as PEM. Both certificates are verified.
+MYSQL_CHECKSUMS = """
+import json, ssl, sys
+from urllib.parse import unquote, urlsplit
+import pymysql
+uri, trust = urlsplit(sys.argv[1]), ssl.create_default_context(cadata=sys.argv[3])
+login = {"port": uri.port, "user": uri.username, "password": unquote(uri.password), "database": uri.path[1:]}
+hosts = (uri.hostname, sys.argv[2])
+writer, reader = (pymysql.connect(host=host, ssl=trust, autocommit=True, **login) for host in hosts)
+def ask(connection, statement, *values):
+    with connection.cursor() as cursor:
+        cursor.execute(statement, values)
+        return cursor.fetchone()[-1]
+assert ask(reader, "SELECT WAIT_FOR_EXECUTED_GTID_SET(%s, 30)", ask(writer, "SELECT @@global.gtid_executed")) == 0
+QUESTIONS = {
+    "read_only": "SELECT @@super_read_only",
+    "tls": "SHOW SESSION STATUS LIKE 'Ssl_version'",
+    "checksum": "CHECKSUM TABLE borealis_ledger",
+}
+print(json.dumps({name: [ask(each, question) for each in (writer, reader)] for name, question in QUESTIONS.items()}))
+"""

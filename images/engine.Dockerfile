@@ -27,6 +27,13 @@ RUN /opt/build/bin/pip --python /opt/borealis/bin/python install --quiet --no-ca
     --constraint /src/constraints.txt --requirement /src/requirements.txt \
  && find /opt/borealis -type f -name '*.[ch]' -delete -o -type f -name '*.py[xi]' -delete -o -type f -name '*.pxd' -delete
 
+# The first layers of this image and of mysql.Dockerfile's, which a Kubernetes node therefore pulls once. Files that a
+# later layer deletes still count for the image's size, so everything is copied into one new layer.
+FROM scratch AS runtime
+COPY --from=python / /
+RUN groupadd --gid 10001 borealis && useradd --uid 10001 --gid 10001 --no-create-home --shell /usr/sbin/nologin borealis
+COPY --from=dependencies /opt/borealis /opt/borealis
+
 FROM dependencies AS project
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libssl-dev && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
@@ -41,9 +48,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends locales \
       nb_NO nl_NL pl_PL pt_BR pt_PT ru_RU sv_SE tr_TR uk_UA zh_CN zh_TW; \
     do localedef -i "$name" -f UTF-8 "$name.UTF-8" || exit 1; done
 
-# Files that a later layer deletes still count for the image's size, so everything is copied into one new layer.
-FROM scratch
-COPY --from=python / /
+FROM runtime
 ARG PG_MAJOR=17
 # The packages create no cluster. Three things are removed: the libraries of JIT, without which PostgreSQL runs too; the
 # sources of locales; and Perl's modules, which only Debian's wrappers of the client programs need. The path finds the
@@ -61,10 +66,8 @@ RUN mkdir -p /etc/postgresql-common \
 COPY --from=locales /usr/lib/locale/locale-archive /usr/lib/locale/locale-archive
 COPY images/trust-extensions /usr/local/bin/
 RUN trust-extensions /usr/share/postgresql/$PG_MAJOR
-RUN groupadd --gid 10001 borealis && useradd --uid 10001 --gid 10001 --no-create-home --shell /usr/sbin/nologin borealis
 ENV PATH=/opt/borealis/bin:/usr/local/bin:/usr/bin:/bin PG_BIN=/usr/lib/postgresql/$PG_MAJOR/bin \
     PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-COPY --from=dependencies /opt/borealis /opt/borealis
 COPY --from=project /out /opt/borealis
 USER 10001:10001
 CMD ["borealis-agent"]

@@ -35,18 +35,18 @@ def test_an_unknown_extra_is_an_error(requirements: Requirements) -> None:
         requirements((ROOT / "pyproject.toml").read_text(), ["nothing"])
 
 
-@pytest.mark.parametrize("image", ["operator", "engine"])
+@pytest.mark.parametrize("image", ["operator", "engine", "mysql"])
 def test_images_do_not_run_as_root(image: str) -> None:
     text = (ROOT / "images" / f"{image}.Dockerfile").read_text()
     assert re.findall(r"^USER (.+)$", text, re.MULTILINE)[-1] == "10001:10001"
 
 
-@pytest.mark.parametrize("image", ["client", "engine", "operator"])
+@pytest.mark.parametrize("image", ["client", "engine", "mysql", "operator"])
 def test_what_an_image_copies_is_sent_to_the_builder(image: str) -> None:
     text = (ROOT / "images" / f"{image}.Dockerfile").read_text()
     copied = [name for names in re.findall(r"^COPY (?!--from)(.+) \S+$", text, re.MULTILINE) for name in names.split()]
     sent = {line[1:] for line in (ROOT / ".dockerignore").read_text().splitlines() if line.startswith("!")}
-    assert "constraints.txt" in copied
+    assert ("images/gather-mysql" if image == "mysql" else "constraints.txt") in copied
     assert set(copied) - {"."} <= sent
 
 

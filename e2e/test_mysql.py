@@ -1,0 +1,55 @@
+"""MySQL on Kubernetes, from its example to its deletion. What both engines share has scenarios with PostgreSQL."""
+
+import json
+import time
+
+import pytest
+import yaml
+
+from e2e import scripts
+from e2e.database import Database
+from e2e.kind import Kind
+from e2e.process import ROOT, wait_until
+from e2e.release import Release
+from e2e.report import Scenario
+from e2e.workload import ClientPod, Ledger
+
+FAILOVER_S = 30
+
+
+@pytest.fixture
+def mysql(cluster: Kind, operator: Release, database: Database, scenario: Scenario) -> Database:
+    """Return the database of `examples/mysql.yaml`, which here admits only clients with TLS, once it is whole."""
+    manifest = yaml.safe_load((ROOT / "examples" / "mysql.yaml").read_text())
+    manifest["spec"]["tls"] = {"required": True}
+    start = time.monotonic()
+    cluster.kubectl("apply", "-f", "-", stdin=yaml.safe_dump(manifest))
+    made = Database(api=database.api, namespace="default", name=manifest["metadata"]["name"])
+    made.wait_until_whole(1, timeout=300)
+    scenario.figures["seconds_to_create"] = round(time.monotonic() - start, 1)
+    return made
+
+
+def test_mysql_failover(scenario: Scenario, cluster: Kind, client: ClientPod, mysql: Database) -> None:
+    """MySQL with TLS: the writer's pod killed under load, and the next writer and a new reader have the same rows."""
+    old = mysql.status()
+    mysql.wait_for_condition("LoginsReady", "True", timeout=60)
+    with Ledger(client=client, url=mysql.url(), name="mysql") as ledger:
+        cluster.kubectl("delete", "pod", old["writer"], "--grace-period=0", "--force")
+        wait_until("a later epoch", lambda: mysql.status()["epoch"] > old["epoch"], timeout=FAILOVER_S)
+        ledger.wait_for_commits(50, timeout=FAILOVER_S)
+    ledger.audit(scenario, longest_gap=FAILOVER_S)
+    reader_host = mysql.wait_until_whole(1, timeout=120)["readerEndpoint"]
+
+    def ask_both() -> dict[str, list[object]] | None:
+        """Return the answers of both endpoints, once the reader endpoint has left the writer."""
+        answers = json.loads(client.python(scripts.MYSQL_CHECKSUMS, mysql.url(), reader_host, ca))
+        return answers if answers["read_only"] == [0, 1] else None
+
+    ca = mysql.credentials()["ca.crt"]
+    scenario.figures |= (found := wait_until("the reader endpoint leads to the reader", ask_both, timeout=60))
+    assert all(found["tls"])
+    assert found["checksum"][0] == found["checksum"][1] not in (None, 0)
+    assert mysql.condition("ReplayRunning")["status"] == "True"
+    cluster.kubectl("delete", "dbcluster", mysql.name, "--timeout=120s", timeout=130)
+    wait_until("no pod is left", lambda: not mysql.pods(), timeout=60)

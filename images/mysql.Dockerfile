@@ -1,0 +1,26 @@
+# Storage nodes and instances of MySQL: two stages of engine.Dockerfile, and the programs of an image with MySQL 8.4.
+# `make mysql-image` builds the stages, and then this file from the root of the project.
+ARG MYSQL=mysql:8.4
+ARG RUNTIME=borealis/engine-stage:runtime
+ARG PROJECT=borealis/engine-stage:project
+
+FROM $PROJECT AS project
+
+FROM $MYSQL AS gathered
+COPY images/gather-mysql /usr/local/bin/
+RUN gather-mysql /out
+
+# Of the libraries that MySQL had from its own system, only those stay that this one lacks.
+FROM $RUNTIME AS fitted
+COPY --from=gathered /out /out
+RUN ldconfig --print-cache | sed -n 's|^\t\([^ ]*\) .*|/out/usr/local/lib/\1|p' | xargs rm -f
+
+FROM $RUNTIME
+COPY --from=fitted /out /
+ENV PATH=/opt/borealis/bin:/opt/mysql/bin:/opt/mysql/sbin:/usr/local/bin:/usr/bin:/bin TERMINFO_DIRS=/usr/share/terminfo \
+    PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+RUN /sbin/ldconfig && mysqld --version && mysql --version && mysqldump --version \
+ && mysql_tzinfo_to_sql /usr/share/zoneinfo/UTC UTC >/dev/null
+COPY --from=project /out /opt/borealis
+USER 10001:10001
+CMD ["borealis-agent"]
