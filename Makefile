@@ -9,7 +9,7 @@ WORKERS ?= 2
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check units static test test-long suite background installcheck sim mutants growth demo soak bench images s3-image image-names docs manifest e2e clean
+.PHONY: help setup check units static test test-long suite background installcheck sim mutants growth demo soak bench images mysql-image s3-image image-names docs manifest e2e clean
 
 help:  ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## */\t/' | expand -t 14
@@ -100,6 +100,7 @@ PG_MAJOR ?= 17
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 OPERATOR_IMAGE ?= borealis/operator:$(VERSION)
 ENGINE_IMAGE ?= borealis/engine:$(PG_MAJOR)-$(VERSION)
+MYSQL_IMAGE ?= borealis/engine-mysql:8.4-$(VERSION)
 CLIENT_IMAGE ?= borealis/client:$(VERSION)
 # An index of one's own for pip inside the builds, if the environment names one.
 BUILD := docker build --quiet --build-arg BASE=$(BASE) \
@@ -110,6 +111,17 @@ images:  ## operator, engine and client images (BASE=..., PG_MAJOR=..., OPERATOR
 	$(BUILD) --file images/engine.Dockerfile --build-arg PG_MAJOR=$(PG_MAJOR) --tag $(ENGINE_IMAGE) .
 	$(BUILD) --file images/client.Dockerfile --build-arg ENGINE=$(ENGINE_IMAGE) --tag $(CLIENT_IMAGE) .
 
+# MYSQL_FROM names an image with MySQL's programs. Without it they are conda-forge's, which need micromamba and Linux.
+STAGE := borealis/engine-stage
+mysql-image:  ## the engine image for MySQL (MYSQL_FROM=mysql:8.4 takes the official programs; BASE=..., MYSQL_IMAGE=...)
+ifndef MYSQL_FROM
+	MYSQL_BIN= tools/prepare mysql
+	$(BUILD) --file images/conda-mysql.Dockerfile --tag $(STAGE):conda-mysql .programs/mysql
+endif
+	$(BUILD) --file images/engine.Dockerfile --target runtime --tag $(STAGE):runtime .
+	$(BUILD) --file images/engine.Dockerfile --target project --tag $(STAGE):project .
+	docker build --quiet --file images/mysql.Dockerfile --build-arg MYSQL=$(or $(MYSQL_FROM),$(STAGE):conda-mysql) --tag $(MYSQL_IMAGE) .
+
 # Only the scenarios on kind need it, so `make images` needs no micromamba. Prints the name of the image.
 S3_IMAGE ?= borealis/s3:$(VERSION)
 s3-image:
@@ -118,7 +130,7 @@ s3-image:
 	@echo $(S3_IMAGE)
 
 image-names:
-	@echo $(OPERATOR_IMAGE) $(ENGINE_IMAGE) $(CLIENT_IMAGE)
+	@echo $(OPERATOR_IMAGE) $(ENGINE_IMAGE) $(CLIENT_IMAGE) $(MYSQL_IMAGE)
 
 manifest:  ## deploy/borealis.yaml, rendered from the chart
 	deploy/render > deploy/borealis.yaml.new || { rm deploy/borealis.yaml.new; exit 1; }
