@@ -16,7 +16,7 @@ help:  ## this list
 
 setup: $(STAMP)  ## virtual environment with the pinned dependencies
 
-NATIVE_FOLDERS := $(addprefix engine/borealis_engine/,fastpath preload postgres/preload postgres/fastpath)
+NATIVE_FOLDERS := $(addprefix engine/borealis_engine/,fastpath preload postgres/preload postgres/fastpath mysql/preload)
 NATIVE := $(filter-out %/layout.h,$(wildcard tools/fastpath_*.py $(foreach files,*.[ch] *.py build,$(NATIVE_FOLDERS:%=%/$(files)))))
 # Most of the installed code. Python compiles the few modules of it that are imported.
 RARELY_IMPORTED := /(moto|mypy|mypyc|pip|setuptools|kubernetes/(aio/)?client/(api|models))/
@@ -81,18 +81,22 @@ mutants: setup  ## one known bug at a time in the core, and which schedules and 
 growth: setup  ## a volume that grows from nothing to 128 TiB, without disks: the operator's planning and the placement of blobs
 	$(BIN)/python -m benchmarks.growth
 
-demo: setup  ## a cluster on this machine without Kubernetes: load, a killed writer, the failover (KEEP=1 keeps it)
-	tools/prepare postgres
-	$(BIN)/python -m borealis_local.demo $(if $(KEEP),--keep)
+ENGINE := postgresql
+PROGRAMS = $(if $(findstring mysql,$(ENGINE)),mysql,postgres)
+demo: setup  ## a cluster on this machine without Kubernetes: load, a killed writer, the failover (ENGINE=mysql; KEEP=1 keeps it)
+	tools/prepare $(PROGRAMS)
+	$(BIN)/python -m borealis_local.demo --engine $(ENGINE) $(if $(KEEP),--keep)
 
-soak: setup  ## an encrypted local cluster under load, with random kills, freezes and power cuts (MINUTES=5 SEED=n REPORT=file PLAIN=1; TRAVEL=1: clones, backtracks)
-	tools/prepare postgres
-	$(BIN)/python -m borealis_local.soak $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
+soak: setup  ## an encrypted local cluster under load, with random kills, freezes and power cuts (ENGINE=mysql MINUTES=5 SEED=n REPORT=file PLAIN=1; TRAVEL=1: clones, backtracks)
+	tools/prepare $(PROGRAMS)
+	$(BIN)/python -m borealis_local.soak --engine $(ENGINE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(REPORT),--report $(REPORT)) $(if $(TRAVEL),--travel) $(if $(PLAIN),--plain)
 
-bench: setup  ## against stock PostgreSQL, slow members, repair, failover; docs/reference/performance.md (2 hours; QUICK=1: 15 minutes)
+bench: setup  ## against stock PostgreSQL and MySQL, slow members, repair, failover; docs/reference/performance.md (2 hours; QUICK=1: 20 minutes; PARTS=mysql)
 	tools/prepare postgres
-	$(BIN)/python -m benchmarks $(if $(QUICK),--quick --output benchmarks/results/quick.json) $(if $(DIR),--directory $(DIR))
+	$(if $(filter mysql%,$(or $(PARTS),mysql)),tools/prepare mysql && tools/prepare sysbench)
+	$(BIN)/python -m benchmarks $(if $(QUICK),--quick --output benchmarks/results/quick.json) $(if $(DIR),--directory $(DIR)) \
+		$(if $(PARTS),--parts $(PARTS))
 
 # --- images, manifest, Kubernetes -----------------------------------------------------------------------------------
 BASE ?= debian:trixie-slim

@@ -17,6 +17,7 @@ LIBRARIES = {  # by the folder whose `build` compiles it
     "engine/borealis_engine/fastpath": "libborealis.so",
     "engine/borealis_engine/preload": "libborealis-preload.so",
     "engine/borealis_engine/postgres/preload": "libborealis-postgres.so",
+    "engine/borealis_engine/mysql/preload": "libborealis-mysql.so",
 }
 REMEDY = "install a C compiler and OpenSSL's headers (apt-get install gcc libc6-dev libssl-dev), then Borealis again"
 

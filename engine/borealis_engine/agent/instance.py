@@ -103,6 +103,7 @@ class Instance:
         (epoch, durable), status, keeper = self.where, self.attachment.status, self._retention
         if status.role is Role.WRITER:
             status = replace(status, receive_lsn=durable, replay_lsn=durable, lag_seconds=None)
+            status = replace(status, replay_error="", differing=(), compared_at=0.0)  # its rows are the truth now
         return replace(
             status,
             epoch=epoch,

@@ -17,6 +17,7 @@ class EngineProfile:
     title: str  # as its makers write it, for messages
     versions: tuple[str, ...]  # the supported major versions, oldest first
     os_user: str  # who runs the server if the agent is root and this user exists
+    runs_as_root: bool = False  # it may, if no other user can reach the libraries that it needs
     port: int  # to which clients connect
     scheme: str  # of connection URIs
     default_database: str  # to which clients connect if the spec names no database
@@ -46,6 +47,7 @@ MYSQL: Final = EngineProfile(
     title="MySQL",
     versions=("8.4",),
     os_user="mysql",
+    runs_as_root=True,
     port=3306,
     scheme="mysql",
     default_database="",  # a session needs none

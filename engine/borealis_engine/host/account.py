@@ -27,7 +27,7 @@ class Account:
 
 
 def choose_account(engine: EngineProfile = DEFAULT_ENGINE) -> Account | None:
-    """Return the user that runs an engine's servers, or None if this process is not root.
+    """Return the user that runs an engine's servers, or None if that is this process's own.
 
     Raise PlaceUnusable if there is none.
     """
@@ -37,7 +37,8 @@ def choose_account(engine: EngineProfile = DEFAULT_ENGINE) -> Account | None:
     preferred = (engine.os_user, *FALLBACKS)
     for name in preferred:
         if name in known:
-            return Account(name=name, uid=known[name].pw_uid, gid=known[name].pw_gid)
+            account = Account(name=name, uid=known[name].pw_uid, gid=known[name].pw_gid)
+            return None if engine.runs_as_root and _find_closed(Path(__file__), account) else account
     raise PlaceUnusable(f"running as root, but none of the users {', '.join(preferred)} exists to run {engine.title}")
 
 
@@ -79,13 +80,18 @@ def own(directory: Path, account: Account | None) -> None:
 
 def require_reachable(directory: Path, account: Account | None, variable: str) -> None:
     """Raise PlaceUnusable unless the account may enter every parent of `directory`. The message names `variable`."""
-    if account is None:
-        return
-    for parent in reversed(directory.resolve().parents):
+    if account is not None and (parent := _find_closed(directory, account)):
+        raise PlaceUnusable(
+            f"{variable}={directory}: user {account.name}, who runs the database server, may not enter {parent}; "
+            f"choose another place or chmod o+x {parent}"
+        )
+
+
+def _find_closed(path: Path, account: Account) -> Path | None:
+    """Return the first folder on the way to `path` that the account may not enter, or None."""
+    for parent in reversed(path.resolve().parents):
         info = parent.stat()
         shift = 6 if info.st_uid == account.uid else 3 if info.st_gid == account.gid else 0
         if not info.st_mode >> shift & 1:
-            raise PlaceUnusable(
-                f"{variable}={directory}: user {account.name}, who runs the database server, may not enter {parent}; "
-                f"choose another place or chmod o+x {parent}"
-            )
+            return parent
+    return None

@@ -1,13 +1,36 @@
-"""Unpacks the files of image 0, which are a gzipped tar archive behind its log."""
+"""Packs and unpacks the files of image 0, which are a gzipped tar archive behind its log."""
 
+import gzip
 import io
 import os
+import shutil
 import tarfile
 import zlib
+from collections.abc import Callable
 from pathlib import Path
 
 from borealis_engine.host.errors import AttachFailed
 from borealis_engine.proto.image import Image
+
+
+def pack(data: Path, is_wanted: Callable[[str, bool], bool]) -> bytes:
+    """Return the archive of a directory. `is_wanted` gets each path within it, and whether that is a plain file."""
+
+    def describe(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        if not is_wanted(member.name.removeprefix("./"), member.isfile()):
+            return None
+        member.uid = member.gid = 0
+        member.mtime = 0  # a fractional time would need an extra header for each file
+        member.uname = member.gname = ""
+        return member
+
+    packed = io.BytesIO()
+    with (
+        gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=1, mtime=0) as stream,
+        tarfile.open(fileobj=stream, mode="w|", format=tarfile.PAX_FORMAT) as archive,
+    ):
+        archive.add(data, arcname=".", filter=describe)
+    return packed.getvalue()
 
 
 def unpack(image: Image, data: Path) -> None:
@@ -34,5 +57,5 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, data: Path) -> N
         os.makedirs(path, 0o700, exist_ok=True)
         return
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        file.write(content.read())
+        shutil.copyfileobj(content, file, 1 << 20)
     os.utime(path, (member.mtime, member.mtime))

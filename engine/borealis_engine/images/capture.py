@@ -89,6 +89,7 @@ class Capture:
         again what was not published. Raise CaptureFailed if the directory changes meanwhile. With `tidy`, what is left
         in half-empty blobs is written anew.
         """
+        self._lazy.fetch_moved()
         written = self._notes.read() if self._notes and self._notes.used else None
         if written is None or written.full:
             self.copy_whole(*self._lazy.paths)

@@ -5,7 +5,7 @@ An engine is imported when it is asked for, so a program loads no database drive
 
 from collections.abc import Mapping
 
-from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, POSTGRESQL, EngineProfile
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, MYSQL, POSTGRESQL, EngineProfile
 from borealis_engine.contract.names import ENV_ENGINE
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.main.environment import ConfigInvalid
@@ -30,6 +30,11 @@ def open_engine(profile: EngineProfile, environment: Mapping[str, str]) -> SqlEn
         from borealis_engine.postgres.engine import PostgresEngine
 
         return PostgresEngine(find_binaries(environment))
+    if profile is MYSQL:
+        from borealis_engine.mysql.binaries import find_mysql
+        from borealis_engine.mysql.engine import MysqlEngine
+
+        return MysqlEngine(find_mysql(environment))
     raise NotImplementedError(f"{profile.title} has a profile, and no SqlEngine")
 
 
@@ -39,4 +44,8 @@ def load_file_rules(profile: EngineProfile) -> FileRules:
         from borealis_engine.postgres.image_files import FILES
 
         return FILES
+    if profile is MYSQL:
+        from borealis_engine.mysql import image_files
+
+        return image_files.FILES
     raise NotImplementedError(f"{profile.title} has a profile, and no FileRules")

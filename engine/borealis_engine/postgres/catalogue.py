@@ -4,7 +4,6 @@ PostgreSQL's own programs answer, so the answer fits the installed version and i
 configuration file contains only parameters that these programs accept, and none that Borealis sets itself.
 """
 
-import difflib
 import re
 import shutil
 from collections.abc import Collection, Iterator, Mapping
@@ -20,10 +19,10 @@ from borealis_engine.postgres.audit.parameters import explain_reserved
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.postmaster import LAUNCHER
 from borealis_engine.postgres.settings import NAME, SLOT_LIMIT, parse_size, render_arguments
+from borealis_engine.sql_engine.parameters import object_to_text, suggest_name
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.sql_engine.values import Vetted
 
-LIKENESS: Final = 0.75  # similarity (difflib, 0 to 1) from which another name is suggested
 UNFIT: Final[Mapping[str, str]] = {  # parameters with which nobody could connect, or no reader could follow
     "pre_auth_delay": "it is for developers of PostgreSQL and delays every connection",
     "post_auth_delay": "it is for developers of PostgreSQL and delays every connection",
@@ -129,18 +128,13 @@ def complaint(text: str) -> str:
 
 def explain_unknown(name: str, names: Collection[str], major: int) -> str:
     """Return the message for an unknown parameter, with the most similar known name if there is one."""
-    offered = sorted(set(names) - set(OWN))
-    close = difflib.get_close_matches(name, offered, n=1, cutoff=LIKENESS)
-    meant = f"; did you mean {close[0]}?" if close else ""
-    return f"PostgreSQL {major} has no such parameter{meant}"
+    return f"PostgreSQL {major} has no such parameter{suggest_name(name, set(names) - set(OWN))}"
 
 
 def object_to_value(name: str, value: str) -> str:
     """Return why Borealis refuses a value that PostgreSQL might accept, or an empty string."""
-    if "\0" in value:
-        return "its value holds a zero byte"
-    if any("\ud800" <= each <= "\udfff" for each in value):
-        return "its value is no text in UTF-8"
+    if why := object_to_text(value):
+        return why
     if name == "wal_level" and value.lower() not in WAL_LEVELS:
         return f"Borealis knows {' and '.join(WAL_LEVELS)} only: readers and storage nodes live by the log"
     if name == SLOT_LIMIT and not parse_size(value):

@@ -5,11 +5,8 @@ ends at `log_end`. The limits and full_page_writes have their final values alrea
 timeline is END_OF_RECOVERY, and no standby finds limits above its own.
 """
 
-import gzip
-import io
 import re
 import shutil
-import tarfile
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +14,7 @@ from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.volume import Lsn, parse_lsn
 from borealis_engine.host.account import Account, make_private
 from borealis_engine.host.errors import CommandFailed
+from borealis_engine.images.archive import pack
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.formats import wal
 from borealis_engine.postgres.formats.wal_format import SEGMENT_MIB
@@ -68,7 +66,7 @@ def pack_image(binaries: Binaries, data: Path, account: Account | None) -> Image
         log_start=start,
         log_end=end,
     )
-    return assemble_image(description, log[: end - start] + _archive(data))
+    return assemble_image(description, log[: end - start] + pack(data, _is_wanted))
 
 
 def segment_name(timeline: int, lsn: int, segment_size: int) -> str:
@@ -109,21 +107,5 @@ def read_control(binaries: Binaries, data: Path, account: Account | None) -> dic
     return found
 
 
-def _archive(data: Path) -> bytes:
-    packed = io.BytesIO()
-    with (
-        gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=1, mtime=0) as stream,
-        tarfile.open(fileobj=stream, mode="w|", format=tarfile.PAX_FORMAT) as archive,
-    ):
-        archive.add(data, arcname=".", filter=_wanted)
-    return packed.getvalue()
-
-
-def _wanted(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    path = member.name.removeprefix("./")
-    if path in LEFT_OUT or (path.startswith("pg_wal/") and member.isfile()):
-        return None
-    member.uid = member.gid = 0
-    member.mtime = 0  # a fractional time would need an extra header for each file
-    member.uname = member.gname = ""
-    return member
+def _is_wanted(path: str, is_file: bool) -> bool:
+    return path not in LEFT_OUT and not (path.startswith("pg_wal/") and is_file)

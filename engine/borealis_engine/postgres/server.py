@@ -33,7 +33,6 @@ from borealis_engine.postgres.log.replay import observe_replay
 from borealis_engine.postgres.log.restartpoint import quiesced
 from borealis_engine.postgres.log.standby_feedback import tell_feedback
 from borealis_engine.postgres.postmaster import START_S, Postmaster, clear_sockets, explain_shortage, is_ready
-from borealis_engine.postgres.servertls import ServerCertificate
 from borealis_engine.postgres.settings import PostgresConfiguration, command_line
 from borealis_engine.postgres.sql.backend_stats import count_backends
 from borealis_engine.postgres.sql.login_roles import find_barred_roles
@@ -41,6 +40,7 @@ from borealis_engine.postgres.sql.replication import Slots
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
 from borealis_engine.postgres.writer_rules import WriterRules
 from borealis_engine.sql_engine.server import WhileClosed
+from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
 from borealis_engine.sql_engine.values import ParameterReport, ReplayProgress, SessionCounts
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -183,7 +183,7 @@ class PostgresServer:
         """Return the tasks that pass hot standby feedback on, and that put a renewed certificate into force."""
         return (
             tell_feedback(self.feed, members, self._setup.place.name, lambda: self.promotion.begun),
-            self._certificate.follow_secret(lambda: self.file.change(lambda current: replace(current, tls=True))),
+            self._certificate.follow_secret(self._reload_certificate),
         )
 
     def quiesced(self) -> AbstractAsyncContextManager[StillPoint | None]:
@@ -199,6 +199,10 @@ class PostgresServer:
         """End PostgreSQL with a shutdown checkpoint, and return where that begins."""
         with sql_errors():
             return await recovery.shut_down(self.sql_address, self.process, self._data)
+
+    async def _reload_certificate(self) -> None:
+        with sql_errors():
+            await self.file.change(lambda current: replace(current, tls=True))
 
     def _spawn(self, arguments: Sequence[str], variables: Mapping[str, str], on_text: Callable[[str], object]) -> None:
         """Start the postmaster. One that has a lease may become the writer, so it loads the library with its rules."""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, fields, replace
 from typing import Final, Self
 
 from borealis_engine.contract.names import SUPERUSER
+from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY
 from borealis_engine.sql_engine.setup import MIB, LocalSettings, Purpose, ServerConfiguration
 
 STANDBY_NAME: Final = "volume"  # the log writer's application_name and slot, and the only synchronous standby
@@ -82,8 +83,6 @@ PRELOAD: Final = "shared_preload_libraries"
 WAL_SIZE: Final = "max_wal_size"  # users may set a smaller one
 SLOT_LIMIT: Final = "max_slot_wal_keep_size"  # users set it for their own slots
 DEFAULT_SLOT_LIMIT: Final = 4096 * MIB
-CERTIFICATE: Final = "server.crt"  # file name in the data directory
-KEY: Final = "server.key"
 # The part behind a dot belongs to an extension
 NAME: Final = re.compile(r"[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*)?", re.ASCII)
 _SIZE: Final = re.compile(r"\s*([0-9]{1,9})\s*(kB|MB|GB|TB)?\s*")

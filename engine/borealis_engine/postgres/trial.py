@@ -7,7 +7,7 @@ connect to it, and its memory is checked before it starts.
 
 import shutil
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -20,8 +20,9 @@ from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.catalogue import complaint
 from borealis_engine.postgres.initdb import run_initdb
 from borealis_engine.postgres.postmaster import START_S, explain_shortage, try_start
-from borealis_engine.postgres.servertls import ServerCertificate
 from borealis_engine.postgres.settings import FEED_PORT, PostgresConfiguration, command_line
+from borealis_engine.sql_engine.parameters import part
+from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup
 
 TRIAL_PORT: Final = FEED_PORT + 1  # part of the socket's name, beside PostgreSQL's own and the feed's
@@ -45,30 +46,6 @@ def find_culprits(
         if wrong := attempt({}):
             raise CommandFailed(f"PostgreSQL does not start on trial: {wrong}")
         return part(parameters, attempt)
-
-
-def part(parameters: Mapping[str, str], attempt: Callable[[Mapping[str, str]], str]) -> dict[str, str]:
-    """Return the parameters to leave out so that `attempt` succeeds with the others, each with its error message.
-
-    It tries halves, so a single bad parameter among many costs few attempts. Of parameters that exclude each other the
-    first one stays.
-    """
-    good, bad = dict[str, str](), dict[str, str]()
-
-    def take(names: list[str]) -> None:
-        wrong = attempt({**good, **{name: parameters[name] for name in names}})
-        if not wrong:
-            good.update({name: parameters[name] for name in names})
-        elif len(names) == 1:
-            bad[names[0]] = wrong
-        else:
-            middle = len(names) // 2
-            take(names[:middle])
-            take(names[middle:])
-
-    if parameters:
-        take(list(parameters))
-    return bad
 
 
 class _Attempt:

@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
+#include <sys/sendfile.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -157,6 +158,19 @@ WRITE(pwritev64, const struct iovec *, count, int, off64_t, total(data, count))
 FALLOCATE(posix_fallocate, off_t)
 FALLOCATE(posix_fallocate64, off64_t)
 
+/* With a mode, it makes zeros of what was there. */
+int fallocate64(int fd, int mode, off64_t offset, off64_t size) {
+  NEXT(fallocate64);
+  struct call call = begin(fd, NULL);
+  uint64_t start = (uint64_t)offset, end = start + (uint64_t)size;
+  int zeros = mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE);
+  if (zeros && claim(&call, start, end)) return -1;
+  int failed = next(fd, mode, offset, size);
+  settle(&call, failed ? 0 : call.end);
+  if (call.known) note_range(&call.info, start, end);
+  return failed;
+}
+
 /* --- a new end of the file: what lies behind it is gone, and zeros come back if the file grows again */
 static uint64_t find_end(const struct call *call) { return ((uint64_t)call->info.st_size + PAGE - 1) / PAGE * PAGE; }
 
@@ -219,6 +233,25 @@ ssize_t copy_file_range(int from, off64_t *from_offset, int to, off64_t *to_offs
   }
   finish(&source);
   return done;
+}
+
+/* These two are refused for files, as some file systems do. A server then reads and writes. */
+static int refuse_files(int from, int to) {
+  struct call source = begin(from, NULL), copy = begin(to, NULL);
+  finish(&copy);
+  finish(&source);
+  if (source.known || copy.known) errno = EINVAL;
+  return source.known || copy.known;
+}
+
+ssize_t sendfile64(int to, int from, off64_t *offset, size_t size) {
+  NEXT(sendfile64);
+  return refuse_files(from, to) ? -1 : next(to, from, offset, size);
+}
+
+ssize_t splice(int from, off64_t *from_offset, int to, off64_t *to_offset, size_t size, unsigned flags) {
+  NEXT(splice);
+  return refuse_files(from, to) ? -1 : next(from, from_offset, to, to_offset, size, flags);
 }
 
 /* --- new files: one may have the inode, and even the path, of a file that was deleted. A server opens files that exist

@@ -13,6 +13,7 @@ class Wait(Enum):
 
     LOG = auto()
     QUERY = auto()  # a query on this replica, which the engine cancels after a bounded time
+    WORK = auto()  # a long transaction or statement, which a replica of a logical log repeats
     OTHER = auto()  # something else, or nothing
 
 
@@ -26,6 +27,10 @@ class ReplayProgress:
     connected: bool  # the server is connected to its feed
     wait: Wait = Wait.OTHER  # needs to be known only while replay stands still below the durable LSN
     effort: ReplayEffort | None = None  # None unless the server's purpose is IMAGES
+    # Only a logical log can fail to apply, or give other rows. `InstanceStatus` describes these three
+    error: str = ""
+    differing: tuple[str, ...] = ()
+    compared_at: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -25,6 +25,7 @@ from borealis_engine.contract.status import (
     InstanceStatus,
     Role,
 )
+from borealis_engine.contract.volume import Lsn, format_lsn
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.dialect import DIALECTS, Client, Row
 from borealis_engine.testing.forked import Program
@@ -226,6 +227,8 @@ async def read_clock(agent: Agent, spec: DatabaseSpec) -> str:
 
 async def read_lsn(agent: Agent, spec: DatabaseSpec) -> str:
     """Return the end of the writer's flushed log as a point of the log."""
+    if not agent.dialect.flushed_lsn:
+        return format_lsn(Lsn((await agent.status()).durable_lsn))
     [(lsn,)] = await ask(agent, spec, agent.dialect.flushed_lsn)
     return str(lsn)
 

@@ -6,8 +6,9 @@ With a `Dialect`, the tests in engine/tests/agent run against any engine.
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Protocol, Self
 
-from borealis_engine.contract.engines import POSTGRESQL
+from borealis_engine.contract.engines import MYSQL, POSTGRESQL
 from borealis_engine.contract.status import DatabaseSpec
+from borealis_engine.mysql.testing.dialect import MysqlDialect
 from borealis_engine.postgres.testing.dialect import PostgresDialect
 
 Row = tuple[Any, ...]
@@ -46,11 +47,12 @@ class Dialect(Protocol):
     io_error: type[Exception]  # a page could not be read
 
     clock: str  # selects the server's present time, as text in RFC 3339
-    flushed_lsn: str  # selects the end of the flushed log, as text in the form of `format_lsn`
+    flushed_lsn: str  # selects the end of the flushed log, as text in the form of `format_lsn`; empty if SQL cannot
     session: str  # selects the id of the session
     waits_for_volume: str  # selects one row if the session with the id `%s` waits for a commit to become durable
     cancel: str  # cancels the statement of the session with the id `%s`
     terminate: str  # ends the session with the id `%s`
+    terminates_at_once: bool  # that cuts the client off also while its commit waits
     write_filler: str  # writes about 4 MB of log, and leaves no rows
     tidy: str  # finishes the writes that the server would otherwise do later, when it reads the pages
     long_sleep: str  # takes a minute
@@ -74,4 +76,4 @@ class Dialect(Protocol):
         """Return an aggregate that changes with any value in a column of text."""
 
 
-DIALECTS: Final[Mapping[str, Dialect]] = {POSTGRESQL.name: PostgresDialect()}  # by the name of the engine
+DIALECTS: Final[Mapping[str, Dialect]] = {POSTGRESQL.name: PostgresDialect(), MYSQL.name: MysqlDialect()}

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from borealis_engine.contract.engines import ENGINES
+from borealis_engine.contract.engines import ENGINES, MYSQL
 from borealis_engine.contract.names import ENV_ENGINE
 from borealis_engine.host.errors import BinariesMissing
 from borealis_engine.main.engines import open_engine
@@ -39,7 +39,9 @@ HURRIED = {
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "engine" in metafunc.fixturenames:
         only = metafunc.definition.get_closest_marker("engine")
-        metafunc.parametrize("engine", only.args if only else DIALECTS, indirect=True, scope="module")
+        names = only.args if only else DIALECTS
+        engines = [pytest.param(name, marks=[pytest.mark.mysql] if name == MYSQL.name else []) for name in names]
+        metafunc.parametrize("engine", engines, indirect=True, scope="module")
 
 
 @pytest.fixture(scope="module")
@@ -48,6 +50,8 @@ def engine(request: pytest.FixtureRequest) -> Iterator[str]:
     try:
         open_engine(ENGINES[request.param], os.environ)
     except BinariesMissing as error:
+        if os.environ.get("BOREALIS_NEEDS_MYSQL"):
+            raise
         pytest.skip(str(error))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv(ENV_ENGINE, request.param)

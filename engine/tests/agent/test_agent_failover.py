@@ -183,7 +183,8 @@ async def test_a_commit_waits_for_the_volume_also_after_it_was_cancelled(agents:
             await waits_for_the_volume(other, writer.dialect, pid)
             await other.execute(getattr(writer.dialect, how), (pid,))
             await asyncio.wait({commit}, timeout=1)
-            assert not commit.done()
+            cut_off = how == "terminate" and writer.dialect.terminates_at_once
+            assert isinstance(commit.exception(), writer.dialect.connection_error) if cut_off else not commit.done()
             assert await (await other.execute("select * from t where i = -1")).fetchall() == []
         await asyncio.wait({commit}, timeout=DEADLINE_S)
         assert (commit.exception() is None) is (how == "cancel")

@@ -101,7 +101,7 @@ def test_pages_go_only_once_nobody_needs_them(tmp_path: Path) -> None:
 
     def begin_call(process: int, call: int = 1) -> None:
         """Act as a process that has begun a call on a file: `struct process` of preload/missing_map.h."""
-        with (tmp_path / "missing_pages").open("r+b") as shared:
+        with (tmp_path / "missing.pages").open("r+b") as shared:
             shared.seek(4096 + process % 2048 * 64)
             shared.write(struct.pack("=QQ", process, call))
 

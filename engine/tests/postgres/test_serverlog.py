@@ -11,9 +11,10 @@ from pathlib import Path
 import psycopg
 import pytest
 from borealis_engine.agent.replica import Replica
+from borealis_engine.host.log_reader import LONGEST, PIECE
 from borealis_engine.main.logs import Patient
 from borealis_engine.postgres.postmaster import Postmaster
-from borealis_engine.postgres.serverlog import GIVEN_UP, LONGEST, PIECE, ServerLog
+from borealis_engine.postgres.serverlog import GIVEN_UP, ServerLog
 from borealis_engine.postgres.sql.session import session
 
 DEADLINE_S = 60.0

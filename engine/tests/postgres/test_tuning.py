@@ -18,7 +18,6 @@ from borealis_engine.contract.settings import OWN, Settings
 from borealis_engine.contract.volume import Generation, Lsn, Member, MemberId, VolumeConfig
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.images.pace import READ_RATE, REST_S, TRICKLE, Rest, most_log
-from borealis_engine.postgres import servertls
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.catalogue import UNFIT, Catalogue, explain_unknown
 from borealis_engine.postgres.formats.pgwire import SSL_REQUEST
@@ -38,6 +37,7 @@ from borealis_engine.postgres.settings import (
 )
 from borealis_engine.postgres.sql.session import session
 from borealis_engine.postgres.testing import MemoryVolume
+from borealis_engine.sql_engine import server_certificate
 from borealis_engine.sql_engine.setup import MIB, LocalSettings, ServerConfiguration
 from borealis_engine.testing.authority import HOST, SERVER, make_certificates
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -353,7 +353,7 @@ async def test_a_renewed_certificate_is_shown_to_new_clients_and_a_broken_one_to
             context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             await writer.start_tls(context, server_hostname=HOST)
 
-    monkeypatch.setattr(servertls, "LOOK_S", 0.01)
+    monkeypatch.setattr(server_certificate, "LOOK_S", 0.01)
     await bare.start(lambda line: None)
     feedback, following = bare.server.chores(None)
     feedback.close()

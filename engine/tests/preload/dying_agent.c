@@ -30,7 +30,7 @@ static ssize_t write_in_steps(int fd, const void *data, size_t size, off_t offse
 
 int main(int count, char **arguments) {
   last = arguments[count - 1];
-  int shared = open("missing_pages", O_RDWR), listener = socket(AF_UNIX, SOCK_STREAM, 0);
+  int shared = open("missing.pages", O_RDWR), listener = socket(AF_UNIX, SOCK_STREAM, 0);
   struct map *map = mmap(NULL, lseek(shared, 0, SEEK_END), PROT_READ | PROT_WRITE, MAP_SHARED, shared, 0);
   struct sockaddr_un address = {.sun_family = AF_UNIX};
   memcpy(address.sun_path, map->socket, sizeof address.sun_path);

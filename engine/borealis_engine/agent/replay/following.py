@@ -44,5 +44,6 @@ class Following:
             ReplayState(
                 at=now, durable=records.durable, scanned=records.scanned, whole=records.whole,
                 receive=progress.receive, replay=progress.replay, connected=progress.connected, wait=progress.wait,
+                error=progress.error,
             )
         )  # fmt: skip

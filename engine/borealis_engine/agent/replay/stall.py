@@ -30,6 +30,7 @@ class ReplayState:
     replay: Lsn
     connected: bool  # the server is connected to its feed
     wait: Wait
+    error: str = ""  # with which replay has stopped
 
 
 class Stall:
@@ -44,6 +45,9 @@ class Stall:
         """Take the reader's present state."""
         last, self._last = self._last or seen, seen
         step = min(seen.at - last.at, LONGEST_STEP_S)
+        if seen.error:
+            self.reason = f"does not replay: {seen.error}"
+            return
         if _is_well(last, seen):
             self.reason, self._still, self._unconnected = "", 0.0, 0.0
             return
@@ -57,7 +61,7 @@ class Stall:
 
 def _is_well(last: ReplayState, seen: ReplayState) -> bool:
     """Return whether replay advances, waits for a good reason, or has nothing to do."""
-    if seen.replay > last.replay or seen.wait is Wait.QUERY:
+    if seen.replay > last.replay or seen.wait in (Wait.QUERY, Wait.WORK):
         return True
     if seen.replay < seen.whole:  # a long record takes a while to arrive
         return seen.wait is Wait.LOG and seen.receive > last.receive

@@ -14,6 +14,8 @@ from borealis_engine.client.members import Members
 
 FIRST_S: Final = 10.0  # seconds until a volume without a list gets its first one; doubled after each
 EVERY_S: Final = 300.0  # seconds between two lists, at most
+MOST_EXTENTS: Final = 4000  # that a list names; up to 170 bytes for each
+GROUPS, GROUP_PAGES = 128, 8  # of an extent
 _EXTENT: Final = re.compile(r"([^\s.]\S*) (\d{1,9}) ([01]{128})")
 
 
@@ -21,7 +23,7 @@ def parse_hot_pages(text: str) -> Iterator[tuple[str, int, int]]:
     """Yield the file, the number of the extent, and its hot pages as bits. Malformed entries are left out."""
     for entry in filter(None, map(_EXTENT.fullmatch, text.split(";"))):
         file, extent, groups = entry.groups()
-        yield file, int(extent), int("".join(8 * group for group in groups), 2)
+        yield file, int(extent), int("".join(GROUP_PAGES * group for group in groups), 2)
 
 
 async def renew_hot_pages(list_pages: Callable[[], Awaitable[str | None]], volume: Members) -> None:

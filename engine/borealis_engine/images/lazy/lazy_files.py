@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.changes import ALL
 from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.images.page_copier import Fetch
@@ -22,6 +23,7 @@ class LazyFiles:
     fetch: Fetch
     missing: Callable[[str, int], int]  # an extent's missing pages as bits; not those that a fetch is writing
     is_complete: Callable[[], bool]
+    fetch_moved: Callable[[], None] = lambda: None  # fetches all of each renamed file, which is a new one to an image
 
     def find_holes(self, path: str, extent: int) -> int:
         """Return the missing pages of an extent as bits, after waiting for fetches that are under way."""
@@ -46,4 +48,14 @@ def find_lazy_files(faults: PageFaults) -> LazyFiles:
         assert not faults.has_eviction, "pages are evicted"
         asyncio.run_coroutine_threadsafe(faults.fetch_pages(path, extent, pages), loop).result()
 
-    return LazyFiles(paths=faults.paths, fetch=fetch, missing=missing, is_complete=lambda: not faults.left)
+    def fetch_moved() -> None:
+        moved = set(filter(faults.map.has_moved, faults.paths if faults.left else ()))
+        for path, extent in faults.extents if moved else ():
+            if path in moved and missing(path, extent):
+                fetch(path, extent, ALL)
+                if missing(path, extent):
+                    raise CaptureFailed(f"{path} was renamed while its pages were fetched")
+
+    return LazyFiles(
+        paths=faults.paths, fetch=fetch, missing=missing, is_complete=lambda: not faults.left, fetch_moved=fetch_moved
+    )

@@ -25,7 +25,7 @@ from borealis_engine.proto.tree import count_extents, count_pages
 
 VARIABLE: Final = "BOREALIS_MISSING_PAGES"  # names the map's file to the library
 MAGIC: Final = b"borealis-pages-2"
-MAP: Final = "missing_pages"  # the name of the map in the data directory; no image has this file
+MAP: Final = "missing.pages"  # the map in the data directory; no image has this file, and no database this name
 SOCKET: Final = ".s.pages"
 QUESTION: Final = struct.Struct("=QIIII")  # inode, first page, number of pages, whether it is only a hint, unused
 ANSWER: Final = struct.Struct("=i")  # 0, or the error of the call
@@ -52,6 +52,7 @@ class MissingPages:
         found = {path: os.stat(data / path) for path in paths}
         self._paths = {info.st_ino: path for path, info in found.items()}
         self._inodes = {path: inode for inode, path in self._paths.items()}
+        self._renamed: dict[str, Path] = {}  # where files were last found that are not at their path in the image
         self._devices = {info.st_dev for info in found.values()}
         extents = sum(count_extents(info.st_size) for info in found.values())
         slots = 1 << (2 * extents).bit_length()
@@ -91,6 +92,10 @@ class MissingPages:
         """Return the path of a file in the map. Raise KeyError if there is none."""
         return self._paths[inode]
 
+    def has_moved(self, path: str) -> bool:
+        """Return whether the server has renamed or deleted a file. Here it keeps the path that it has in the image."""
+        return not self._is_at(self.data / path, path)
+
     def of(self, path: str, extent: int) -> int:
         """Return a bitmap of the extent's pages that are neither fetched nor being written. Threads may call it."""
         pages = (ctypes.c_uint64 * (EXTENT_PAGES // _WORD))()
@@ -102,6 +107,8 @@ class MissingPages:
 
         Raise OSError if the disk does not take them. What the server has written, or deleted, stays as it is.
         """
+        if self.has_moved(path):
+            self._find_renamed(path)
         with self._opened(path) as file:
             if file is None:
                 return
@@ -118,11 +125,26 @@ class MissingPages:
         with self._opened(path) as file:
             return 0 if file is None else self._call("evict", path, extent, file)
 
+    def _is_at(self, place: Path, path: str) -> bool:
+        try:
+            return os.stat(place).st_ino == self._inodes[path]
+        except (FileNotFoundError, NotADirectoryError):
+            return False
+
+    def _find_renamed(self, path: str) -> None:
+        """Search for a file by its inode. If it moves again meanwhile, its pages stay missing and are asked for again."""
+        if path in self._renamed and self._is_at(self._renamed[path], path):
+            return
+        places = (Path(folder, name) for folder, _, names in os.walk(self.data) for name in names)
+        if found := next((place for place in places if self._is_at(place, path)), None):
+            self._renamed[path] = found
+
     @contextmanager
     def _opened(self, path: str) -> Iterator[int | None]:
         """Open a file for reading and writing during the block. None if the server has deleted it."""
+        place = self._renamed[path] if path in self._renamed and self.has_moved(path) else self.data / path
         try:
-            file = os.open(self.data / path, os.O_RDWR)
+            file = os.open(place, os.O_RDWR)
         except FileNotFoundError:
             yield None
             return

@@ -16,11 +16,12 @@ from typing import Final
 from borealis_engine.contract.audit import LogEvent, RecordKind, render_time
 from borealis_engine.host.account import Account, make_private, own
 from borealis_engine.host.errors import ServerDied
+from borealis_engine.host.log_reader import LogReader
 from borealis_engine.postgres.audit.messages import AuditParser, describe_message, parse_line, parse_long_line
 from borealis_engine.postgres.audit.parameters import JSON_FILE, LIBRARY, TEXT_FILE, choose_parameters
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.catalogue import Catalogue
-from borealis_engine.postgres.serverlog import LogReader, ServerLog
+from borealis_engine.postgres.serverlog import ServerLog
 from borealis_engine.postgres.settings import render_arguments
 from borealis_engine.sql_engine.log_sink import LogSink
 from borealis_engine.sql_engine.setup import InstanceSetup

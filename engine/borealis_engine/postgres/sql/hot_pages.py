@@ -10,11 +10,10 @@ import psycopg
 
 from borealis_engine.client.members import Members
 from borealis_engine.host.errors import ServerDied
-from borealis_engine.images.lazy.hot_pages import renew_hot_pages
+from borealis_engine.images.lazy.hot_pages import MOST_EXTENTS, renew_hot_pages
 from borealis_engine.postgres.sql.session import Session, SqlAddress, rows, session
 
 log = logging.getLogger(__name__)
-EXTENTS: Final = 4000  # that a list names, at most; up to 170 bytes for each
 _FUNCTION: Final = """
     create function pg_temp.buffers() returns setof record
     language c as '$libdir/pg_buffercache', 'pg_buffercache_pages'
@@ -39,7 +38,7 @@ async def list_hot_pages(connection: Session) -> str:
     """Return the list. Only a writer can make it: the function exists during a transaction that is rolled back."""
     async with connection.transaction(force_rollback=True):
         await connection.execute(_FUNCTION)
-        [(found,)] = await rows(connection, _LIST, (EXTENTS,))
+        [(found,)] = await rows(connection, _LIST, (MOST_EXTENTS,))
     return str(found or "")
 
 

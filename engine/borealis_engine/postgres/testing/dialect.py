@@ -24,6 +24,7 @@ class PostgresDialect:
     waits_for_volume = "select 1 from pg_stat_activity where pid = %s and wait_event = 'SyncRep'"
     cancel = "select pg_cancel_backend(%s)"
     terminate = "select pg_terminate_backend(%s)"
+    terminates_at_once = False
     write_filler = "select pg_logical_emit_message(true, 'filler', repeat('x', 4000000))"
     tidy = "vacuum"
     long_sleep = "select pg_sleep(60)"

@@ -1,6 +1,6 @@
-"""The certificate that PostgreSQL shows to clients, copied from its Secret into the data directory.
+"""The certificate that a server shows to clients, copied from its Secret into the data directory.
 
-Invariant: PostgreSQL gets a certificate only if the copy loads together with its key. A missing or broken one leaves
+Invariant: the server gets a certificate only if the copy loads together with its key. A missing or broken one leaves
 the last good one in force, or TLS off, and never keeps the database from starting.
 """
 
@@ -10,15 +10,16 @@ import os
 import ssl
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import Final
 
 from borealis_engine.host.account import Account
 from borealis_engine.host.errors import InstanceError
-from borealis_engine.postgres.settings import CERTIFICATE, KEY
-from borealis_engine.postgres.sql.session import sql_errors
 from borealis_engine.transport.errors import TlsInvalid
 from borealis_engine.transport.tls_files import LOOK_S, TlsFiles, read_tls_files
 
 log = logging.getLogger(__name__)
+CERTIFICATE: Final = "server.crt"  # file name in the data directory
+KEY: Final = "server.key"
 
 
 class ServerCertificate:
@@ -39,8 +40,7 @@ class ServerCertificate:
         while self._source is not None:
             if digest := self._copy_new():
                 try:
-                    with sql_errors():
-                        await reload()
+                    await reload()
                 except InstanceError as error:
                     self._complain(str(error))
                 else:

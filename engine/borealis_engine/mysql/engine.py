@@ -1,0 +1,72 @@
+"""MySQL as an `SqlEngine`. The protocol has the contracts; this module says which code keeps each."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from borealis_engine.client.log.log_format import LogFormat, Relocation
+from borealis_engine.client.log.record_stream import RecordStream
+from borealis_engine.contract.engines import MYSQL
+from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.host.errors import BinariesMissing
+from borealis_engine.images.starting_image import StartingImage
+from borealis_engine.mysql import plugin, preload
+from borealis_engine.mysql.binaries import MysqlBinaries
+from borealis_engine.mysql.catalogue import MysqlCatalogue
+from borealis_engine.mysql.formats.binlog_format import BinlogFormat, render_origin
+from borealis_engine.mysql.image_files import FILES
+from borealis_engine.mysql.initialize import make_image
+from borealis_engine.mysql.plugin.host import answer_token_checks
+from borealis_engine.mysql.server import MysqlServer
+from borealis_engine.mysql.settings import measure_working_space
+from borealis_engine.proto.image import Image
+from borealis_engine.sql_engine.setup import InstanceSetup, ServerConfiguration
+from borealis_engine.sql_engine.values import Vetted
+
+
+class MysqlEngine:
+    """The server programs of one series."""
+
+    def __init__(self, binaries: MysqlBinaries) -> None:
+        """Raise BinariesMissing without Borealis's libraries: no commit would wait for the volume."""
+        if missing := [each.name for each in (preload.LIBRARY, plugin.LIBRARY) if not each.exists()]:
+            raise BinariesMissing(
+                f"MySQL needs {' and '.join(missing)}, which this installation of Borealis lacks: install a C compiler "
+                "(apt-get install gcc libc6-dev libssl-dev), then Borealis again"
+            )
+        self.name, self.title = MYSQL.name, MYSQL.title
+        self.major, self.version, self.program = binaries.major, binaries.version, binaries.path("mysqld")
+        self.log, self.files = BinlogFormat(), FILES
+        self.answer_token_checks = answer_token_checks
+        self._binaries = binaries
+
+    def create(self, setup: InstanceSetup) -> Image:
+        """Run `mysqld --initialize`, which takes some seconds."""
+        return make_image(self._binaries, setup)
+
+    def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
+        """Let `mysqld --help` read the parameters."""
+        return MysqlCatalogue(self._binaries, setup).vet(parameters)
+
+    def try_parameters(self, setup: InstanceSetup, parameters: Mapping[str, str], *, alone: bool) -> Mapping[str, str]:
+        """Start a mysqld with little memory on a new database."""
+        return MysqlCatalogue(self._binaries, setup).find_culprits(parameters)
+
+    def find_token_obstacle(self) -> str:
+        """Return nothing: every server has the plugin."""
+        return ""
+
+    def working_space(self, setup: InstanceSetup, configuration: ServerConfiguration) -> int:
+        """Return the bytes of the buffer pool, the binlog and the relay log."""
+        return measure_working_space(setup.place, configuration.purpose)
+
+    def make_server(
+        self, setup: InstanceSetup, configuration: ServerConfiguration, *, data: Path, image: StartingImage,
+        records: RecordStream,
+    ) -> MysqlServer:  # fmt: skip
+        """Return a replica whose source is the agent's feed."""
+        return MysqlServer(self._binaries, setup, configuration, data=data, image=image, records=records)
+
+    def relocate(self, data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, log: LogFormat) -> Relocation:
+        """Change no file: none knows a position of the volume."""
+        origin = render_origin(start, epoch, system_identifier)
+        return Relocation(log=origin, redo=start, end=Lsn(start + len(origin)), changed=())

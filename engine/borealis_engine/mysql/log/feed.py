@@ -1,0 +1,199 @@
+"""The feed: serves the volume's log to this instance's mysqld, which sees an ordinary source.
+
+Invariants: only transactions that the `RecordStream` has yielded are sent, each of them whole, and none from beyond a
+backtrack. If the channel breaks, the server never follows again.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager, suppress
+from typing import Final
+
+from borealis_engine.client.errors import LogGone
+from borealis_engine.client.log.record_stream import RecordStream
+from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.core.history import epoch_of
+from borealis_engine.host.errors import InstanceError, ServerDied
+from borealis_engine.mysql.formats.binlog import GTID_BYTES, Gtid, parse_gtid, render_new_file
+from borealis_engine.mysql.formats.records import SKIPPABLE, Kind, LogMalformed, RecordParser, RecordPart
+from borealis_engine.mysql.log.applier import Applier
+from borealis_engine.mysql.log.channel import Channel
+from borealis_engine.mysql.log.comparison import ReplicaComparison
+from borealis_engine.mysql.sql.session import Sessions
+from borealis_engine.transport.tasks import start_task, stop_tasks
+
+BACKTRACKED: Final = "a backtrack has taken the database to another point"
+
+
+class BinlogFeed:
+    """The feed of one mysqld, from its image's end on."""
+
+    def __init__(
+        self, records: RecordStream, sessions: Sessions, *, start: Lsn, version: str, window: int,
+        comparison: ReplicaComparison | None,
+    ) -> None:  # fmt: skip
+        """The feed waits while mysqld has `window` bytes to apply, which lie on its disk."""
+        self.records, self.comparison, self.applier = records, comparison, Applier(sessions, start)
+        self.received = start  # end of what was sent, which may lie within a transaction
+        self.epoch = Epoch(0)  # the newest one when a storage node last answered; 0 before that
+        self._sessions, self._version, self._window = sessions, version, window
+        self._parser = RecordParser(start)
+        self._own_binlog = b""  # its beginning
+        self._channel: Channel | None = None  # None while it is closed
+        self._pump: asyncio.Task[None] | None = None
+        self._between = asyncio.Lock()  # the pump holds it from the beginning of a record to an end of one
+        self._head: bytearray | None = None  # of the record at hand, until it is passed on
+        self._last: Gtid | None = None  # the last transaction in this channel
+        self._unmarked: Gtid | None = None  # likewise, unless it has a mark
+        self._files = self._statements = 0  # of the source so far; transactions that are not rows alone
+
+    @property
+    def connected(self) -> bool:
+        """Return whether mysqld is connected."""
+        return self._channel is not None
+
+    async def start(self, own_binlog: bytes) -> None:
+        """Have mysqld connect, and begin to send. `own_binlog` is the beginning of its binlog."""
+        self._own_binlog = own_binlog
+        await self._connect()
+        self._pump = start_task(self._run(), "the feed of log")
+
+    @asynccontextmanager
+    async def interrupted(self) -> AsyncIterator[None]:
+        """Have mysqld apply all that was sent, and be no replica during the block.
+
+        Raise TimeoutError if the applier has stopped.
+        """
+        async with self._between:
+            applier = self.applier
+            while applier.marks.applied < applier.marks.sent:
+                await applier.wait_a_little(applier.marks.sent)
+                if applier.error:
+                    raise TimeoutError(applier.error)
+            try:
+                await self._disconnect()
+                yield
+            finally:
+                await self._reconnect()
+
+    async def finish(self) -> None:
+        """End replication for good. All that was sent must be applied."""
+        await self._stop_pump()
+        await self._disconnect()
+
+    async def aclose(self) -> None:
+        """Stop all tasks, after mysqld has ended."""
+        await self._stop_pump()
+        if self._channel is not None:
+            self._channel.abort()
+
+    async def _stop_pump(self) -> None:
+        pump, self._pump = self._pump, None
+        await stop_tasks(*filter(None, [pump]))
+        if self.comparison is not None:
+            await self.comparison.aclose()
+
+    async def _connect(self) -> None:
+        self._channel, self._last = Channel(self._sessions, self._version, self._note_lost), None
+        await self._channel.open()
+
+    async def _reconnect(self) -> None:
+        """Connect again, unless the task is cancelled: then the incarnation ends."""
+        task = asyncio.current_task()
+        if task is None or not task.cancelling():
+            await self._connect()
+
+    async def _disconnect(self) -> None:
+        if self._channel is not None:
+            await self._channel.close()
+        self._channel = None
+
+    def _note_lost(self) -> None:
+        self._give_up("MySQL has closed the connection to its feed")
+
+    def _give_up(self, reason: str) -> None:
+        self.records.gone = self.records.gone or reason
+
+    async def _run(self) -> None:
+        try:
+            with suppress(LogGone):  # `records.gone` says so
+                await self._send_all()
+        except (InstanceError, ConnectionError, LogMalformed) as error:
+            self._give_up(f"the feed of MySQL has ended: {error}")
+
+    async def _send_all(self) -> None:
+        records, parser, marks = self.records, self._parser, self.applier.marks
+        async with aclosing(records.pieces(parser.fed)) as pieces:
+            async for piece in pieces:
+                self.epoch = epoch_of(records.history)
+                if piece.data:
+                    async with self._between:
+                        await self._send(piece.data)
+                        while parser.fed != marks.sent:  # a long record, which is whole on the volume
+                            await self._send((await anext(pieces)).data)
+                    await self.applier.await_applied(Lsn(marks.sent - self._window))
+
+    async def _send(self, data: bytes) -> None:
+        if self.records.gone:
+            raise LogGone(self.records.gone)
+        for part in self._parser.parse(data):
+            if part.first:
+                self._head = bytearray()
+            if part.kind == Kind.TRANSACTION:
+                self._add_events(part)
+            else:
+                await self._take_note(part)
+        await self._flush()
+
+    async def _flush(self) -> None:
+        """Send what was added. The mark comes first: mysqld may have applied it before the call returns."""
+        marks, end = self.applier.marks, self._parser.end
+        if end is not None and end > marks.sent:
+            marks.note_sent(end, self._unmarked)
+            self._unmarked = None
+        self.received = self._parser.fed
+        await self._require_channel().flush()
+
+    def _add_events(self, part: RecordPart) -> None:
+        channel = self._require_channel()
+        if self._head is None:
+            channel.add(part.data)
+        else:
+            events = self._head + part.data if self._head else part.data
+            if len(events) < GTID_BYTES and part.end is None:
+                self._head = bytearray(events)
+                return
+            self._begin(parse_gtid(memoryview(events)), channel)
+            channel.add(memoryview(events))
+        self._unmarked = self._unmarked if part.end is None else self._last
+
+    def _begin(self, gtid: Gtid, channel: Channel) -> None:
+        """Begin a new file of the source where sequence numbers do not go on: the applier would stop otherwise."""
+        last, self._last, self._head = self._last, gtid, None
+        self._statements += gtid.has_statement
+        if last is None or (gtid.server, gtid.sequence) != (last.server, last.sequence + 1):
+            self._files += 1
+            channel.add(render_new_file(self._files, self._own_binlog))
+
+    async def _take_note(self, part: RecordPart) -> None:
+        """Act on a record that is no transaction."""
+        if part.kind == Kind.ORIGIN:
+            self._give_up(BACKTRACKED)
+            raise LogGone(BACKTRACKED)
+        if part.kind < SKIPPABLE:
+            raise LogMalformed(f"the log has a record of kind {part.kind}, which only a later release knows")
+        if self.comparison is None or part.kind not in (Kind.CHECK, Kind.CHECKSUMS):
+            return
+        assert self._head is not None
+        self._head += part.data
+        if part.end is not None and part.kind == Kind.CHECKSUMS:
+            self.comparison.note_checksums(bytes(self._head))
+        elif part.end is not None:
+            await self._flush()
+            await self.applier.await_applied(part.end)
+            await self.comparison.begin(bytes(self._head), lambda: self._statements)
+
+    def _require_channel(self) -> Channel:
+        if self._channel is None:
+            raise ServerDied("MySQL is not connected to its feed")
+        return self._channel

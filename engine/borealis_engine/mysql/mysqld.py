@@ -1,0 +1,82 @@
+"""mysqld as a child process: how it is started, frozen and ended, and what becomes of its error log."""
+
+import asyncio
+import os
+import re
+import signal
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, Self
+
+from borealis_engine.host.account import Account
+from borealis_engine.host.errors import ServerDied
+from borealis_engine.host.log_reader import TextLog
+from borealis_engine.host.process import Launcher, ServerProcess
+from borealis_engine.mysql.binaries import MysqlBinaries
+from borealis_engine.mysql.settings import render_options
+
+LAUNCHER: Final = Launcher(hidden=("MYSQL",))  # SIGKILL halts it: on SIGTERM it would wait for the gate
+LOOK_S: Final = 0.002
+_ERROR: Final = re.compile(r"\[ERROR\] \[MY-\d+\] \[\w+\] (?!Aborting)(.*)")
+_PASSWORD: Final = re.compile(r"(?i)(\bIDENTIFIED\b|\bSET PASSWORD\b).*")  # the applier logs a statement that fails
+
+
+def render_command(
+    binaries: MysqlBinaries, data: Path, account: Account | None, options: Mapping[str, str]
+) -> list[str]:
+    """Return the command that runs mysqld in `data`. `account` is None if it keeps this process's user."""
+    as_root = {"user": "root"} if account is None and os.geteuid() == 0 else {}
+    return [binaries.path("mysqld"), *render_options({**options, "datadir": str(data), **as_root})]
+
+
+def find_complaint(text: str) -> str:
+    """Return the messages of the errors in a part of mysqld's log, or all of it if it has none."""
+    return " ".join(dict.fromkeys(_ERROR.findall(text))) or text
+
+
+def hide_passwords(text: str) -> str:
+    """Return a piece of the log without the hashes of passwords."""
+    return _PASSWORD.sub(r"\1 [hidden]", text)
+
+
+class Mysqld(ServerProcess):
+    """A running mysqld, which is one process."""
+
+    @classmethod
+    def start(
+        cls, command: list[str], data: Path, account: Account | None, variables: Mapping[str, str],
+        on_text: Callable[[str], object],
+    ) -> Self:  # fmt: skip
+        """Start it. `on_text` gets its log in pieces of whole lines, on another thread. Raise ServerDied if that fails."""
+        child = LAUNCHER.spawn(command, account, data, variables=variables)
+        assert child.stderr is not None
+        log = TextLog(child.stderr.fileno(), lambda text: on_text(hide_passwords(text)))
+        try:
+            log.start()
+        except RuntimeError as error:  # no thread can be created
+            child.kill()
+            raise ServerDied(f"MySQL's log cannot be read: {error}") from error
+        return cls(child, data, LAUNCHER, log.finish)
+
+    @property
+    def cpu_seconds(self) -> float:
+        """Return for how long its threads have run; 0 if it has ended (fields 14 and 15 of stat, proc(5))."""
+        return sum(map(int, _read_stat(Path(f"/proc/{self.pid}"))[11:13])) / os.sysconf("SC_CLK_TCK")
+
+    async def freeze(self) -> None:
+        """Stop it until SIGCONT, and wait until no thread runs. Raise ServerDied if it has ended."""
+        self.signal(signal.SIGSTOP)
+        while self.alive:
+            with suppress(OSError):
+                if all(_read_stat(task)[:1] in (["T"], []) for task in Path(f"/proc/{self.pid}/task").iterdir()):
+                    return
+            await asyncio.sleep(LOOK_S)
+        raise ServerDied(f"MySQL ended with {self.died.result()}")
+
+
+def _read_stat(process: Path) -> list[str]:
+    """Return the fields behind the name of a process or a thread; none if it has ended."""
+    with suppress(OSError):
+        return (process / "stat").read_text().rpartition(")")[2].split()
+    return []

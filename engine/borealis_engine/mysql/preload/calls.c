@@ -1,0 +1,86 @@
+/* Wraps the other calls that mysqld needs rules for. This library stands in front of the one for missing pages.
+
+   1. A writer whose lease has passed may have a successor. Its agent stops it then, unless the agent was frozen. Once the
+      lease has passed, nothing is sent to a client. The agent connects by a unix socket, and needs answers in any case.
+   2. mysqld waits for ever if the disk has no room for its binlog or relay log. It ends instead, and begins anew.
+   3. The agent freezes a materializer for an image. That must not happen between a write and its note, so such calls
+      are counted.
+   4. At its start mysqld reads the first page of each table through stdio, which no wrapper sees. */
+#include "rules.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "lease.h"
+
+/* --- rules 1 and 2 */
+
+static int is_forbidden(int fd) {
+  struct sockaddr_storage address;
+  socklen_t size = sizeof address;
+  if (!lease_passed() || getsockname(fd, (struct sockaddr *)&address, &size) || address.ss_family == AF_UNIX) return 0;
+  shutdown(fd, SHUT_RDWR);
+  errno = EPIPE;
+  return 1;
+}
+
+/* A temporary file has no name, and only its statement fails. */
+static ssize_t require_room(int fd, ssize_t done) {
+  struct stat info;
+  if (done < 0 && (errno == ENOSPC || errno == EDQUOT) && !fstat(fd, &info) && S_ISREG(info.st_mode) && info.st_nlink)
+    end_server("borealis: the disk of the instance is full, so the server ends; see spec.instance.scratch\n");
+  return done;
+}
+
+#define SEND(name, parameters, arguments) \
+  ssize_t name parameters { \
+    NEXT(name); \
+    return is_forbidden(fd) ? -1 : require_room(fd, next arguments); \
+  }
+
+SEND(send, (int fd, const void *data, size_t size, int flags), (fd, data, size, flags))
+SEND(sendmsg, (int fd, const struct msghdr *message, int flags), (fd, message, flags))
+SEND(write, (int fd, const void *data, size_t size), (fd, data, size))
+SEND(writev, (int fd, const struct iovec *data, int count), (fd, data, count))
+
+/* --- rule 3 */
+
+static void count_writing(int step) {
+  if (rules) __atomic_fetch_add(&rules->writing, (uint64_t)step, __ATOMIC_SEQ_CST);
+}
+
+#define COUNTED(type, name, parameters, arguments) \
+  type name parameters { \
+    NEXT(name); \
+    count_writing(1); \
+    type result = next arguments; \
+    count_writing(-1); \
+    return result; \
+  }
+
+COUNTED(ssize_t, pwrite64, (int fd, const void *data, size_t size, off64_t at), (fd, data, size, at))
+COUNTED(ssize_t, pwritev64, (int fd, const struct iovec *data, int count, off64_t at), (fd, data, count, at))
+COUNTED(int, fallocate64, (int fd, int mode, off64_t at, off64_t size), (fd, mode, at, size))
+COUNTED(int, posix_fallocate64, (int fd, off64_t at, off64_t size), (fd, at, size))
+COUNTED(int, ftruncate64, (int fd, off64_t size), (fd, size))
+COUNTED(int, unlink, (const char *path), (path))
+
+/* --- rule 4 */
+
+FILE *fopen64(const char *path, const char *mode) {
+  NEXT(fopen64);
+  FILE *file = next(path, mode);
+  const char *ending = strrchr(path, '.');
+  char first;
+  if (file && ending && !strcmp(ending, ".ibd") && pread64(fileno(file), &first, 1, 0) < 0) {
+    fclose(file);
+    errno = EIO;
+    return NULL;
+  }
+  return file;
+}

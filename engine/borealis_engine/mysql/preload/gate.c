@@ -1,0 +1,74 @@
+/* The gate: a writer's commit waits here until the volume has it.
+
+   With sync_binlog=1, mysqld syncs its binlog once for each group of commits, before it shows or answers any of them.
+   That call tells the agent how far the file reaches, and returns when the agent answers. It cannot be cancelled and has
+   no time-out. If the agent is gone, the server ends.
+
+   Every other sync returns at once: a data directory is never opened again after its server has died. */
+#include "rules.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define BINLOG "/binlog."
+#define NO_AGENT "borealis: the agent does not confirm a commit, so the server ends\n"
+
+struct request {
+  uint64_t number, size; /* of the binlog's file */
+};
+
+/* Return the number of a binlog's file, or 0 for any other file. Dots in the names of tables are encoded. */
+static uint64_t find_number(int fd) {
+  char link[32], path[PATH_MAX], *rest;
+  snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+  ssize_t size = readlink(link, path, sizeof path - 1);
+  if (size < 0) end_server("borealis: /proc does not say which file is synced, so the server ends\n");
+  path[size] = 0;
+  const char *name = strrchr(path, '/');
+  if (!name || strncmp(name, BINLOG, strlen(BINLOG))) return 0;
+  uint64_t number = strtoull(name + strlen(BINLOG), &rest, 10);
+  return *rest == 0 || *rest == ' ' ? number : 0; /* the kernel adds " (deleted)" */
+}
+
+static int connect_agent(void) {
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
+  memcpy(address.sun_path, rules->gate, sizeof address.sun_path);
+  int line = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  while (line >= 0 && connect(line, (struct sockaddr *)&address, sizeof address))
+    if (errno != EINTR) return -1;
+  return line;
+}
+
+static void await_volume(int fd, uint64_t number) {
+  static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER; /* a rotation may sync beside a group */
+  static int line = -1;
+  struct stat info;
+  ssize_t done;
+  char answer;
+  pthread_mutex_lock(&one_at_a_time);
+  if (line < 0) line = connect_agent();
+  if (line < 0 || fstat(fd, &info)) end_server(NO_AGENT);
+  struct request request = {number, (uint64_t)info.st_size};
+  do done = send(line, &request, sizeof request, MSG_NOSIGNAL);
+  while (done < 0 && errno == EINTR);
+  if (done != sizeof request) end_server(NO_AGENT);
+  do done = recv(line, &answer, 1, 0);
+  while (done < 0 && errno == EINTR);
+  if (done != 1) end_server(NO_AGENT);
+  pthread_mutex_unlock(&one_at_a_time);
+}
+
+int fdatasync(int fd) {
+  uint64_t number = rules && !__atomic_load_n(&rules->replica, __ATOMIC_ACQUIRE) ? find_number(fd) : 0;
+  if (number) await_volume(fd, number);
+  return 0;
+}
+
+int fsync(int fd) { return fdatasync(fd); }

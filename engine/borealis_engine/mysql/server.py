@@ -1,0 +1,236 @@
+"""One mysqld as a `Server`: a stock replica whose source is the agent's feed, until it is promoted.
+
+Invariant: each object starts mysqld once, with `super_read_only`, and with a server id and a UUID that no other has had.
+"""
+
+import asyncio
+import secrets
+import shutil
+import time
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from pathlib import Path
+from typing import Any, Final
+
+from borealis_engine.client.log.record_stream import RecordStream
+from borealis_engine.client.members import Members
+from borealis_engine.contract.audit import LogEvent, RecordKind, render_time
+from borealis_engine.contract.volume import Lsn
+from borealis_engine.host.account import make_private, own
+from borealis_engine.host.errors import ServerDied, StartFailed, StatementFailed
+from borealis_engine.host.process import STOP_GRACE_S
+from borealis_engine.images.starting_image import StartingImage
+from borealis_engine.images.still_point import StillPoint
+from borealis_engine.mysql import settings
+from borealis_engine.mysql.binaries import MysqlBinaries
+from borealis_engine.mysql.formats.binlog import FEED_ID
+from borealis_engine.mysql.image_files import drop_redo, has_room_for_all
+from borealis_engine.mysql.log.comparison import ReplicaComparison
+from borealis_engine.mysql.log.feed import BinlogFeed
+from borealis_engine.mysql.log.promotion import MysqlPromotion
+from borealis_engine.mysql.log.purge import purge_logs
+from borealis_engine.mysql.log.replay import observe_replay
+from borealis_engine.mysql.log.still import WITHOUT_REDO, quiesced
+from borealis_engine.mysql.log.throttle import tell_backlog
+from borealis_engine.mysql.mysqld import Mysqld, find_complaint, render_command
+from borealis_engine.mysql.plugin.host import PluginHost
+from borealis_engine.mysql.rules import MysqlRules
+from borealis_engine.mysql.sql.activity import count_sessions
+from borealis_engine.mysql.sql.checksums import require_intact
+from borealis_engine.mysql.sql.session import Sessions
+from borealis_engine.mysql.sql.variables import Variables
+from borealis_engine.sql_engine.server import WhileClosed
+from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY, ServerCertificate
+from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
+from borealis_engine.sql_engine.values import ParameterReport, ReplayProgress, SessionCounts
+from borealis_engine.transport.tasks import start_task, stop_tasks
+
+START_S: Final = 600.0  # seconds until it must admit a session: it reads a page of each table first
+SHUT_DOWN_S: Final = 600.0
+POLL_S: Final = 0.01
+LAST_PIECES: Final = 20  # of its log, which explain a failed start
+RESERVED: Final = 5  # sessions of the agent on a server with clients
+# Bytes of log that the feed sends ahead. An image waits until they are applied, and a reader knows its lag only so far.
+WINDOW: Final = {Purpose.CLIENTS: 256 * MIB, Purpose.IMAGES: 8 * MIB, Purpose.RECOVERY: 32 * MIB}
+
+
+class MysqlServer:
+    """A data directory's mysqld, with its feed, its variables and its plugin."""
+
+    def __init__(
+        self, binaries: MysqlBinaries, setup: InstanceSetup, configuration: ServerConfiguration, *, data: Path,
+        image: StartingImage, records: RecordStream,
+    ) -> None:  # fmt: skip
+        self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
+        self.working_space = settings.measure_working_space(setup.place, self._purpose)
+        self._folder = setup.run / "mysql"  # its sockets; the run directory may be a volume that all can enter
+        self._sessions = sessions = Sessions(self._folder / "sql")
+        self._variables = Variables(sessions, configuration, settings.choose_defaults(setup.place))
+        comparison = ReplicaComparison(sessions, lambda: self._purpose is Purpose.CLIENTS or has_room_for_all(data))
+        self._feed = BinlogFeed(
+            records, sessions, start=image.end, version=binaries.version, window=WINDOW[self._purpose],
+            comparison=None if self._purpose is Purpose.RECOVERY else comparison,
+        )  # fmt: skip
+        self._plugin = PluginHost(binaries, setup, self._folder, sessions)
+        self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
+        self._options: dict[str, str] = {}  # empty until `complete_directory`
+        self._running: tuple[Mysqld, MysqlRules, MysqlPromotion] | None = None  # None until `start`
+        self._stack = AsyncExitStack()  # ends all that runs beside mysqld
+
+    @property
+    def process(self) -> Mysqld:
+        """Return the running mysqld, or raise ServerDied if it was not started."""
+        return self._require_started()[0]
+
+    @property
+    def promotion(self) -> MysqlPromotion:
+        """Return the steps of a promotion, or raise ServerDied if mysqld was not started."""
+        return self._require_started()[2]
+
+    @property
+    def configuration(self) -> ServerConfiguration:
+        """Return the configuration that was given last."""
+        return self._variables.configuration
+
+    @property
+    def tls(self) -> bool:
+        """Return whether the server has a usable certificate."""
+        return bool(self._certificate.digest)
+
+    @property
+    def certificate(self) -> str:
+        """Return the digest of the certificate that mysqld has read; empty if there is no usable one."""
+        return self._certificate.digest
+
+    def complete_directory(self) -> None:
+        """Make the folders for sockets and temporary files, and install certificate and plugin."""
+        setup, configuration = self._setup, self.configuration
+        shutil.rmtree(self._folder, ignore_errors=True)
+        make_private(self._folder, setup.account)
+        (self._data / settings.TEMPORARY).mkdir()
+        self._options = {
+            **settings.choose_options(setup.place, self._purpose, configuration.parameters),
+            **self._plugin.install(),
+            **({"ssl_cert": CERTIFICATE, "ssl_key": KEY} if self._certificate.install() else {}),
+            "require_secure_transport": "ON" if self.tls and configuration.admission.tls_required else "OFF",
+            "socket": str(self._sessions.socket),
+            "server_id": str(FEED_ID + 1 + secrets.randbelow((1 << 32) - FEED_ID - 1)),
+        }
+        self._plugin.admit(configuration.admission)
+        own(self._data, setup.account)
+
+    async def start(
+        self, environment: Mapping[str, str], on_text: Callable[[str], object], while_closed: WhileClosed
+    ) -> None:
+        """Start mysqld, and make it a replica of the feed."""
+        setup, sessions, stack, tail = self._setup, self._sessions, self._stack, deque[str](maxlen=LAST_PIECES)
+
+        def pass_on(text: str) -> None:
+            on_text(text)
+            tail.append(text)
+            if setup.logs is not None:
+                setup.logs.add([LogEvent(time=render_time(time.time()), kind=RecordKind.MESSAGE, message=text)])
+
+        stack.push_async_callback(sessions.aclose)
+        await stack.enter_async_context(self._plugin.serve())
+        stack.push_async_callback(self._feed.aclose)
+        rules, command = (
+            MysqlRules(self._folder),
+            render_command(self._binaries, self._data, setup.account, self._options),
+        )
+        variables = rules.extend({**environment, **self._plugin.environment})
+        process = Mysqld.start(command, self._data, setup.account, variables, pass_on)
+        promotion = MysqlPromotion(sessions, self._feed, self._variables, rules, data=self._data, pid=process.pid)
+        self._running = process, rules, promotion
+        stack.callback(promotion.close)
+        try:
+            await self._become_replica()
+        except (ServerDied, StatementFailed) as error:
+            await process.stop()
+            complaint = find_complaint("\n".join(tuple(tail)))
+            raise StartFailed(f"{error}: {complaint[-400:]}", complaint) from error
+        kept = settings.KEPT_BINLOG if self._purpose is Purpose.CLIENTS else 0
+        purging = purge_logs(sessions, self._data, kept, lambda: promotion.gate and promotion.gate.tail.number)
+        stack.push_async_callback(stop_tasks, start_task(purging, "the purge of the binlog"))
+
+    async def stop(self, grace: float = STOP_GRACE_S) -> None:
+        """Kill mysqld."""
+        if self._running is not None:
+            await self.process.stop(grace)
+
+    async def aclose(self) -> None:
+        """Kill mysqld, and close the feed, the gate and the sessions."""
+        await self.stop()
+        await self._stack.aclose()
+
+    async def configure(self, configuration: ServerConfiguration) -> None:
+        """Set the global variables, and tell the plugin who may log in."""
+        self._plugin.admit(configuration.admission)
+        await self._variables.apply(configuration)
+
+    async def review_parameters(self) -> ParameterReport:
+        """Return what SET GLOBAL has said."""
+        return self._variables.report
+
+    async def count_sessions(self) -> SessionCounts:
+        """Read the performance schema."""
+        return await count_sessions(self._sessions)
+
+    async def find_barred_roles(self, roles: Sequence[str]) -> Mapping[str, str]:
+        """Look for accounts that log in by the plugin."""
+        return await self._plugin.find_barred_roles(roles)
+
+    def observe_replay(self) -> AsyncGenerator[ReplayProgress, None]:
+        """Ask mysqld which transactions it has executed."""
+        return observe_replay(self._sessions, self._feed, self.process, measure=self._purpose is Purpose.IMAGES)
+
+    def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
+        """Return the tasks that tell the writer how far behind this reader is, and that follow the certificate."""
+        feed, promotion = self._feed, self.promotion
+
+        def where() -> tuple[Lsn, Lsn] | None:
+            return None if promotion.begun else (feed.applier.marks.applied, feed.records.durable)
+
+        async def reload() -> None:
+            await self._sessions.rows("set global ssl_cert = %s, ssl_key = %s", (CERTIFICATE, KEY))
+            await self._sessions.rows("alter instance reload tls")
+
+        return tell_backlog(members, self._setup.place.name, where), self._certificate.follow_secret(reload)
+
+    def quiesced(self) -> AbstractAsyncContextManager[StillPoint | None]:
+        """Freeze mysqld between two transactions, right after a checkpoint."""
+        process, rules, _ = self._require_started()
+        return quiesced(self._sessions, self._feed, process, rules)
+
+    async def check_integrity(self, tell: Callable[[str], None]) -> None:
+        """Run CHECK TABLE on every table."""
+        await require_intact(self._sessions, tell)
+
+    async def shut_down(self) -> Lsn:
+        """End mysqld cleanly. Its pages have InnoDB's own LSNs, so the log may go on anywhere."""
+        await self._sessions.aclose()
+        await self.process.shut_down(SHUT_DOWN_S)
+        if self.process.alive or self.process.died.result():
+            raise ServerDied("MySQL did not shut down cleanly at the point")
+        await asyncio.to_thread(drop_redo, self._data)
+        return Lsn(0)
+
+    def _require_started(self) -> tuple[Mysqld, MysqlRules, MysqlPromotion]:
+        if self._running is None:
+            raise ServerDied("MySQL was not started")
+        return self._running
+
+    async def _become_replica(self) -> None:
+        sessions, process, until = self._sessions, self.process, time.monotonic() + START_S
+        while not (self._data / settings.PID_FILE).exists():  # it is written just before the server accepts sessions
+            if not process.alive:
+                raise ServerDied(f"MySQL ended with {process.died.result()}")
+            if time.monotonic() > until:
+                raise ServerDied(f"MySQL admits no session after {START_S:g} s")
+            await asyncio.sleep(POLL_S)
+        await sessions.reserve(RESERVED if self._purpose is Purpose.CLIENTS else 1)
+        await self._plugin.require_loaded()
+        await self._variables.apply(self.configuration)
+        await sessions.rows(WITHOUT_REDO)
+        await self._feed.start(await asyncio.to_thread((self._data / f"{settings.BINLOG}.000001").read_bytes))

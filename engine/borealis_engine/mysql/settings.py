@@ -1,0 +1,123 @@
+"""Renders mysqld's command line: defaults, the user's parameters, and Borealis's own settings, which come last. Pure.
+
+mysqld reads no option file and no persisted variable, and no user may set a global variable.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS, LARGEST_TRANSACTION
+from borealis_engine.sql_engine.setup import MIB, LocalSettings, Purpose
+
+BINLOG: Final = "binlog"  # the names of files in the data directory. No database's folder has a dot or a # in its name
+RELAY_LOG: Final = "relay"
+HOT_PAGES: Final = "hot.pages"
+PID_FILE: Final = "mysqld.pid"
+TEMPORARY: Final = "#tmp"
+REDO: Final = "#innodb_redo"
+KEPT_BINLOG: Final = 256 * MIB  # bytes that an instance with clients keeps for outside replicas
+TIME_ZONE: Final = "time_zone"  # has no option of its name, and needs the database's tables: it is set after the start
+NO_OPTIONS: Final = (COMPARE_SECONDS, TIME_ZONE)
+
+FORMAT: Final[Mapping[str, str]] = {  # for every mysqld, also the one that creates the database
+    "character_set_server": "utf8mb4",  # conda-forge's build has another default
+    "innodb_doublewrite": "OFF",
+    "innodb_flush_log_at_trx_commit": "0",
+    "innodb_flush_method": "fsync",
+    "innodb_use_native_aio": "OFF",  # the preloaded library would not see those reads and writes
+    "innodb_redo_log_capacity": "32M",
+    "innodb_buffer_pool_chunk_size": "8M",  # the pool's size is a multiple of it
+    "innodb_buffer_pool_dump_at_shutdown": "OFF",
+    "innodb_buffer_pool_load_at_startup": "OFF",
+    "innodb_buffer_pool_filename": HOT_PAGES,
+    "innodb_validate_tablespace_paths": "OFF",
+    "persisted_globals_load": "OFF",
+    "partial_revokes": "ON",
+    "secure_file_priv": "NULL",
+    "mysqlx": "OFF",
+    "auto_generate_certs": "OFF",
+    "sha256_password_auto_generate_rsa_keys": "OFF",
+    "pid_file": PID_FILE,
+    "lc_messages": "en_US",
+}
+DEFAULTS: Final[Mapping[str, str]] = {  # defaults that differ from MySQL's own; users may change them
+    "character_set_server": "utf8mb4",
+    "max_connections": "500",
+    "max_binlog_cache_size": str(LARGEST_TRANSACTION),
+    "innodb_log_buffer_size": "8M",
+    "innodb_log_writer_threads": "OFF",
+    "innodb_max_undo_log_size": "128M",  # undo logs are extracted before the start
+    "performance_schema_digests_size": "1000",
+    "performance_schema_error_size": "0",
+    **{
+        f"performance_schema_events_{kind}_history_long_size": "100"
+        for kind in ("stages", "statements", "transactions", "waits")
+    },
+}
+_REPLICATION: Final[Mapping[str, str]] = {
+    "log_bin": BINLOG,
+    "sync_binlog": "1",
+    "gtid_mode": "ON",
+    "enforce_gtid_consistency": "ON",
+    "log_replica_updates": "ON",  # else the commit of an XA transaction from before a promotion would not be logged
+    "log_bin_trust_function_creators": "ON",
+    "binlog_expire_logs_auto_purge": "OFF",
+    "relay_log": RELAY_LOG,
+    "max_relay_log_size": "16M",
+    "sync_relay_log": "0",
+    "skip_replica_start": "ON",
+    "replica_net_timeout": "31536000",  # the feed sends no heartbeats
+    "replica_preserve_commit_order": "ON",  # so what is applied is a prefix of the log
+    "replica_transaction_retries": "1000000",
+    "super_read_only": "ON",
+    "disabled_storage_engines": "MyISAM,MRG_MYISAM,MEMORY,CSV,ARCHIVE,BLACKHOLE,FEDERATED",
+    "mysql_native_password": "ON",  # a replica must know each plugin that an account names
+    "skip_name_resolve": "ON",
+    "log_output": "TABLE",
+    "tmpdir": TEMPORARY,
+}
+_WITHOUT_CLIENTS: Final[Mapping[str, str]] = {
+    "skip_networking": "ON",
+    "performance_schema": "OFF",
+    "event_scheduler": "OFF",
+    "caching_sha2_password_auto_generate_rsa_keys": "OFF",
+    "tls_version": "",
+}
+_SIZE: Final = re.compile(r"([0-9]{1,20})([KMGT]?)", re.IGNORECASE)
+
+
+def choose_defaults(place: LocalSettings) -> dict[str, str]:
+    """Return the defaults for an instance. mysqld would size its temporary tables by the machine, not by the pod."""
+    return {**DEFAULTS, "temptable_max_ram": str(max(16 * MIB, place.shared_buffers // 2))}
+
+
+def choose_options(place: LocalSettings, purpose: Purpose, parameters: Mapping[str, str]) -> dict[str, str]:
+    """Return the options of a server, without those that name its directory, its socket and its id."""
+    has_clients = purpose is Purpose.CLIENTS and bool(place.addresses)
+    listening = {"bind_address": ",".join(place.addresses), "port": str(place.port)}
+    return {
+        **FORMAT,
+        **choose_defaults(place),
+        **{name: value for name, value in parameters.items() if name not in NO_OPTIONS},
+        **_REPLICATION,
+        **(listening if has_clients else _WITHOUT_CLIENTS),
+        "max_binlog_size": "64M" if has_clients else "16M",
+        "innodb_buffer_pool_size": str(place.shared_buffers),
+    }
+
+
+def measure_working_space(place: LocalSettings, purpose: Purpose) -> int:
+    """Return the bytes that a server may write beside its pages: its buffers, its binlog and its relay log."""
+    return place.shared_buffers + 128 * MIB + (KEPT_BINLOG if purpose is Purpose.CLIENTS else 0)
+
+
+def render_options(options: Mapping[str, str]) -> list[str]:
+    """Return options as the arguments of mysqld."""
+    return ["--no-defaults", *(f"--{name}={value}" for name, value in options.items())]
+
+
+def parse_number(value: str) -> int | None:
+    """Return a number as options have it, such as 16M; None if `value` is none."""
+    found = _SIZE.fullmatch(value)
+    return None if found is None else int(found[1]) << 10 * " KMGT".index(found[2].upper() or " ")

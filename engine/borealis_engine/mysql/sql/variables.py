@@ -1,0 +1,116 @@
+"""Puts a configuration into force on a running mysqld, by SET GLOBAL.
+
+Invariant: users can write only after `allow_writing`, and not while the configuration is read-only.
+"""
+
+import asyncio
+import logging
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final
+
+from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS, DEFAULT_COMPARE_S
+from borealis_engine.host.errors import ServerDied
+from borealis_engine.mysql.settings import NO_OPTIONS, parse_number
+from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
+from borealis_engine.sql_engine.setup import ServerConfiguration
+from borealis_engine.sql_engine.values import ParameterReport
+
+log = logging.getLogger(__name__)
+AGAIN_S: Final = 1.0
+_NEEDS_RESTART: Final = (1193, 1229, 1238)  # it is only an option, only of sessions, or read-only
+_AT_START: Final = ("replica_parallel_workers",)  # the applier reads it once
+_DECIMAL: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
+
+
+class Variables:
+    """The global variables of one server."""
+
+    def __init__(self, sessions: Sessions, configuration: ServerConfiguration, defaults: Mapping[str, str]) -> None:
+        """The server starts with the options of `configuration`."""
+        self.configuration = configuration  # the one that was given last
+        self._sessions, self._defaults = sessions, defaults
+        self._in_force = {name: value for name, value in configuration.parameters.items() if name not in NO_OPTIONS}
+        self._report = ParameterReport(refused={}, pending=())
+        self._writer = False
+        self._read_only = True  # in force
+        self._lock = asyncio.Lock()
+
+    @property
+    def report(self) -> ParameterReport:
+        """Return the parameters that the last `apply` has not put into force."""
+        return self._report
+
+    @property
+    def compare_s(self) -> int:
+        """Return the seconds between two comparisons of all tables."""
+        return int(self.configuration.parameters.get(COMPARE_SECONDS, DEFAULT_COMPARE_S))
+
+    async def apply(self, configuration: ServerConfiguration) -> None:
+        """Set what differs from the configuration in force."""
+        async with self._lock:
+            self.configuration, wanted = configuration, configuration.parameters
+            refused, pending = dict[str, str](), list[str]()
+            for name in sorted({*wanted, *self._in_force} - {COMPARE_SECONDS}):
+                try:
+                    if wanted.get(name) != self._in_force.get(name) and not await self._set(name, wanted.get(name)):
+                        pending.append(name)
+                except MysqlRefusal as error:
+                    refused[name] = error.reason
+            self._report = ParameterReport(refused=refused, pending=tuple(pending))
+            await self._sessions.rows(
+                "set global require_secure_transport = %s", (configuration.admission.tls_required,)
+            )
+            await self._set_read_only()
+
+    async def allow_writing(self) -> None:
+        """Let users write, unless the configuration is read-only."""
+        async with self._lock:
+            self._writer = True
+            await self._set_read_only()
+
+    async def keep_read_only(self) -> None:
+        """Try again to make the server read-only while statements under way prevent it, until cancelled."""
+        while True:
+            await asyncio.sleep(AGAIN_S)
+            async with self._lock:
+                with suppress(ServerDied):  # the leadership ends for that reason
+                    await self._set_read_only()
+
+    async def _set(self, name: str, value: str | None) -> bool:
+        """Set a variable, or take it back if `value` is None. Return False if that needs a restart."""
+        if name in _AT_START:
+            return False
+        given = self._defaults.get(name) if value is None else value
+        try:
+            if given is None:
+                await self._sessions.rows(f"set global {name} = default")
+            elif (number := parse_number(given)) is not None or _DECIMAL.fullmatch(given):
+                await self._sessions.rows(f"set global {name} = {given if number is None else number}")
+            else:
+                await self._sessions.rows(f"set global {name} = %s", (_as_switch(given),))
+        except MysqlRefusal as error:
+            if error.code in _NEEDS_RESTART:
+                return False
+            raise
+        self._in_force.pop(name, None)
+        self._in_force |= {} if value is None else {name: value}
+        return True
+
+    async def _set_read_only(self) -> None:
+        wanted = self.configuration.read_only or not self._writer
+        if wanted == self._read_only:
+            return
+        try:
+            await self._sessions.rows("set global read_only = %s", (wanted,))
+            self._read_only = wanted
+        except MysqlRefusal as error:
+            if error.code != LOCK_TIMEOUT:
+                raise
+            log.warning("MySQL is not read-only yet: it waits for statements that write")
+
+
+def _as_switch(value: str) -> str:
+    """Return the word that SET takes for one that only options take."""
+    return {"true": "ON", "false": "OFF"}.get(value.lower(), value)

@@ -1,0 +1,1 @@
+"""MySQL's part of the tests' tools."""

@@ -1,0 +1,88 @@
+"""A promoted mysqld as a `Writer`. This module only connects the parts: commits pass from the gate to the leadership."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from borealis_engine.client.members import Members
+from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.core.messages import HeldImage
+from borealis_engine.host.errors import PromotionFailed, StatementFailed, WritingUnsafe
+from borealis_engine.images.lazy.hot_pages import renew_hot_pages
+from borealis_engine.mysql.formats.records import Kind
+from borealis_engine.mysql.log.comparison import compare_rounds
+from borealis_engine.mysql.log.gate import Gate
+from borealis_engine.mysql.log.throttle import heed_backlog
+from borealis_engine.mysql.sql.activity import watch_writes
+from borealis_engine.mysql.sql.blockers import unblocked
+from borealis_engine.mysql.sql.events import keep_events
+from borealis_engine.mysql.sql.hot_pages import list_hot_pages
+from borealis_engine.mysql.sql.provisioner import MysqlProvisioner
+from borealis_engine.mysql.sql.schema import STATE
+from borealis_engine.mysql.sql.session import Sessions
+from borealis_engine.mysql.sql.variables import Variables
+from borealis_engine.sql_engine.writer import RunningWrites
+
+IN_THE_WAY: Final = "it is in the way of the promotion"
+POLL_S: Final = 0.01
+
+
+class MysqlWriter:
+    """mysqld during one leadership."""
+
+    def __init__(
+        self, sessions: Sessions, gate: Gate, variables: Variables, *, epoch: Epoch, data: Path, pid: int
+    ) -> None:
+        self.provisioner = MysqlProvisioner(sessions)
+        self._sessions, self._gate, self._variables = sessions, gate, variables
+        self._epoch, self._data, self._pid = epoch, data, pid
+
+    def stream_log(self, *, lease: float, preloaded: bool) -> None:
+        """Do nothing more: the gate has taken the binlog since it was closed."""
+
+    async def prove_writable(self) -> None:
+        """Commit a row that names the epoch. Users may write once that commit has waited at the gate."""
+        try:
+            before = self._gate.end
+            await unblocked(self._sessions, self._commit_epoch(), IN_THE_WAY)
+            if self._gate.answered <= before:
+                raise WritingUnsafe(
+                    "a commit of this mysqld has passed without waiting for the volume: use the MySQL of Borealis's "
+                    "engine image, or a release of Borealis that knows this one"
+                )
+            await self._variables.allow_writing()
+        except StatementFailed as error:
+            raise PromotionFailed(str(error)) from error
+
+    def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
+        """Return the tasks that keep the replicas equal and near, and carry state over to the next writer."""
+        sessions, variables = self._sessions, self._variables
+        return (
+            compare_rounds(sessions, self._gate, lambda: variables.compare_s),
+            heed_backlog(members, self._gate),
+            keep_events(sessions),
+            renew_hot_pages(partial(list_hot_pages, sessions, self._data), members),
+            variables.keep_read_only(),
+        )
+
+    async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:
+        """Only wait: an image can begin behind any transaction."""
+        await asyncio.Event().wait()
+
+    async def watch_writes(self, look: Callable[[RunningWrites], Awaitable[None]], every_s: float) -> None:
+        """Look at the binlog, and at the transactions that have not reached it yet."""
+        gate = self._gate
+        await watch_writes(self._sessions, self._pid, lambda: Lsn(gate.end + gate.tail.unread), look, every_s)
+
+    async def pad_log(self, size: int) -> None:
+        """Add a record of zeros, which no server sees."""
+        gate, end = self._gate, self._gate.end + size
+        gate.add_note(Kind.PADDING, bytes(size))
+        while gate.durable < end:  # noqa: ASYNC110 (D has no event to wait for)
+            await asyncio.sleep(POLL_S)
+
+    async def _commit_epoch(self) -> None:
+        async with self._sessions.open(logged=True) as session:
+            await session.rows(f"replace into {STATE} values ('epoch', concat(%s, ' ', @@server_uuid))", (self._epoch,))
