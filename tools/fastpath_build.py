@@ -18,6 +18,7 @@ LIBRARIES = {  # by the folder whose `build` compiles it
     "engine/borealis_engine/preload": "libborealis-preload.so",
     "engine/borealis_engine/postgres/preload": "libborealis-postgres.so",
     "engine/borealis_engine/mysql/preload": "libborealis-mysql.so",
+    "engine/borealis_engine/mysql/plugin": "libborealis-mysql-plugin.so",
 }
 REMEDY = "install a C compiler and OpenSSL's headers (apt-get install gcc libc6-dev libssl-dev), then Borealis again"
 

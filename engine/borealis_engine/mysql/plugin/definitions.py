@@ -1,0 +1,96 @@
+"""Finds the columns and the checks that CREATE TABLE and ALTER TABLE define. Pure.
+
+mysqld has parsed a statement before it comes here, so this relies on its grammar, and validates nothing.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Final, TypeAlias
+
+from borealis_engine.mysql.plugin.lexer import Token
+
+Code: TypeAlias = Sequence[Token]
+# Reserved words, so no column has such a name without quotes
+_NO_COLUMNS: Final = frozenset("check constraint foreign fulltext index key like partition primary select spatial table unique values with (".split())  # fmt: skip
+_BEFORE_NAMES: Final = ("after", "references", "constraint", ".")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Column:
+    """A column as a statement defines it. Names are in lower case."""
+
+    name: str
+    was: str | None  # the name of the column that it replaces; None for a new one
+    type: str
+    numbered: bool  # AUTO_INCREMENT
+    default: Code  # an expression in parentheses
+    stored: Code  # the expression of a stored generated column
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TableDefinition:
+    """What a statement says about a table."""
+
+    database: str
+    table: str
+    exists: bool  # the statement is ALTER TABLE
+    columns: Sequence[Column]
+    checks: Sequence[Code]
+
+
+def parse_table(code: Code, database: str) -> TableDefinition | None:
+    """Return what a statement defines; None unless it creates or alters a table, and not a temporary one."""
+    keys = [token.key for token in code[:5]]
+    if keys[:2] not in (["create", "table"], ["alter", "table"]):
+        return None
+    exists, (name, *rest) = keys[0] == "alter", code[5 if keys[2] == "if" else 2 :]
+    if rest and rest[0].key == ".":
+        database, (name, *rest) = name.name, rest[1:]
+    found = _find_altered(rest) if exists else ((None, each) for each in split_list(_enclosed(rest, 0)))
+    return TableDefinition(
+        database=database, table=name.name, exists=exists,
+        columns=[_parse_column(each, was) for was, each in found if each[0].key not in _NO_COLUMNS],
+        checks=[_enclosed(rest, at + 1) for at, token in enumerate(rest) if token.key == "check"],
+    )  # fmt: skip
+
+
+def split_list(code: Code) -> Iterator[Code]:
+    """Yield the items of a list with commas."""
+    begin = 0
+    for at, token in enumerate(code):
+        if token.key == "," and token.depth == code[0].depth:
+            yield code[begin:at]
+            begin = at + 1
+    if code[begin:]:
+        yield code[begin:]
+
+
+def _enclosed(code: Code, at: int) -> Code:
+    """Return what is in the parentheses that open at a position; nothing if none do."""
+    if at >= len(code) or code[at].key != "(":
+        return ()
+    return list(takewhile(lambda token: token.depth > code[at].depth, map(code.__getitem__, range(at + 1, len(code)))))
+
+
+def _find_altered(clauses: Code) -> Iterator[tuple[str | None, Code]]:
+    """Yield each definition of ALTER TABLE, behind the name of the column that it replaces."""
+    for verb, *rest in split_list(clauses):
+        body = rest[1:] if rest and rest[0].key == "column" else rest
+        if verb.key == "add":
+            yield from ((None, each) for each in split_list(_enclosed(body, 0) or body))
+        elif verb.key in ("modify", "change"):
+            yield body[0].name.lower(), body[1:] if verb.key == "change" else body
+
+
+def _parse_column(code: Code, was: str | None) -> Column:
+    own = {  # the positions of its keywords
+        token.key: at for at, token in enumerate(code)
+        if at and token.depth == code[0].depth and (at == 1 or code[at - 1].key not in _BEFORE_NAMES)
+    }  # fmt: skip
+    defaults = (_enclosed(code, at + 1) for at, token in enumerate(code) if token.key == "default")
+    return Column(
+        name=code[0].name.lower(), was=was, type=code[1].key, numbered="auto_increment" in own or "serial" in own,
+        default=[token for each in defaults for token in each],
+        stored=_enclosed(code, own["as"] + 1) if "as" in own and "stored" in own else (),
+    )  # fmt: skip

@@ -1,0 +1,56 @@
+"""The frames in which the plugin and the agent talk (channel.c). Pure.
+
+A frame is its size, and then fields. A field is its size, and then its bytes. Sizes have 32 bits, in the machine's order.
+"""
+
+import struct
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from pymysql.charset import charset_by_name
+
+SIZE: Final = struct.Struct("=I")
+LONGEST_ANSWER: Final = 511  # bytes; mysqld cuts off the message of an error there
+_CODECS: Final = {"binary": "utf-8", "sjis": "shift_jis", "eucjpms": "euc_jp", "ujis": "euc_jp", "koi8u": "koi8_u"}
+
+
+def render_answer(text: str) -> bytes:
+    """Return the frame that answers a question of the plugin."""
+    field = text.encode(errors="replace")[:LONGEST_ANSWER].decode(errors="ignore").encode()
+    return SIZE.pack(SIZE.size + len(field)) + SIZE.pack(len(field)) + field
+
+
+def split_fields(content: bytes) -> list[bytes]:
+    """Return the fields of a frame without its size. Raise ValueError if one is cut off."""
+    fields, at = list[bytes](), 0
+    while at < len(content):
+        begin = at + SIZE.size
+        if begin > len(content) or (at := begin + SIZE.unpack_from(content, at)[0]) > len(content):
+            raise ValueError("a field is cut off")
+        fields.append(content[begin:at])
+    return fields
+
+
+def split_frames(data: bytes) -> tuple[list[bytes], bytes]:
+    """Return the contents of the whole frames at the beginning of `data`, and the rest."""
+    contents, at = list[bytes](), 0
+    while (begin := at + SIZE.size) <= len(data) and (end := begin + SIZE.unpack_from(data, at)[0]) <= len(data):
+        contents.append(data[begin:end])
+        at = end
+    return contents, data[at:]
+
+
+async def read_fields(read_exactly: Callable[[int], Awaitable[bytes]], longest: int) -> list[bytes]:
+    """Return the fields of the next frame. Raise ValueError if it has more than `longest` bytes, or is malformed."""
+    (size,) = SIZE.unpack(await read_exactly(SIZE.size))
+    if size > longest:
+        raise ValueError("the frame is too long")
+    return split_fields(await read_exactly(size))
+
+
+def decode_query(query: bytes, charset: str, errors: str) -> str:
+    """Return the text of a query in one of MySQL's character sets. Python lacks a few, which have a byte a character."""
+    try:
+        return query.decode(_CODECS.get(charset) or charset_by_name(charset).encoding, errors)
+    except (LookupError, AttributeError):
+        return query.decode("ascii", errors)

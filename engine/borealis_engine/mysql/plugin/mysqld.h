@@ -1,0 +1,110 @@
+/* The binary interface between mysqld 8.4 and a plugin, as far as this plugin uses it. It is declared by hand, because
+   packages of MySQL have no headers for server plugins (decision 088).
+
+   mysqld refuses a plugin whose three version numbers do not fit its own, and the linker one whose symbols it lacks.
+   `PluginHost.require_loaded` notices both. */
+#ifndef BOREALIS_MYSQLD_H
+#define BOREALIS_MYSQLD_H
+#include <stdbool.h>
+#include <stddef.h>
+
+enum { PLUGIN_INTERFACE = 0x010B, AUDIT_INTERFACE = 0x0401, AUTHENTICATION_INTERFACE = 0x0201 };
+enum { ACCESS_DENIED = 1045, NOT_SUPPORTED = 1235, TLS_REQUIRED = 3159 }; /* error numbers */
+enum { OVER_UNIX_SOCKET = 2, OVER_TLS = 4 };
+
+struct thread; /* a session, as mysqld knows it */
+struct text {
+  const char *bytes; /* may be NULL if `size` is 0 */
+  size_t size;
+};
+
+enum { AUDIT_PLUGIN = 5, AUTHENTICATION_PLUGIN = 7 };
+struct plugin {
+  int kind;
+  const void *hooks;
+  const char *name, *author, *description;
+  int licence;
+  int (*start)(void *);
+  int (*may_uninstall)(void *), (*stop)(void *);
+  unsigned version;
+  void *unused[4];
+};
+
+enum { CONNECTION_EVENTS = 1, STATEMENT_EVENTS = 9, EVENT_CLASSES = 13 };
+struct audit_hooks {
+  int interface;
+  void (*release)(struct thread *);
+  int (*notify)(struct thread *, int event_class, const void *event); /* not 0: abort the login or the statement */
+  unsigned long wanted[EVENT_CLASSES];                                /* the steps of each class, as bits */
+};
+
+enum { CONNECTED = 1, DISCONNECTED = 2, CHANGED_USER = 4, CONNECTING = 8 };
+struct connection_event {
+  int step, error;
+  unsigned long id;
+  struct text user, account, external_user, proxy_user, host, address, database;
+  int transport;
+};
+
+enum { BEGINS = 1, BEGINS_NESTED = 2, ENDED = 4, ENDED_NESTED = 8 };
+struct statement_event {
+  int step, error;
+  unsigned long id;
+  unsigned command;  /* its numbers differ between releases; `command_name` does not */
+  struct text query; /* mysqld has removed the passwords of statements about accounts */
+};
+
+enum { LOGIN_ACCEPTED = -1, LOGIN_REFUSED = 1, LOGIN_BROKEN = 2 };
+struct client {
+  int (*read)(struct client *, unsigned char **packet); /* the size, or -1 */
+};
+struct login {
+  const char *user;
+  unsigned user_size;
+  const char *stored;
+  unsigned long stored_size;
+  char account[97], external_user[512];
+  int password_used;
+};
+struct authentication_hooks {
+  int interface;
+  const char *client_plugin;
+  int (*authenticate)(struct client *, struct login *);
+  int (*hash_password)(char *hash, unsigned *hash_size, const char *password, unsigned password_size);
+  int (*validate_hash)(char *hash, unsigned size);
+  int (*derive_salt)(const char *hash, unsigned hash_size, unsigned char *salt, unsigned char *salt_size);
+  unsigned long flags;
+  void *compare_password;
+};
+
+/* Services, which are found by name. Their functions return 0 for success. */
+struct registry {
+  int (*acquire)(const char *name, const void **service);
+};
+struct attribute_service {
+  int (*get)(struct thread *, const char *name, void *value);
+};
+struct string_factory {
+  int (*create)(void **string);
+  void (*destroy)(void *string);
+};
+struct string_converter {
+  void *from_buffer;
+  int (*to_buffer)(void *string, char *buffer, unsigned long long size, const char *charset);
+};
+
+/* Functions of mysqld, by their names in C++ */
+#pragma GCC visibility push(default)
+const struct registry *mysqld_registry(void) __asm__("_Z29mysql_plugin_registry_acquirev");
+int mysqld_release_registry(const struct registry *) __asm__("_Z29mysql_plugin_registry_releasePK16s_mysql_registry");
+void mysqld_raise(unsigned error, const char *message, int flags) __asm__("_Z10my_messagejPKci");
+struct thread *mysqld_thread(void) __asm__("_Z19thd_get_current_thdv");
+struct text mysqld_query(struct thread *) __asm__("_Z16thd_query_unsafeP3THD");
+int mysqld_transport(const struct thread *) __asm__("_ZNK3THD12get_vio_typeEv");
+int mysqld_is_applier(const struct thread *) __asm__("_Z16thd_slave_threadPK3THD");
+bool mysqld_is_starting(struct thread *) __asm__("_Z23thd_is_bootstrap_threadP3THD");
+char mysqld_rights(struct thread *, void **rights) __asm__("_Z24thd_get_security_contextP3THDPP16Security_context");
+char mysqld_right(void *rights, const char *name, void *value)
+    __asm__("_Z27security_context_get_optionP16Security_contextPKcPv");
+#pragma GCC visibility pop
+#endif

@@ -1,0 +1,55 @@
+/* What mysqld finds in the library: two plugins, whose names host.py knows too. */
+#include "logins.h"
+#include "session.h"
+#include "statements.h"
+
+#define EXPORTED __attribute__((visibility("default")))
+
+static int start(void *plugin __attribute__((unused))) {
+  configure_logins();
+  configure_statements();
+  return !(*setting("BOREALIS_PLUGIN_DUTIES") && find_services() && open_channels());
+}
+
+static int notify(struct thread *thread, int event_class, const void *event) {
+  if (event_class == STATEMENT_EVENTS) return on_statement(thread, event);
+  return event_class == CONNECTION_EVENTS ? on_connection(event) : 0;
+}
+
+static struct audit_hooks audit = {
+    .interface = AUDIT_INTERFACE,
+    .notify = notify,
+    .wanted = {
+        [CONNECTION_EVENTS] = CONNECTING | CONNECTED | CHANGED_USER | DISCONNECTED,
+        [STATEMENT_EVENTS] = BEGINS | BEGINS_NESTED | ENDED | ENDED_NESTED,
+    },
+};
+
+/* An account of this plugin has no password. It may store any text: Aurora's manual has AS 'RDS'. */
+#pragma GCC diagnostic ignored "-Wunused-parameter"
+static int hash_password(char *hash, unsigned *hash_size, const char *password, unsigned password_size) {
+  return *hash_size = 0;
+}
+static int validate_hash(char *hash, unsigned size) { return 0; }
+static int derive_salt(const char *hash, unsigned hash_size, unsigned char *salt, unsigned char *salt_size) {
+  return *salt_size = 0;
+}
+
+static struct authentication_hooks authentication = {
+    .interface = AUTHENTICATION_INTERFACE,
+    .client_plugin = "mysql_clear_password",
+    .authenticate = authenticate_by_token,
+    .hash_password = hash_password,
+    .validate_hash = validate_hash,
+    .derive_salt = derive_salt,
+};
+
+EXPORTED int _mysql_plugin_interface_version_ = PLUGIN_INTERFACE;
+EXPORTED int _mysql_sizeof_struct_st_plugin_ = sizeof(struct plugin);
+EXPORTED struct plugin _mysql_plugin_declarations_[] = {
+    {.kind = AUDIT_PLUGIN, .hooks = &audit, .name = "borealis", .author = "Borealis", .version = 0x0100,
+     .description = "Keeps all copies equal, and feeds the audit log", .start = start},
+    {.kind = AUTHENTICATION_PLUGIN, .hooks = &authentication, .name = "AWSAuthenticationPlugin", .author = "Borealis",
+     .version = 0x0100, .description = "Logins by token"},
+    {0},
+};

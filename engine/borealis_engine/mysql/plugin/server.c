@@ -1,0 +1,55 @@
+#include "server.h"
+
+#include <string.h>
+
+static const struct attribute_service *attributes;
+static const struct string_factory *strings;
+static const struct string_converter *converter;
+
+/* The services are mysqld's own and outlive the plugin, so they are not given back. */
+bool find_services(void) {
+  const struct registry *registry = mysqld_registry();
+  bool found = !registry->acquire("mysql_thd_attributes", (const void **)&attributes) &&
+               !registry->acquire("mysql_string_factory", (const void **)&strings) &&
+               !registry->acquire("mysql_string_converter", (const void **)&converter);
+  mysqld_release_registry(registry);
+  return found;
+}
+
+static struct text text_attribute(struct thread *thread, const char *name) {
+  struct text value = {"", 0};
+  attributes->get(thread, name, &value);
+  return value;
+}
+
+static bool flag_attribute(struct thread *thread, const char *name) {
+  bool value = false;
+  attributes->get(thread, name, &value);
+  return value;
+}
+
+struct text command_name(struct thread *thread) { return text_attribute(thread, "sql_command"); }
+
+struct text query_charset(struct thread *thread) { return text_attribute(thread, "query_charset"); }
+
+struct text database_name(struct thread *thread, char buffer[NAME_SIZE]) {
+  void *name = NULL;
+  buffer[0] = 0;
+  if (!attributes->get(thread, "schema", &name)) {
+    converter->to_buffer(name, buffer, NAME_SIZE, "binary"); /* its bytes are UTF-8, but not marked as such */
+    strings->destroy(name);
+  }
+  return (struct text){buffer, strnlen(buffer, NAME_SIZE)};
+}
+
+struct text definer_name(struct thread *thread) {
+  void *rights = NULL;
+  struct text name = {"", 0};
+  if (!mysqld_rights(thread, &rights)) mysqld_right(rights, "priv_user", &name);
+  return name;
+}
+
+bool is_servers_own(struct thread *thread) {
+  return mysqld_is_applier(thread) || mysqld_is_starting(thread) || flag_attribute(thread, "is_upgrade_thread") ||
+         flag_attribute(thread, "is_init_file_thread");
+}

@@ -1,0 +1,25 @@
+/* What the plugin knows of the connection that the present thread serves. mysqld gives each connection a thread, and
+   uses that again for later ones. Threads without a connection run scheduled events, or are mysqld's own. */
+#ifndef BOREALIS_SESSION_H
+#define BOREALIS_SESSION_H
+#include "channel.h"
+#include "server.h"
+
+struct session {
+  bool logged_in, of_agent;
+  char role[NAME_SIZE], client[NAME_SIZE];
+  char verdict[ANSWER_SIZE]; /* on the token of a login that is under way: "+" and the ticket, or "-" and the reason */
+};
+extern __thread struct session session;
+
+struct record { /* records.py reads it */
+  const char *kind;
+  unsigned long id;
+  int error;
+  bool truncated;
+  struct text role, database, name, charset, text;
+};
+
+bool report_record(const struct record *);
+const char *setting(const char *variable); /* from the environment; empty if it is not there */
+#endif

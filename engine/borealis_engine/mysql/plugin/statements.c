@@ -1,0 +1,113 @@
+#include "statements.h"
+
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "session.h"
+
+/* `Duty` of commands.py, and a mark for the table below */
+enum { VETTED = 1, VETTED_IF_COMPUTING = 2, VETTED_IF_SETTING = 4 };
+enum { RECORDED = 8, RECORDED_FOR_ROLES = 16, RECORDED_IF_READING = 32, KNOWN = 128 };
+enum { LONGEST_RECORDED = 256 << 10, LONGEST_VETTED = 1 << 20 };
+
+static const char *duty_list;            /* a line "name=duties" for each command, and "*" for all others */
+static const char *audited_roles;        /* lines, as `is_listed` takes them; empty: all */
+static const char *fixed_variables;      /* lines too, in lower case */
+static _Atomic unsigned char known[512]; /* the duties by the number of the command, from its first use on */
+static __thread int gatekeeper = -1;     /* open while a vetted statement runs: the agent may hold a lock until its end */
+
+void configure_statements(void) {
+  duty_list = setting("BOREALIS_PLUGIN_DUTIES");
+  audited_roles = setting("BOREALIS_PLUGIN_ROLES");
+  fixed_variables = setting("BOREALIS_PLUGIN_VARIABLES");
+}
+
+static unsigned find_duties(struct thread *thread, unsigned command) {
+  unsigned duties = command < COUNT(known) ? atomic_load_explicit(&known[command], memory_order_relaxed) : 0;
+  if (duties) return duties & ~KNOWN;
+  char key[NAME_SIZE];
+  const struct text name = command_name(thread);
+  snprintf(key, sizeof key, "\n%.*s=", (int)name.size, name.bytes);
+  const char *line = strstr(duty_list, key) ?: strstr(duty_list, "\n*=");
+  duties = line ? strtoul(strchr(line, '=') + 1, NULL, 10) : 0;
+  if (command < COUNT(known)) atomic_store_explicit(&known[command], duties | KNOWN, memory_order_relaxed);
+  return duties;
+}
+
+/* Return whether a query has one of the words, in any case and at any place. The agent looks what it means there. */
+static bool mentions(struct text query, const char *lines) {
+  for (const char *end, *word = lines + 1; (end = strchr(word, '\n')); word = end + 1)
+    for (size_t size = end - word, at = 0; at + size <= query.size; at++)
+      if ((query.bytes[at] | 0x20) == *word && !strncasecmp(query.bytes + at, word, size)) return true;
+  return false;
+}
+
+/* Return whether the agent could refuse a statement. A hint can set a variable for one of any kind. */
+static bool is_vetted(unsigned duties, struct text query) {
+  if (duties & VETTED || (duties & VETTED_IF_COMPUTING && mentions(query, "\nstored\ncheck\n"))) return true;
+  const bool sets = duties & VETTED_IF_SETTING || (query.size && memmem(query.bytes, query.size, "/*+", 3));
+  return sets && mentions(query, fixed_variables);
+}
+
+static bool is_recorded(unsigned duties, struct text role, struct text query) {
+  if (duties & RECORDED) return true;
+  if (session.of_agent || (*audited_roles && !is_listed(audited_roles, role))) return false;
+  return duties & RECORDED_FOR_ROLES || (duties & RECORDED_IF_READING && mentions(query, "\nselect\ntable\n"));
+}
+
+/* Return false if the statement is audited, and cannot be reported. */
+static bool record_statement(struct thread *thread, const struct statement_event *event, unsigned duties, int error) {
+  const struct text role = session.logged_in ? text_of(session.role) : definer_name(thread);
+  if (!is_recorded(duties, role, event->query)) return true;
+  char database[NAME_SIZE];
+  const bool truncated = event->query.size > LONGEST_RECORDED;
+  return report_record(&(struct record){
+      .kind = session.of_agent ? "agent" : "statement", .id = event->id, .error = error, .truncated = truncated,
+      .role = role, .database = database_name(thread, database), .name = command_name(thread),
+      .charset = query_charset(thread), .text = {event->query.bytes, truncated ? LONGEST_RECORDED : event->query.size},
+  });
+}
+
+static void hang_up(void) {
+  if (gatekeeper >= 0) close(gatekeeper);
+  gatekeeper = -1;
+}
+
+/* Return why a statement must not run, or an empty string. */
+static const char *vet(struct thread *thread, unsigned long id, char answer[ANSWER_SIZE]) {
+  char number[NUMBER_SIZE], database[NAME_SIZE];
+  const struct text query = mysqld_query(thread);
+  if (query.size > LONGEST_VETTED) return "Borealis checks this kind of statement, up to a length of 1 MiB: split it";
+  const struct text question[] = {
+      text_of_number(id, number), database_name(thread, database), query_charset(thread), query,
+  };
+  hang_up();
+  gatekeeper = call_gatekeeper();
+  if (gatekeeper >= 0 && ask(gatekeeper, question, COUNT(question), answer)) return answer;
+  return "Borealis could not check whether this statement keeps all copies equal: the agent has not answered. Try again";
+}
+
+static int begin(struct thread *thread, const struct statement_event *event, unsigned duties, bool vetted) {
+  char answer[ANSWER_SIZE];
+  const char *refusal = record_statement(thread, event, duties, 0) ? "" : "The statement cannot be recorded for the audit log";
+  if (!*refusal && vetted) refusal = vet(thread, event->id, answer);
+  if (!*refusal) return 0;
+  hang_up();
+  record_statement(thread, event, duties, NOT_SUPPORTED); /* mysqld reports no end of it */
+  mysqld_raise(NOT_SUPPORTED, refusal, 0);
+  return 1;
+}
+
+int on_statement(struct thread *thread, const struct statement_event *event) {
+  const unsigned duties = find_duties(thread, event->command);
+  const bool begins = event->step & (BEGINS | BEGINS_NESTED), vetted = begins && is_vetted(duties, event->query);
+  if (!begins) hang_up();
+  if (!(duties || vetted) || (!session.logged_in && is_servers_own(thread))) return 0;
+  if (begins) return begin(thread, event, duties, vetted && !session.of_agent);
+  if (event->error) record_statement(thread, event, duties, event->error);
+  return 0;
+}
