@@ -25,7 +25,7 @@ from typing import Any, Final
 from borealis_engine.host.account import Account, choose_account, own
 from borealis_engine.postgres.binaries import Binaries, find_binaries
 from borealis_local.local_cluster import LocalCluster
-from borealis_local.soak.segment_switch import kill_after_switch
+from borealis_local.soak.postgres.segment_switch import kill_after_switch
 
 from installcheck.image_start import clone_lazily, count_missing, start_source
 from installcheck.source import Suites, Unavailable, fetch, unpack

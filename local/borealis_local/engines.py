@@ -1,24 +1,49 @@
-"""What this machine has of what local mode needs: Linux, PostgreSQL's server programs, and the native libraries."""
+"""What this machine has of what local mode needs: Linux, an SQL engine's programs, and the native libraries."""
 
-import contextlib
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import Final
 
-from borealis_engine.contract.engines import POSTGRESQL
-from borealis_engine.contract.names import ENV_ENGINE_VERSION
+from borealis_engine.contract.engines import MYSQL, POSTGRESQL, EngineProfile
+from borealis_engine.contract.names import ENV_ENGINE_VERSION, ENV_PG_BIN
 from borealis_engine.host.errors import BinariesMissing
+from borealis_engine.mysql.binaries import find_mysql
 from borealis_engine.postgres.binaries import find_binaries
 from borealis_manage.errors import CommandError
 
+_FINDERS: Final[Mapping[EngineProfile, Callable[[Mapping[str, str]], object]]] = {
+    POSTGRESQL: find_binaries,
+    MYSQL: find_mysql,
+}
 
-def engine_majors(environ: Mapping[str, str]) -> list[str]:
+
+def explain_missing(environ: Mapping[str, str], engine: EngineProfile, major: str = "") -> str:
+    """Return why this machine cannot run an engine, or one `major` of it, with the remedy; empty if it can."""
+    try:
+        _FINDERS[engine]({**environ, ENV_ENGINE_VERSION: major})
+    except BinariesMissing as error:
+        return str(error)
+    return ""
+
+
+def engine_majors(environ: Mapping[str, str], engine: EngineProfile = POSTGRESQL) -> list[str]:
     """Return the supported majors whose server programs are installed, oldest first."""
-    found = []
-    for major in POSTGRESQL.versions:
-        with contextlib.suppress(BinariesMissing):
-            find_binaries({**environ, ENV_ENGINE_VERSION: major})
-            found.append(major)
-    return found
+    return [major for major in engine.versions if not explain_missing(environ, engine, major)]
+
+
+def offered_majors(environ: Mapping[str, str]) -> list[str]:
+    """Return the majors for which the operator has an image.
+
+    An engine that is not installed has its newest. The kubelet then says how to install it, and waits for that. The
+    operator's own remedy would be a value of the chart.
+    """
+    return [major for engine in _FINDERS for major in engine_majors(environ, engine) or engine.versions[-1:]]
+
+
+def choose_engine(environ: Mapping[str, str]) -> EngineProfile:
+    """Return the engine of a first cluster: PostgreSQL, unless this machine has only MySQL."""
+    only_mysql = not environ.get(ENV_PG_BIN) and not engine_majors(environ) and engine_majors(environ, MYSQL)
+    return MYSQL if only_mysql else POSTGRESQL
 
 
 def require_linux() -> None:
@@ -30,18 +55,16 @@ def require_linux() -> None:
         )
 
 
-def require_postgres(environ: Mapping[str, str]) -> None:
-    """Raise CommandError with the remedy unless an installed PostgreSQL can run here."""
-    if engine_majors(environ):
-        return
-    try:
-        find_binaries(environ)
-    except BinariesMissing as error:
-        raise CommandError(str(error)) from error
-    raise CommandError(
-        f"no PostgreSQL server programs ({POSTGRESQL.versions[0]} to {POSTGRESQL.versions[-1]}) found: install them "
-        "(`apt-get install postgresql`), or set PG_BIN to the directory that holds postgres and initdb"
-    )
+def require_engine(environ: Mapping[str, str], engine: EngineProfile) -> None:
+    """Raise CommandError with the remedy unless an installed version of the engine can run here."""
+    if not engine_majors(environ, engine):
+        raise CommandError(explain_missing(environ, engine) or explain_missing(environ, engine, engine.versions[-1]))
+
+
+def require_any_engine(environ: Mapping[str, str]) -> None:
+    """Raise CommandError with the remedy for PostgreSQL unless one of the engines can run here."""
+    if not engine_majors(environ) and not engine_majors(environ, MYSQL):
+        require_engine(environ, POSTGRESQL)
 
 
 def explain_unbuilt() -> str:

@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-import psycopg
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.access import find_login
 from borealis_manage.operations.clusters import cluster_path
 
+from borealis_local import sessions
 from borealis_local.connection import connect_to
 from borealis_local.ledger.book import is_acked_after
 from borealis_local.state import State
@@ -66,17 +66,15 @@ class LocalCluster:
 
     def ask(self, statement: str, cluster: str = "", *, reader: bool = False) -> list[Any]:
         """Run SQL in a session of its own, and return the first column of the rows. It starts no command."""
-        with psycopg.connect(self.uri(cluster, reader=reader), autocommit=True, connect_timeout=30) as session:
-            cursor = session.execute(statement.encode())
-            return [row[0] for row in cursor] if cursor.description else []
+        return [row[0] for row in sessions.ask(self.uri(cluster, reader=reader), statement)]
 
     def patch(self, spec: dict[str, Any]) -> None:
         """Change fields of the cluster's spec."""
         path = cluster_path("default", self.name)
         self.client().request("PATCH", path, {"spec": spec}, kind="application/merge-patch+json")
 
-    def kill_postgres(self, pod: str) -> None:
-        """SIGKILL the PostgreSQL server of an instance pod."""
+    def kill_server(self, pod: str) -> None:
+        """SIGKILL the database server of an instance pod."""
         body = {"postgres": {"namespace": "default", "name": pod}}
         assert self.client().request("POST", "/local/kill", body)["killed"]
 

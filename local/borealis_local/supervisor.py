@@ -33,7 +33,7 @@ from borealis_local.control.garbage import GarbageCollector
 from borealis_local.control.provisioner import Provisioner
 from borealis_local.control.proxy import Proxies
 from borealis_local.control.scheduler import Scheduler
-from borealis_local.engines import engine_majors
+from borealis_local.engines import offered_majors
 from borealis_local.errors import bad_request
 from borealis_local.node import kubelet, process
 from borealis_local.node.addresses import AddressBook
@@ -198,13 +198,13 @@ class Supervisor:
         self._kubelet.node_changed(node, on)
 
     async def _kill(self, request: web.Request) -> web.Response:
-        """Handle POST /local/kill: cut the power of a node or zone for some seconds, or kill one pod's PostgreSQL.
+        """Handle POST /local/kill: cut the power of a node or zone for some seconds, or kill one pod's server.
 
-        The body is `{"node"|"zone": name, "seconds": s}` or `{"postgres": {"namespace", "name"}}`.
+        The body is `{"node"|"zone": name, "seconds": s}` or `{"postgres": {"namespace", "name"}}`, for every engine.
         """
         asked = json.loads(await request.read())
         if pod := asked.get("postgres"):
-            killed = self._kubelet.kill_postgres(pod["namespace"], pod["name"])
+            killed = self._kubelet.kill_server(pod["namespace"], pod["name"])
             return web.json_response({"killed": killed})
         nodes = (asked["node"],) if "node" in asked else nodes_in(asked.get("zone", ""))
         if not nodes or any(n not in NODES for n in nodes):
@@ -234,7 +234,7 @@ class Supervisor:
 def operator_command(state: State, identity: Identity) -> Command:
     """Return the command that starts the operator, with the same options as anywhere else."""
     env = {**process.base_environment(os.environ), "KUBECONFIG": str(state.kubeconfig)}
-    env["BOREALIS_ENGINE_IMAGES"] = json.dumps(dict.fromkeys(engine_majors(os.environ), IMAGE))
+    env["BOREALIS_ENGINE_IMAGES"] = json.dumps(dict.fromkeys(offered_majors(os.environ), IMAGE))
     env |= {k: v for k in OPERATOR_SETTINGS if (v := os.environ.get(k))}
     return Command(argv=("borealis-operator", "--plain-logs", "--probe-address", identity.address), env=env)
 

@@ -4,12 +4,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from borealis_engine.contract.engines import MYSQL, POSTGRESQL
 from borealis_manage.errors import CommandError
 
 import borealis_local
 from borealis_local.cli.manifests import read_manifests
 
-QUICKSTART = "quickstart.yaml"
+FIRST_CLUSTERS = {POSTGRESQL: "quickstart.yaml", MYSQL: "mysql.yaml"}  # among the examples
 _IN_THE_TREE = {"policies": "helm/borealis/policies"}
 
 

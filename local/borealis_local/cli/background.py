@@ -15,7 +15,7 @@ from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient
 
 from borealis_local.connection import connect_to
-from borealis_local.engines import require_linux, require_postgres
+from borealis_local.engines import require_any_engine, require_linux
 from borealis_local.state import State, is_same, read_identity, supervisor_pid
 
 START_S, STOP_S, POLL_S = 30.0, 40.0, 0.05
@@ -35,7 +35,7 @@ def start(state: State, *, operator: bool) -> ApiClient:
     child = None
     if supervisor_pid(state) is None:
         if operator:
-            require_postgres(os.environ)
+            require_any_engine(os.environ)
         _check_objects(state)
         _forget_pid(state)
         child = _spawn(state, operator=operator)

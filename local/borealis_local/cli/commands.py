@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, EngineProfile
 from borealis_manage.cli import output
 from borealis_manage.cli.options import StateOption, TimeoutOption
 from borealis_manage.errors import CommandError, RequestFailed
@@ -20,13 +21,16 @@ from borealis_manage.progress import Progress
 from borealis_local.cli import assets, background
 from borealis_local.cli.manifests import Manifest, read_manifests
 from borealis_local.connection import connect_to, state_of
-from borealis_local.engines import explain_unbuilt
+from borealis_local.engines import choose_engine, explain_unbuilt, require_engine
 from borealis_local.state import State, default_directory
 
 READY_S, POLL_S = 180.0, 0.3
 SHOWN = ("DBCluster", "DBInstance", "Snapshot", "Backtrack", "Pod", "Service", "Node")
 NO_TEXT = re.compile(r'must be of type (integer,)?string: "(integer|number|boolean)"')  # in the server's refusal
 ClusterOption = Annotated[str, typer.Option("--cluster", "-c", help="DBCluster; needed if there are several.")]
+EngineOption = Annotated[
+    str, typer.Option(metavar="NAME", help="Of the first cluster: postgresql or mysql. Default: the first installed.")
+]
 
 
 def up(
@@ -35,6 +39,7 @@ def up(
         list[Path] | None,
         typer.Option("--file", "-f", help="File, folder or - to apply instead of examples/quickstart.yaml."),
     ] = None,
+    engine: EngineOption = "",
     empty: Annotated[bool, typer.Option("--empty", help="Apply nothing but the CRDs and admission policies.")] = False,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the clusters are available.")] = True,
     timeout: TimeoutOption = READY_S,
@@ -47,10 +52,11 @@ def up(
     \b
     Examples:
       borealis local up
+      borealis local up --engine mysql
       borealis local up --file my-cluster.yaml
       borealis local up --empty --state /tmp/try
     """
-    where = state_of(state)
+    where, asked = state_of(state), _parse_engine(engine, with_example=not file and not empty)
     manifests, original = read_manifests(file or []), _find_original(where)
     with output.progress(f"starting on {where.root}") as progress:
         client = background.start(where, operator=operator)
@@ -59,13 +65,39 @@ def up(
         if unbuilt := explain_unbuilt():
             output.note(unbuilt)
         apply_crds(client)
-        if not file and not empty and not client.items(f"{clusters.GROUP}/dbclusters"):
-            manifests = read_manifests([assets.directory("examples") / assets.QUICKSTART])
+        if not file and not empty:
+            manifests += _choose_example(client, asked)
         for manifest in manifests:
+            if operator:
+                _require_programs(manifest)
             apply_manifest(client, manifest)
         if wait and operator:
             _await_clusters(client, progress, timeout)
     _say_how_to_connect(client, where)
+
+
+def _parse_engine(name: str, *, with_example: bool) -> EngineProfile | None:
+    if name and name not in ENGINES:
+        raise typer.BadParameter(f"use one of {', '.join(ENGINES)}", param_hint="--engine")
+    if name and not with_example:
+        raise typer.BadParameter("it chooses an example: leave out --file and --empty", param_hint="--engine")
+    return ENGINES.get(name)
+
+
+def _choose_example(client: ApiClient, engine: EngineProfile | None) -> list[Manifest]:
+    """Return a first cluster, unless there is one: of that engine, or of any if none is asked for."""
+    if any(engine in (None, clusters.engine_of(each)) for each in client.items(f"{clusters.GROUP}/dbclusters")):
+        return []
+    return read_manifests([assets.directory("examples") / assets.FIRST_CLUSTERS[engine or choose_engine(os.environ)]])
+
+
+def _require_programs(manifest: Manifest) -> None:
+    """Raise CommandError with the remedy for a DBCluster whose engine this machine lacks."""
+    spec = manifest.object.get("spec")
+    if manifest.object["kind"] == "DBCluster" and isinstance(spec, dict):
+        engine = ENGINES.get(str(spec.get("engine") or DEFAULT_ENGINE.name))  # the API server refuses other names
+        if engine:
+            require_engine(os.environ, engine)
 
 
 def _find_original(state: State) -> Path | None:
@@ -97,7 +129,7 @@ def apply_manifest(client: ApiClient, manifest: Manifest) -> str:
 
 
 def _await_clusters(client: ApiClient, progress: Progress, timeout: float) -> None:
-    from borealis_manage.operations.sql import is_usable  # psycopg would slow the start of every command
+    from borealis_manage.operations.sql.endpoints import is_usable  # the drivers would slow the start of every command
 
     deadline = time.monotonic() + timeout
     while True:
@@ -134,7 +166,8 @@ def _say_how_to_connect(client: ApiClient, state: State) -> None:
             continue
         output.say(f"{cluster['metadata']['name']} is {(cluster.get('status') or {}).get('status', 'new')}")
         output.say(f"  writer  {writer.host}:{writer.port}   readers  {reader.host}:{reader.port}")
-        output.say(f"  borealis local psql{hint}            SQL as {writer.user}; --reader for a reader")
+        word = "psql" if writer.engine is DEFAULT_ENGINE else "sql"
+        output.say(f"  borealis local {word + hint:{len(hint) + 16}}SQL as {writer.user}; --reader for a reader")
         output.say(f"  borealis local uri{hint}             the same as a URI, password included")
         output.say(f"  borealis local kill writer{hint}     then watch it fail over")
     output.say(f"  export KUBECONFIG={shlex.quote(str(state.kubeconfig))}   for kubectl")

@@ -1,4 +1,4 @@
-"""`borealis local kill`: kill the writer's PostgreSQL or cut the power of a node or zone, and see how it recovers."""
+"""`borealis local kill`: kill the writer's server or cut the power of a node or zone, and see how it recovers."""
 
 from typing import Annotated
 
@@ -20,7 +20,7 @@ SecondsOption = Annotated[
 
 @app.command()
 def writer(cluster: ClusterOption = "", namespace: NamespaceOption = "", state: StateOption = None) -> None:
-    """SIGKILL the PostgreSQL server of the writer.
+    """SIGKILL the database server of the writer.
 
     \b
     Examples:
@@ -34,9 +34,10 @@ def writer(cluster: ClusterOption = "", namespace: NamespaceOption = "", state: 
     output.note(client.locate(f"killing the writer of DBCluster {found['metadata']['name']}"))
     body = {"postgres": {"namespace": client.namespace, "name": pod}}
     killed = client.request("POST", "/local/kill", body)["killed"]
+    engine = clusters.engine_of(found).title
     if not killed:
-        raise CommandError(f"no PostgreSQL runs in pod {pod}")
-    output.say(f"killed PostgreSQL of {pod} (process {', '.join(map(str, killed))})")
+        raise CommandError(f"no {engine} runs in pod {pod}")
+    output.say(f"killed {engine} of {pod} (process {', '.join(map(str, killed))})")
 
 
 @app.command()

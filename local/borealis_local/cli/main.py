@@ -17,7 +17,7 @@ for command in (
     commands.down,
     commands.status,
     commands.kubeconfig,
-    sql.psql,
+    sql.sql,
     sql.uri,
     objects.apply,
     objects.get,
@@ -25,5 +25,6 @@ for command in (
     objects.logs,
 ):
     app.command()(command)
+app.command("psql", short_help="The same as sql.")(sql.sql)
 app.command("exec")(objects.execute)
 app.add_typer(kill.app, name="kill")

@@ -1,8 +1,7 @@
-"""`borealis local psql` and `uri`: `borealis sql` and `uri` with local mode's spelling of the options."""
+"""`borealis local sql` and `uri`: `borealis sql` and `uri` with local mode's spelling of the options."""
 
-from borealis_manage.cli import sql
 from borealis_manage.cli.options import NamespaceOption, StateOption
-from borealis_manage.cli.sql import PsqlArguments, ReaderOption, VerifyOption
+from borealis_manage.cli.sql import ClientArguments, ReaderOption, VerifyOption, connecting, run_client, say_uri
 from borealis_manage.errors import CommandError
 from borealis_manage.operations import access, clusters
 from borealis_manage.operations.trust import offers_tls
@@ -11,26 +10,27 @@ from borealis_local.cli.commands import ClusterOption
 from borealis_local.connection import connect_to, state_of
 
 
-def psql(
-    arguments: PsqlArguments = None,
+def sql(
+    arguments: ClientArguments = None,
     reader: ReaderOption = False,
     cluster: ClusterOption = "",
     namespace: NamespaceOption = "",
     state: StateOption = None,
 ) -> None:
-    """Open psql on the writer endpoint, or on that of the readers.
+    """Open psql or mysql on the writer endpoint, or on that of the readers.
 
     The connection is by verified TLS where the server offers it.
 
     \b
     Examples:
-      borealis local psql
-      borealis local psql --reader
+      borealis local sql
+      borealis local sql --reader
       borealis local psql -- -c 'select pg_is_in_recovery()'
       borealis local psql -- -c 'select ssl, version from pg_stat_ssl where pid = pg_backend_pid()'
+      borealis local sql -- -e 'show databases'
     """
-    with sql.connecting(connect_to(state_of(state), namespace), cluster, reader=reader) as (login, trust):
-        sql.run_client(login, trust if offers_tls(login.host, login.port) else None, [], arguments or [])
+    with connecting(connect_to(state_of(state), namespace), cluster, reader=reader) as (login, trust):
+        run_client(login, trust if offers_tls(login.host, login.port, login.engine) else None, [], arguments or [])
 
 
 def uri(
@@ -42,7 +42,7 @@ def uri(
 ) -> None:
     """Print a connection URI, password included.
 
-    Clients of libpq encrypt by themselves if the server offers TLS; with --verify they also check its certificate.
+    Most clients encrypt by themselves if the server offers TLS; with --verify they also check its certificate.
 
     \b
     Examples:
@@ -54,6 +54,6 @@ def uri(
     client = connect_to(where, namespace)
     live = clusters.select_cluster(client, client.namespace, cluster)
     name, login = live["metadata"]["name"], access.find_login(client, live, reader=reader)
-    if verify and not offers_tls(login.host, login.port):
+    if verify and not offers_tls(login.host, login.port, login.engine):
         raise CommandError(f"{name} offers no TLS yet; leave out --verify, or try again")
-    sql.say_uri(client, live, login, where.authority(client.namespace, name) if verify else None, reader=reader)
+    say_uri(client, live, login, where.authority(client.namespace, name) if verify else None, reader=reader)

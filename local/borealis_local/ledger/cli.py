@@ -10,7 +10,6 @@ from collections.abc import Coroutine
 from pathlib import Path
 from typing import Annotated, Any, Final, TypeVar
 
-import psycopg
 import typer
 from borealis_engine.contract.text import escape
 from borealis_manage.cli.options import parse_seconds
@@ -18,6 +17,7 @@ from borealis_manage.cli.options import parse_seconds
 from borealis_local.ledger import clients
 from borealis_local.ledger.audit import Audit, audit
 from borealis_local.ledger.book import Attempt, BookWriter, Outcome, Summary, read_book, summarise
+from borealis_local.sessions import DRIVER_ERRORS
 
 T = TypeVar("T")
 PATIENCE_S: Final = 30.0  # how long to wait until the endpoint answers
@@ -30,7 +30,9 @@ app = typer.Typer(
     """,
 )
 
-Url = Annotated[str, typer.Option("--url", envvar="DATABASE_URL", help="PostgreSQL connection URI.")]
+Url = Annotated[
+    str, typer.Option("--url", envvar="DATABASE_URL", help="Connection URI: postgresql://... or mysql://...")
+]
 Book = Annotated[Path, typer.Option("--book", help="File of outcomes, one JSON line for each commit.")]
 Json = Annotated[bool, typer.Option("--json", help="Print one JSON object on stdout.")]
 
@@ -82,7 +84,7 @@ def _run_or_exit(work: Coroutine[Any, Any, T]) -> T:
     """Run `work` and return its result; exit with status 2 and one line if the database cannot be reached."""
     try:
         return asyncio.run(work)
-    except psycopg.Error as error:
+    except DRIVER_ERRORS as error:
         typer.echo(f"borealis ledger: {escape(str(error).strip())}", err=True)
         raise typer.Exit(2) from error
 

@@ -3,25 +3,28 @@
 import asyncio
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
-from typing import LiteralString
+from typing import Final
 
-import psycopg
-from psycopg import errors
+from borealis_manage.mysql_uri import is_mysql
 
+from borealis_local.ledger import drivers
 from borealis_local.ledger.book import Attempt, Outcome
+from borealis_local.ledger.drivers import FAILURES, LedgerConnection, connect
 
-CREATE: LiteralString = "CREATE TABLE IF NOT EXISTS borealis_ledger (run text NOT NULL, id bigint NOT NULL)"
-SELECT: LiteralString = "SELECT id FROM borealis_ledger WHERE run = %s"
-INSERT = "INSERT INTO borealis_ledger (run, id) VALUES (%s, %s)"
+# Nothing is unique, so that a row which is written twice shows. Replicas of MySQL are slow without a primary key.
+CREATE: Final = "CREATE TABLE IF NOT EXISTS borealis_ledger (run text NOT NULL, id bigint NOT NULL)"
+CREATE_IN_MYSQL: Final = (
+    "CREATE TABLE IF NOT EXISTS borealis_ledger "
+    "(run varchar(32) NOT NULL, id bigint NOT NULL, position bigint AUTO_INCREMENT PRIMARY KEY)"
+)
+SELECT: Final = "SELECT id FROM borealis_ledger WHERE run = %s"
+INSERT: Final = "INSERT INTO borealis_ledger (run, id) VALUES (%s, %s)"
 RETRY_S = 0.1
 # SQLSTATE classes of errors after which the transaction is certainly not committed.
 NOT_COMMITTED = ("22", "23", "25", "40", "42", "53")
-
-
-class DeadlinePassed(Exception):
-    """The server did not answer within the deadline; the connection was cut without a cancel request."""
+NOT_COMMITTED_IN_MYSQL = (1205, 1290)  # a lock was not granted; the server is read-only. Both have the state HY000.
 
 
 @dataclass(slots=True, kw_only=True)
@@ -35,8 +38,7 @@ class LedgerClient:
     deadline: float
     write: Callable[[Attempt], None]
     interval: float = 0.0  # seconds from the start of one commit to that of the next, at least
-    _connection: psycopg.AsyncConnection | None = field(default=None, init=False)
-    _doubt: bool = field(default=False, init=False)  # a warning came with this commit; `_insert` resets it
+    _connection: LedgerConnection | None = field(default=None, init=False)
 
     async def work(self, stop: asyncio.Event) -> None:
         """Insert rows until `stop` is set."""
@@ -50,69 +52,43 @@ class LedgerClient:
             number += self.step
             if (early := self.interval - (attempt.end - attempt.start)) > 0:
                 await _pause(stop, early)
-        await self._drop()
+        self._drop()
 
-    async def _connected(self) -> psycopg.AsyncConnection | None:
+    async def _connected(self) -> LedgerConnection | None:
         if self._connection is None or self._connection.closed:
             try:
                 async with asyncio.timeout(self.deadline):
-                    self._connection = await connect(self.url)
-            except (psycopg.Error, OSError, TimeoutError):
+                    self._connection = await connect(self.url, self.deadline)
+            except FAILURES:
                 return None
-            self._connection.add_notice_handler(self._notice)
         return self._connection
 
-    def _notice(self, diagnostic: errors.Diagnostic) -> None:
-        # "canceling wait for synchronous replication": committed on this server, but not yet durable in the volume.
-        self._doubt = self._doubt or diagnostic.severity_nonlocalized == "WARNING"
-
-    async def _insert(self, connection: psycopg.AsyncConnection, number: int) -> Attempt:
-        start, error, self._doubt = time.time(), "", False
+    async def _insert(self, connection: LedgerConnection, number: int) -> Attempt:
+        start, error = time.time(), ""
         try:
-            await within_deadline(connection, connection.execute(INSERT, (self.run, number)), self.deadline)
-            outcome = Outcome.UNKNOWN if self._doubt else Outcome.ACKED
-        except (psycopg.Error, OSError, DeadlinePassed) as failure:
+            await connection.execute(INSERT, (self.run, number))
+            outcome = Outcome.UNKNOWN if connection.doubt else Outcome.ACKED
+        except FAILURES as failure:
             outcome, error = outcome_of(failure), f"{type(failure).__name__}: {failure}".splitlines()[0]
-            await self._drop()
+            self._drop()
         return Attempt(id=number, outcome=outcome, start=start, end=time.time(), error=error)
 
-    async def _drop(self) -> None:
+    def _drop(self) -> None:
         if self._connection is not None:
-            self._connection.pgconn.finish()
+            self._connection.close()
             self._connection = None
 
 
 def outcome_of(failure: Exception) -> Outcome:
     """Return REFUSED if the server reports that the transaction is not committed, else UNKNOWN."""
     state = getattr(failure, "sqlstate", None) or ""
-    return Outcome.REFUSED if state[:2] in NOT_COMMITTED else Outcome.UNKNOWN
-
-
-async def connect(url: str) -> psycopg.AsyncConnection:
-    """Open an autocommit connection."""
-    return await psycopg.AsyncConnection.connect(url, autocommit=True, connect_timeout=5)
-
-
-async def within_deadline(connection: psycopg.AsyncConnection, statement: object, deadline: float) -> None:
-    """Await `statement` for `deadline` seconds at most, then cut the socket and raise DeadlinePassed.
-
-    A cancel request could make PostgreSQL report a commit that the volume has not acknowledged.
-    """
-    task = asyncio.ensure_future(statement)  # type: ignore[call-overload]
-    done, _ = await asyncio.wait({task}, timeout=deadline)
-    if not done:
-        connection.pgconn.finish()
-        task.cancel()
-        await asyncio.wait({task})
-        if not task.cancelled():
-            task.exception()
-        raise DeadlinePassed(f"no answer within {deadline:g} s")
-    task.result()
+    refused = state[:2] in NOT_COMMITTED or (state == "HY000" and failure.args[0] in NOT_COMMITTED_IN_MYSQL)
+    return Outcome.REFUSED if refused else Outcome.UNKNOWN
 
 
 async def prepare(url: str, *, patience: float) -> None:
     """Create the ledger's table; retry for `patience` seconds, then raise the last error."""
-    await _query_with_retries(url, CREATE, (), patience)
+    await _query_with_retries(url, CREATE_IN_MYSQL if is_mysql(url) else CREATE, (), patience)
 
 
 async def read_ids(url: str, run: str, *, patience: float) -> list[int]:
@@ -120,16 +96,13 @@ async def read_ids(url: str, run: str, *, patience: float) -> list[int]:
     return [row[0] for row in await _query_with_retries(url, SELECT, (run,), patience)]
 
 
-async def _query_with_retries(
-    url: str, query: LiteralString, values: tuple[str, ...], patience: float
-) -> list[tuple[int, ...]]:
+async def _query_with_retries(url: str, query: str, values: tuple[str, ...], patience: float) -> list[tuple[int, ...]]:
     end = time.monotonic() + patience
     while True:
         try:
-            async with await connect(url) as connection:
-                cursor = await connection.execute(query, values)
-                return await cursor.fetchall() if cursor.description else []
-        except psycopg.OperationalError:
+            with closing(await connect(url)) as connection:
+                return await connection.execute(query, values)
+        except drivers.PASSING:
             if time.monotonic() > end:
                 raise
             await asyncio.sleep(RETRY_S)

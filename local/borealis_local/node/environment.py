@@ -11,6 +11,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from borealis_engine.contract import names
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
+
+from borealis_local.engines import explain_missing
 from borealis_local.errors import PodError
 from borealis_local.machinery.resources import value_at
 from borealis_local.node.paths import MountPathRewriter
@@ -46,7 +50,8 @@ def container_command(
 ) -> Command:
     """Return the command of a container; PodError if its image, command or variables cannot be resolved."""
     if container.get("image", IMAGE) != IMAGE:
-        raise _not_pulled(str(container["image"]))
+        why = f"local mode pulls no images; it runs this machine's programs under the image name {IMAGE}"
+        raise _not_pulled(str(container["image"]), why)
     env = container_variables(container, pod, lookup=lookup, paths=paths)
     words = [*container.get("command", ()), *container.get("args", ())]
     if not container.get("command"):
@@ -58,8 +63,15 @@ def container_command(
     return Command(argv=tuple(argv), env={**base, **env})
 
 
-def _not_pulled(image: str) -> PodError:
-    why = f"local mode pulls no images; it runs this machine's programs under the image name {IMAGE}"
+def require_programs(command: Command) -> None:
+    """Raise PodError with the remedy if the command needs an SQL engine that this machine lacks. This blocks."""
+    engine = ENGINES.get(command.env.get(names.ENV_ENGINE) or DEFAULT_ENGINE.name)
+    major = command.env.get(names.ENV_ENGINE_VERSION)
+    if engine and major and (missing := explain_missing(command.env, engine, major)):
+        raise _not_pulled(IMAGE, missing)
+
+
+def _not_pulled(image: str, why: str) -> PodError:
     return PodError("ImagePullBackOff", f'Back-off pulling image "{image}": ErrImagePull: {why}')
 
 

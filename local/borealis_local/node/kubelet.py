@@ -122,9 +122,9 @@ class Kubelet:
                     worker.kill()
                 worker.publish()
 
-    def kill_postgres(self, namespace: str, name: str) -> list[int]:
-        """Kill the PostgreSQL server of a pod with SIGKILL; return the killed process ids."""
-        return [p for pid in self.container_pids(namespace, name) for p in process.kill_postmasters(pid)]
+    def kill_server(self, namespace: str, name: str) -> list[int]:
+        """Kill the database server of a pod with SIGKILL; return the killed process ids."""
+        return [p for pid in self.container_pids(namespace, name) for p in process.kill_servers(pid)]
 
     def container_pids(self, namespace: str, name: str) -> list[int]:
         """Return the process ids of the running containers of a pod, which have its environment."""

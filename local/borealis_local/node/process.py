@@ -14,6 +14,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.contract import names
+from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, POSTGRESQL
+
 from borealis_local.node import fork_server, shim
 from borealis_local.node.environment import Command
 from borealis_local.node.logs import LogPosition, open_log
@@ -23,9 +26,11 @@ SCRIPTS: Final = Path(sys.executable).parent
 # The programs that are forked and not executed, each with the modules that the fork server imports for it
 FORKED: Final = {
     SCRIPTS / "borealis-storage": "borealis_engine.main.storage",
-    SCRIPTS / "borealis-agent": "borealis_engine.main.agent borealis_engine.postgres.engine",
-    SCRIPTS / "borealis-materializer": "borealis_engine.main.materializer borealis_engine.postgres.engine",
+    SCRIPTS / "borealis-agent": "borealis_engine.main.agent {engine}",
+    SCRIPTS / "borealis-materializer": "borealis_engine.main.materializer {engine}",
 }
+ENGINE_MODULES: Final = {POSTGRESQL.name: "borealis_engine.postgres.engine", MYSQL.name: "borealis_engine.mysql.engine"}
+SERVERS: Final = ("postgres", "mysqld")  # names of processes
 # Variables that begin like this are read when an interpreter starts or imports, which is before a fork
 READ_AT_START: Final = ("PYTHON", "LD_", "MALLOC_", "GLIBC_", "LANG", "LC_", "TZ", "SSL_", "OPENSSL_", "AIOHTTP_")
 KILLED: Final = 128 + signal.SIGKILL
@@ -78,11 +83,13 @@ class ContainerRuntime:
         """Start a container's command; its output is appended to `log`. OSError if no shim can run in `directory`."""
         program = find_forked_program(command, self.base_env)
         argv = [str(program), *command.argv[1:]] if program else command.argv
+        engine = ENGINE_MODULES.get(command.env.get(names.ENV_ENGINE) or DEFAULT_ENGINE.name, "")
+        modules = FORKED[program].format(engine=engine) if program else fork_server.NO_MODULES
         ours, theirs = socket.socketpair()
         answers, orders = await asyncio.open_connection(sock=ours)
         try:
             with theirs:
-                position = self._request(FORKED[program] if program else fork_server.NO_MODULES, log, theirs)
+                position = self._request(modules, log, theirs)
             described = {"argv": argv, "env": dict(command.env), "directory": str(directory)}
             orders.write(json.dumps(described).encode() + b"\n")
             if not (pid := await answers.readline()):
@@ -146,16 +153,16 @@ async def _read_exit_code(answers: asyncio.StreamReader, orders: asyncio.StreamW
 
 def base_environment(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that every container gets; the folder of this Python's scripts comes first in PATH."""
-    kept = ("PATH", "HOME", "LANG", "LC_ALL", "TZ", "TMPDIR", "USER", "LOGNAME", "PG_BIN", "SSL_CERT_FILE")
+    kept = ("PATH", "HOME", "LANG", "LC_ALL", "TZ", "TMPDIR", "USER", "LOGNAME", "PG_BIN", "MYSQL_BIN", "SSL_CERT_FILE")
     env = {k: environ[k] for k in kept if k in environ}
     return {**env, "PATH": os.pathsep.join([str(SCRIPTS), env.get("PATH", os.defpath)]), "PYTHONUNBUFFERED": "1"}
 
 
-def postmasters(shim_pid: int) -> list[int]:
-    """Return the PostgreSQL servers below a container: postgres processes whose parent is not postgres."""
+def find_servers(shim_pid: int) -> list[int]:
+    """Return the database servers below a container, without the processes that they have forked."""
     found = shim.descendants(shim_pid)
-    names = {pid: _name(pid) for pid in found}
-    return [p for p in found if names[p] == "postgres" and names.get(shim.parent_of(p) or 0) != "postgres"]
+    called = {pid: _name(pid) for pid in found}
+    return [p for p in found if called[p] in SERVERS and called.get(shim.parent_of(p) or 0) != called[p]]
 
 
 def _name(pid: int) -> str:
@@ -165,9 +172,9 @@ def _name(pid: int) -> str:
         return ""
 
 
-def kill_postmasters(shim_pid: int) -> list[int]:
-    """Kill the PostgreSQL servers below a container with SIGKILL; return their process ids."""
-    killed = postmasters(shim_pid)
+def kill_servers(shim_pid: int) -> list[int]:
+    """Kill the database servers below a container with SIGKILL; return their process ids."""
+    killed = find_servers(shim_pid)
     for pid in killed:
         os.kill(pid, signal.SIGKILL)
     return killed

@@ -15,7 +15,7 @@ from typing import Any
 from borealis_local.errors import PodError
 from borealis_local.machinery.resources import Group
 from borealis_local.node import probes, status, volumes
-from borealis_local.node.environment import Command, Lookup, container_command, expand, probe_command
+from borealis_local.node.environment import Command, Lookup, container_command, expand, probe_command, require_programs
 from borealis_local.node.logs import LogPosition
 from borealis_local.node.paths import MountPathRewriter
 from borealis_local.node.power import NodePower
@@ -184,6 +184,8 @@ class PodWorker:
             lookup: Lookup = self._find
             pod = {**self.pod, "status": {"podIP": self.address, "hostIP": "127.0.0.1"}}
             todo = container_command(spec, pod, base=self._context.runtime.base_env, lookup=lookup, paths=paths)
+            if not state.restarts:
+                await asyncio.to_thread(require_programs, todo)
         except PodError as error:
             state.waiting(error.reason, str(error))
             self.publish()

@@ -5,7 +5,6 @@ the cluster did not become whole; then its directory is kept, with all logs.
 """
 
 import argparse
-import os
 import random
 import shutil
 import signal
@@ -18,32 +17,28 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
-import psycopg
 from borealis_engine.contract import names
-from borealis_engine.postgres.binaries import find_binaries
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, MYSQL
 from borealis_manage.errors import CommandError
 
 from borealis_local.local_cluster import LocalCluster
-from borealis_local.soak.changes import SETUP
-from borealis_local.soak.checks import EXTENSIONS
-from borealis_local.soak.cycles import DATABASE, Soak
+from borealis_local.sessions import DRIVER_ERRORS
+from borealis_local.soak.cycles import Soak
 from borealis_local.soak.disks import verify_disks
 from borealis_local.soak.logs import find_alarms, find_surprises
+from borealis_local.soak.mysql.workload import MysqlWorkload
+from borealis_local.soak.postgres.workload import PostgresWorkload
 from borealis_local.soak.report import Report
 from borealis_local.soak.startup import start_cluster
-from borealis_local.soak.travel import TravelSoak
+from borealis_local.soak.travel import BriefTravelSoak, TravelSoak
+from borealis_local.soak.workload import DATABASE, Workload
 
-PLACE: Final = "/var/tmp"  # on a disk, and open to PostgreSQL's user
-SPEC: Final = {
-    "engine": "postgresql",
-    "readers": 2,
-    "databaseName": DATABASE,
-    "storage": {"size": "20Gi", "replayTarget": "1s"},
-    "extensions": [{"name": name} for name in EXTENSIONS],
-}
+PLACE: Final = "/var/tmp"  # on a disk, and open to the server's user
+SPEC: Final = {"readers": 2, "databaseName": DATABASE, "storage": {"size": "20Gi", "replayTarget": "1s"}}
+BRIEF_MINUTES: Final = 2  # a soak with travel that is to be shorter does each thing once
 HASTY: Final = {names.ENV_COMPARE_IMAGES: "true", names.ENV_HASTY_IMAGES: "true"}
 PATIENCE_S: Final = 300  # after the given minutes something hangs: two cycles on crowded processors take as long
-BROKEN: Final = (AssertionError, CommandError, psycopg.Error, subprocess.SubprocessError)
+BROKEN: Final = (AssertionError, CommandError, *DRIVER_ERRORS, subprocess.SubprocessError)
 
 
 class Timeline:
@@ -60,7 +55,7 @@ class Timeline:
 def main() -> None:
     """Run a soak, print its summary, and exit with 1 if anything was found."""
     given = _arguments()
-    say, report = Timeline(), Report(seed=given.seed, encrypted=not given.plain)
+    say, report = Timeline(), Report(seed=given.seed, engine=ENGINES[given.engine].name, encrypted=not given.plain)
     say(f"seed {given.seed}")
     folder = Path(tempfile.mkdtemp(prefix="borealis-soak-", dir=given.directory))
     folder.chmod(0o755)
@@ -69,9 +64,7 @@ def main() -> None:
     signal.signal(signal.SIGALRM, _complain)
     signal.alarm(int(given.minutes * 60) + PATIENCE_S)
     try:
-        _prepare(local, given.scale or min(5, max(2, int(given.minutes))), encrypted=report.encrypted)
-        say("the cluster is up")
-        _run((TravelSoak if given.travel else Soak)(local, folder, report, say), say.began + given.minutes * 60)
+        _run(_prepare(local, given, report, say), say.began + given.minutes * 60)
     except BROKEN as error:
         report.findings.append(f"{type(error).__name__}: {error}")
         say(report.findings[-1])
@@ -123,23 +116,24 @@ def _complain(number: int, frame: FrameType | None) -> None:
     raise AssertionError("the time is up, and this still waits:\n" + "".join(traceback.format_stack(frame)[-8:]))
 
 
-def _prepare(local: LocalCluster, scale: int, *, encrypted: bool) -> None:
-    """Start the cluster and create the tables."""
-    start_cluster(local, SPEC, encrypted=encrypted)
-    url = local.borealis("local", "uri")
-    pgbench = find_binaries(os.environ).path("pgbench")
-    subprocess.run([pgbench, "--initialize", "--quiet", f"--scale={scale}", url], check=True, capture_output=True)
-    with psycopg.connect(url, autocommit=True) as connection:
-        connection.execute(SETUP)
+def _prepare(local: LocalCluster, given: argparse.Namespace, report: Report, say: Timeline) -> Soak:
+    """Start the cluster, create the tables, and return the soak that is asked for."""
+    workload: Workload = MysqlWorkload() if report.engine == MYSQL.name else PostgresWorkload()
+    start_cluster(local, {**SPEC, **workload.spec}, encrypted=report.encrypted)
+    workload.create_tables(local.uri(), given.scale or min(5, max(2, int(given.minutes))))
+    say("the cluster is up")
+    travelling = TravelSoak if given.minutes >= BRIEF_MINUTES else BriefTravelSoak
+    return (travelling if given.travel else Soak)(local, workload, local.scratch, report, say)
 
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="python -m borealis_local.soak", description=(__doc__ or "").partition("\n")[0]
     )
+    parser.add_argument("--engine", choices=ENGINES, default=DEFAULT_ENGINE.name)
     parser.add_argument("--minutes", type=float, default=5.0, help="for how long it runs, about (default 5)")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000), help="draws the faults; default: any")
-    parser.add_argument("--scale", type=int, help="of pgbench's tables, 15 MB each (default: the minutes, 2 to 5)")
+    parser.add_argument("--scale", type=int, help="of TPC-B's tables, up to 15 MB each (default: the minutes, 2 to 5)")
     parser.add_argument("--travel", action="store_true", help="with Snapshots, clones and backtracks to random times")
     parser.add_argument("--plain", action="store_true", help="without encryption")
     parser.add_argument("--report", type=Path, help="write all counts to this file, as JSON")

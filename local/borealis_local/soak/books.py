@@ -1,24 +1,22 @@
 """The books of all ledgers of a soak: what was acknowledged stays, also in later cycles and on every instance."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Final, LiteralString
-
-import psycopg
+from typing import Final
 
 from borealis_local.ledger import clients
 from borealis_local.ledger.audit import audit
 from borealis_local.ledger.book import Summary, read_book, summarise
+from borealis_local.sessions import Row, ask
 
-_ROWS: Final[LiteralString] = "select run, count(*), sum(id) from borealis_ledger group by run"
+ROWS: Final = "select run, count(*), sum(id) from borealis_ledger group by run"
 PATIENCE_S: Final = 30.0
 Rows = Mapping[str, tuple[int, int]]  # by ledger: number of rows, and sum of their ids
 
 
-def count_rows(connection: "psycopg.Connection[tuple[object, ...]]") -> Rows:
-    """Return the rows of each ledger that an instance sees."""
-    return {str(run): (int(str(rows)), int(str(ids))) for run, rows, ids in connection.execute(_ROWS).fetchall()}
+def _parse_rows(answer: Iterable[Row]) -> Rows:
+    return {str(run): (int(rows), int(ids)) for run, rows, ids in answer}
 
 
 class Books:
@@ -36,8 +34,7 @@ class Books:
         run, entries = read_book(book)
         result = audit(entries, asyncio.run(clients.read_ids(self._url, run, patience=PATIENCE_S)))
         found = [f"{what} rows: {ids}" for what in ("lost", "doubled", "risen") if (ids := getattr(result, what)[:20])]
-        with psycopg.connect(self._url) as connection:
-            rows = count_rows(connection)
+        rows = _parse_rows(ask(self._url, ROWS))
         lost = len(result.lost)
         for old, before in self._kept.items():
             # Compared by number alone: a commit whose outcome was unknown may have come late
@@ -47,9 +44,9 @@ class Books:
         self._kept = dict(rows)
         return summarise(entries), lost, found
 
-    def compare(self, connection: "psycopg.Connection[tuple[object, ...]]") -> list[str]:
-        """Return what differs between an instance that has replayed everything and the last audit."""
-        rows = count_rows(connection)
+    def compare(self, answer: Iterable[Row]) -> list[str]:
+        """Return what differs between the last audit and the answer to ROWS of an instance that has replayed all."""
+        rows = _parse_rows(answer)
         return [
             f"ledger {run} has {self._kept.get(run)} on the writer and {rows.get(run)} here"
             for run in self._kept.keys() | rows.keys()

@@ -1,30 +1,30 @@
 """The cycles of a soak: load with faults, then an audit, and every check on a freshly attached reader."""
 
 import time
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Iterable, Mapping, Set
 from pathlib import Path
 from typing import Final
 
-import psycopg
-from borealis_engine.contract import names
+from borealis_manage.operations import clusters
+from borealis_manage.operations.sql.endpoints import is_usable
 
+from borealis_local.checksums import Checksums, list_differences, read_checksums
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.soak.books import Books
-from borealis_local.soak.checks import connect, find_faults
+from borealis_local.soak.comparisons import Comparisons
 from borealis_local.soak.disks import find_orphans
 from borealis_local.soak.faults import Target, draw_faults
 from borealis_local.soak.injection import PODS, Injector, Pod, is_ready, name_of
 from borealis_local.soak.load import Load
 from borealis_local.soak.logs import find_alarms, find_attached, find_made
-from borealis_local.soak.processes import read_variable
 from borealis_local.soak.report import Report
-from borealis_local.soak.segment_switch import kill_after_switch
+from borealis_local.soak.startup import ENCRYPTED
+from borealis_local.soak.workload import DATABASE, Workload
 from borealis_local.statuses import StatusReader
 
 CYCLE_S: Final = 30.0  # seconds of random faults
 IMAGE_S: Final = 180.0  # a maker attaches, catches up, and compares the whole image on processors that others use
 RESTART_EVERY: Final = 3  # the first of three cycles stops and starts all processes, instead of half its faults
-DATABASE: Final = "app"
 Say = Callable[[str], None]
 
 
@@ -33,22 +33,25 @@ class Soak:
 
     least_cycles = 1  # however slow the machine is: the first one has every step
 
-    def __init__(self, local: LocalCluster, folder: Path, report: Report, say: Say) -> None:
+    def __init__(self, local: LocalCluster, workload: Workload, folder: Path, report: Report, say: Say) -> None:
         """`folder` gets the ledgers' books."""
         self.report = report
-        self._local, self._folder, self._say = local, folder, say
+        self._local, self._workload, self._folder, self._say = local, workload, folder, say
         self._injector, self._faults = Injector(local), draw_faults(report.seed)
-        self._url = local.borealis("local", "uri")
+        self._client, self._url = local.client(), local.uri()
         self._books = Books(self._url)
-        self._statuses = StatusReader.of(local.client(), "quickstart")
+        self._statuses = StatusReader.of(self._client, local.name)
+        self._comparisons = Comparisons(local)
+        if workload.logical:
+            self._comparisons.start()
 
     def cycle(self) -> None:
         """Run one cycle and add what it found to the report; AssertionError if the cluster does not become whole."""
         self.report.cycles += 1
         number, epoch = self.report.cycles, int(self._local.status()["epoch"])
         book = self._folder / f"book-{number}.jsonl"
-        with Load(self._local, book, self.report.seed + number) as load:
-            self._kill_after_switch()
+        with Load(self._local, self._workload, book, self.report.seed + number) as load:
+            self._kill_writer()
             restarts = number % RESTART_EVERY == 1
             self._strike(time.monotonic() + (CYCLE_S / 2 if restarts else CYCLE_S))
             if restarts:
@@ -61,11 +64,52 @@ class Soak:
         orphans = self._look_at_volume()
         self._check(self._attach())
         self._await_collection(orphans)
-        self._find(find_alarms(self._local.state) - set(self.report.findings))
+        self._find_alarms()
         self.report.epochs += int(self._local.status()["epoch"]) - epoch
 
     def finish(self) -> None:
-        """Check what has to hold after the last cycle. Each of these cycles leaves nothing open."""
+        """Compare a clone with the writer, if copies can differ. These cycles leave nothing else open."""
+        if self._workload.logical:
+            expected = read_checksums(self._url)
+            self._create_copy("clone", {"cluster": self._local.name, "mode": "copyOnWrite"})
+            self._check_cluster("clone")
+            self._compare_checksums("clone", expected)
+        self._end_comparisons()
+
+    def _create_copy(self, name: str, source: Mapping[str, object]) -> None:
+        """Ask for a cluster without readers that begins with the content of a source."""
+        spec = {"engine": self._workload.spec["engine"], "source": source, "readers": 0, "databaseName": DATABASE}
+        spec |= ENCRYPTED if self.report.encrypted else {}
+        self._client.request("POST", clusters.cluster_path("default"), clusters.render_object("DBCluster", name, spec))
+
+    def _await_usable(self, name: str) -> None:
+        path = clusters.cluster_path("default", name)
+        self._local.until(
+            lambda: is_usable(self._client, self._client.request("GET", path)),
+            f"{name} does not become whole", seconds=IMAGE_S,
+        )  # fmt: skip
+
+    def _check_cluster(self, name: str) -> None:
+        """Check all tables and indexes of a cluster, once it is whole."""
+        self._await_usable(name)
+        writer = self._client.request("GET", clusters.cluster_path("default", name))["status"]["writer"]
+        self._find(self._workload.check_cluster(self._local, name, self._client.request("GET", f"{PODS}/{writer}")))
+
+    def _compare_checksums(self, name: str, expected: Checksums) -> None:
+        """Compare the tables of a cluster that has come from an image with those that the writer had."""
+        self._find(f"{name}: {line}" for line in list_differences(expected, read_checksums(self._local.uri(name))))
+        self.report.compared += 1
+        self._say(f"compared the checksums of {len(expected)} tables of {name} with the writer's of then")
+
+    def _find_alarms(self) -> None:
+        self._find(sorted({*find_alarms(self._local.state), *self._comparisons.findings} - set(self.report.findings)))
+
+    def _end_comparisons(self) -> None:
+        """Stop watching the instances, whose silence counts only if they have compared their tables."""
+        if self._workload.logical:
+            self._local.until(lambda: self._comparisons.seen, "no reader compares its tables with the writer's")
+            self._comparisons.stop()
+        self._find_alarms()
 
     def _strike(self, until: float) -> None:
         """Do one fault after another; none lasts when this returns."""
@@ -81,9 +125,10 @@ class Soak:
         finally:
             self._injector.heal()
 
-    def _kill_after_switch(self) -> None:
-        self._say(kill_after_switch(self._local))
-        self.report.faults["kill-after-switch writer"] += 1
+    def _kill_writer(self) -> None:
+        fault, line = self._workload.kill_writer(self._local)
+        self._say(line)
+        self.report.faults[f"{fault} writer"] += 1
 
     def _restart(self) -> None:
         self._say("stop and start everything")
@@ -149,15 +194,7 @@ class Soak:
 
     def _check(self, reader: Pod) -> None:
         """Check a reader that has replayed everything."""
-        sockets = read_variable(self._injector.processes(reader)[0], names.ENV_RUN_DIR)
-        with psycopg.connect(self._url) as writer:
-            row = writer.execute("select pg_current_wal_flush_lsn()").fetchone()
-        assert row is not None
-        with connect(sockets, DATABASE) as connection:
-            query = "select pg_last_wal_replay_lsn() >= %s"
-            self._local.until(lambda: connection.execute(query, row).fetchone() == (True,), "a reader does not follow")
-            self._find(self._books.compare(connection))
-        self._find(find_faults(sockets, DATABASE))
+        self._find(self._workload.check_reader(self._local, reader, self._books))
         self._say(
             f"checked {name_of(reader)}, attached in {self.report.attach_s[-1]:g} s from {self.report.attached[-1]}"
         )

@@ -6,7 +6,7 @@ have at that moment, so two runs of a seed are alike but not equal.
 
 import random
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
@@ -15,9 +15,9 @@ class Action(StrEnum):
     """What is done to a pod or to the node below it."""
 
     KILL = "kill"  # SIGKILL to the pod's main process; its container starts again
-    KILL_POSTGRES = "kill-postgres"  # SIGKILL to the instance's PostgreSQL
+    KILL_SERVER = "kill-server"  # SIGKILL to the instance's postgres or mysqld
     FREEZE = "freeze"  # SIGSTOP to all processes of the pod, SIGCONT some seconds later
-    FREEZE_MAIN = "freeze-main"  # the same to the main process alone: an agent without a grip on its PostgreSQL
+    FREEZE_MAIN = "freeze-main"  # the same to the main process alone: an agent without a grip on its server
     DELETE = "delete"  # the pod is deleted, and the operator makes another
     POWER = "power"  # the pod's node has no power for some seconds
     ZONE = "zone"  # nor has any node of its zone
@@ -62,16 +62,16 @@ WEIGHTS: Final[Mapping[tuple[Action, Target], int]] = {
     (Action.FREEZE, Target.STORAGE): 6,
     (Action.POWER, Target.STORAGE): 2,
     (Action.ZONE, Target.STORAGE): 1,
-    (Action.KILL_POSTGRES, Target.WRITER): 3,
+    (Action.KILL_SERVER, Target.WRITER): 3,
     (Action.KILL, Target.WRITER): 1,
     (Action.FREEZE, Target.WRITER): 2,
     (Action.FREEZE_MAIN, Target.WRITER): 1,
     (Action.DELETE, Target.WRITER): 1,
-    (Action.KILL_POSTGRES, Target.READER): 2,
+    (Action.KILL_SERVER, Target.READER): 2,
     (Action.KILL, Target.READER): 1,
     (Action.FREEZE, Target.READER): 2,
     (Action.KILL, Target.MATERIALIZER): 3,
-    (Action.KILL_POSTGRES, Target.MATERIALIZER): 2,
+    (Action.KILL_SERVER, Target.MATERIALIZER): 2,
     (Action.FREEZE, Target.MATERIALIZER): 3,
     (Action.DELETE, Target.MATERIALIZER): 1,
 }
@@ -100,3 +100,14 @@ def draw_faults(seed: int) -> Iterator[Fault]:
             seconds=round(dice.uniform(SHORTEST_S, LONGEST_S), 1),
             pause_s=round(dice.uniform(0.0, PAUSE_S), 1),
         )
+
+
+def draw_brief_faults(seed: int) -> Iterator[Fault]:
+    """Yield faults for a soak of a minute: a frozen writer and a dark zone, then short ones that await no moment."""
+    faults = (
+        replace(fault, moment=Moment.ANY, seconds=round(fault.seconds / 3, 1), pause_s=fault.pause_s / 3)
+        for fault in draw_faults(seed)
+    )
+    yield replace(next(faults), action=Action.FREEZE, target=Target.WRITER, seconds=6.0, pause_s=6.0)  # > the lease
+    yield replace(next(faults), action=Action.ZONE, target=Target.STORAGE)
+    yield from faults

@@ -86,7 +86,7 @@ class Injector:
         match fault.action:
             case Action.KILL:
                 send(processes[:1], signal.SIGKILL)
-            case Action.KILL_POSTGRES:
+            case Action.KILL_SERVER:
                 return self._order({"postgres": {"namespace": "default", "name": name_of(pod)}})["killed"]
             case Action.FREEZE:
                 self._freeze(processes, fault.seconds)
@@ -116,6 +116,16 @@ class Injector:
 
     def _order(self, body: Mapping[str, object]) -> dict[str, Any]:
         return dict(self._local.client().request("POST", "/local/kill", body))
+
+
+def await_successor(local: LocalCluster, epoch: int, when: str) -> None:
+    """Wait until a later epoch has a writer. `when` says at which moment the last one died."""
+
+    def has_successor() -> bool:
+        status = local.status()
+        return bool(status.get("writer")) and status.get("epoch", 0) > epoch
+
+    local.until(has_successor, f"no writer follows the one that died {when}")
 
 
 def is_ready(pod: Pod) -> bool:

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-ALARMS: Final = ("differs from its directory", "PANIC:")
+ALARMS: Final = ("differs from its directory", "PANIC:", "Assertion failure", "mysqld got signal")
 TRACE: Final = 600  # characters of a stack trace that are shown
 _MADE: Final = re.compile(r"published image (\w+): .* changed")
 _ATTACHED: Final = re.compile(r"attached in .* from image (\w+)")
@@ -22,7 +22,7 @@ def read_lines(state: Path, pod: str = "*") -> Iterator[Mapping[str, str]]:
 
 
 def find_alarms(state: Path) -> set[str]:
-    """Return what is said of images that differ from their directory, and of PostgreSQL's panics."""
+    """Return what is said of images that differ from their directory, and of the servers' panics and crashes."""
     lines = (line for line in read_lines(state) if any(alarm in line["message"] for alarm in ALARMS))
     return {f"{line['node']}: {line['message']}" for line in lines}
 

@@ -11,6 +11,7 @@ class Report:
     """Counts of a soak; `findings` is empty if everything held."""
 
     seed: int
+    engine: str = "postgresql"
     encrypted: bool = False
     minutes: float = 0.0
     cycles: int = 0
@@ -22,12 +23,13 @@ class Report:
     unknown: int = 0
     changes: int = 0  # of tables and definitions
     longest_gap_s: float = 0.0  # between two acknowledged commits
+    compared: int = 0  # clones, restores and backtracks whose checksums were compared with the writer's of then
     attach_s: list[float] = field(default_factory=list)  # of each fresh reader, from the deletion of the old one
     images: int = 0  # that were made
     attached: list[str] = field(default_factory=list)  # the image of each fresh reader
     most_log_mib: int = 0  # of log that a storage node kept after a cycle
     most_orphans_mib: int = 0  # of blobs that no image named, on all storage nodes together
-    errors: Counter[str] = field(default_factory=Counter)  # SQLSTATEs that clients met during failovers
+    errors: Counter[str] = field(default_factory=Counter)  # codes that clients met during failovers
     surprises: list[str] = field(default_factory=list)  # errors in the logs that nobody expected, and that did no harm
     findings: list[str] = field(default_factory=list)
 
@@ -53,6 +55,7 @@ class Report:
             "faults": self.faults.total(),
             "epochs": self.epochs,
             **{kind.replace(" ", "_"): count for kind, count in sorted(self.travels.items())},
+            **({"compared": self.compared} if self.compared else {}),
             "acked": self.acked,
             "lost": self.lost,
             "findings": len(self.findings),

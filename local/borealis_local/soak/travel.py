@@ -6,36 +6,32 @@ images any more.
 
 import random
 import time
+from collections import defaultdict
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-import psycopg
-from borealis_engine.contract import names
 from borealis_manage.errors import CommandError
-from borealis_manage.operations import access, clusters
+from borealis_manage.operations import clusters
 from borealis_manage.operations.backtracks import await_backtrack, begin_backtrack
 from borealis_manage.operations.clusters import render_object
-from borealis_manage.operations.sql import is_usable
 from borealis_manage.operations.times import render_time
 
+from borealis_local.checksums import Checksums, read_checksums
 from borealis_local.ledger.book import Attempt, Outcome, read_book
 from borealis_local.ledger.past import Jump, audit_past, find_spans
 from borealis_local.local_cluster import LocalCluster
-from borealis_local.soak.checks import find_faults
-from borealis_local.soak.cycles import DATABASE, IMAGE_S, Say, Soak
-from borealis_local.soak.injection import PODS
+from borealis_local.sessions import ask
+from borealis_local.soak.cycles import IMAGE_S, Say, Soak
+from borealis_local.soak.faults import draw_brief_faults
 from borealis_local.soak.load import Load
-from borealis_local.soak.logs import find_alarms
-from borealis_local.soak.processes import read_variable
 from borealis_local.soak.report import Report
-from borealis_local.soak.startup import ENCRYPTED, read_volume
+from borealis_local.soak.startup import read_volume
+from borealis_local.soak.workload import Workload
 
 NAME: Final = "quickstart"
 SNAPSHOTS: Final = f"{clusters.GROUP}/namespaces/default/snapshots"
-LOAD_S: Final = 15.0
-STRIKE_S: Final = 5.0  # of faults while a backtrack or a clone is under way
 CALM: Final = 12  # backtracks without faults in each cycle
 INSTANT: Final = 1e-5  # seconds; a status has times to the microsecond
 
@@ -44,13 +40,16 @@ class TravelSoak(Soak):
     """One soak of a cluster that is whole, and has no backtrack window yet."""
 
     least_cycles = 2  # one with a clone, and one with a restore
+    load_s = 15.0
+    strike_s = 5.0  # of faults while a backtrack or a clone is under way
 
-    def __init__(self, local: LocalCluster, folder: Path, report: Report, say: Say) -> None:
-        super().__init__(local, folder, report, say)
-        self._client, self._dice = local.client(), random.Random(report.seed)
+    def __init__(self, local: LocalCluster, workload: Workload, folder: Path, report: Report, say: Say) -> None:
+        super().__init__(local, workload, folder, report, say)
+        self._dice = random.Random(report.seed)
         self._ledgers = dict[str, list[Attempt]]()  # by run
         self._jumps = list[Jump]()
         self._snapshots = dict[str, float]()  # a time at which the database was as each has it
+        self._checksums = dict[float, Checksums]()  # by those times, if copies can differ
         self._store = folder / "store"
         self._store.mkdir()
         local.patch({"backtrackWindow": 72, "backup": {"url": self._store.as_uri()}})
@@ -58,32 +57,46 @@ class TravelSoak(Soak):
 
     def cycle(self) -> None:
         """Write under faults, and then travel."""
-        self.report.cycles += 1
+        book = self._write_under_faults()
         number = self.report.cycles
-        book, during = (self._folder / f"{name}-{number}.jsonl" for name in ("book", "backtrack"))
-        self._await_backup()
-        with Load(self._local, book, self.report.seed + number) as load:
-            self._kill_after_switch()
-            self._strike(time.monotonic() + LOAD_S)
-            load.ledger.await_commit(since=time.time())
-        self._read(book)
-        self._take_snapshot(f"cycle-{number}")
         if number % 2:
-            target, at = self._draw_target()
+            target, at = self._draw_target(snapshot=self._workload.logical and number % 4 == 1)
             self._clone("clone", {**target} | ({} if "snapshot" in target else {"cluster": NAME}), at)
         else:
-            self._restore(read_book(book)[1])
-        ledger = self._local.start_ledger(during)
+            self._restore(book)
+        self._backtrack_under_load()
+        for _ in range(CALM):
+            self._go_and_return()
+        self._end_cycle()
+
+    def _write_under_faults(self) -> list[Attempt]:
+        """Begin a cycle with load and faults, and take a Snapshot. Return the ledger's attempts."""
+        self.report.cycles += 1
+        number = self.report.cycles
+        book = self._folder / f"book-{number}.jsonl"
+        self._await_backup()
+        with Load(self._local, self._workload, book, self.report.seed + number) as load:
+            self._kill_writer()
+            self._strike(time.monotonic() + self.load_s)
+            load.ledger.await_commit(since=time.time())
+        self.report.changes += load.changes.done
+        self._find(load.changes.findings)
+        self._take_snapshot(f"cycle-{number}")
+        return self._read(book)
+
+    def _backtrack_under_load(self) -> None:
+        book = self._folder / f"backtrack-{self.report.cycles}.jsonl"
+        ledger = self._local.start_ledger(book)
         try:
             self._backtrack(*self._draw_target(), faults=True)
             ledger.await_commit(since=time.time())
         finally:
             ledger.stop()
-        self._read(during)
+        self._read(book)
         self._compare(NAME, time.time(), pages=True)
-        for _ in range(CALM):
-            self._go_and_return()
-        self._find(find_alarms(self._local.state) - set(self.report.findings))
+
+    def _end_cycle(self) -> None:
+        self._find_alarms()
         self.report.epochs = int(self._local.status()["epoch"])
 
     def finish(self) -> None:
@@ -100,10 +113,12 @@ class TravelSoak(Soak):
         self._local.until(released, "pins, loans or old images stay", seconds=IMAGE_S)
         self._await_collection(self._look_at_volume())
         self._say("no pin and no loan is left, and each storage node keeps one image")
+        self._end_comparisons()
 
-    def _read(self, book: Path) -> None:
+    def _read(self, book: Path) -> list[Attempt]:
         run, self._ledgers[run] = read_book(book)
         self.report.acked += sum(each.outcome is Outcome.ACKED for each in self._ledgers[run])
+        return self._ledgers[run]
 
     def _take_snapshot(self, name: str) -> None:
         """Take a Snapshot while nothing is committed, so that its time is known."""
@@ -112,12 +127,15 @@ class TravelSoak(Soak):
             lambda: self._client.request("GET", f"{SNAPSHOTS}/{name}").get("status", {}).get("restorable"),
             f"Snapshot {name} is not taken",
         )
-        self._snapshots[name] = time.time()
+        at = self._snapshots[name] = time.time()
+        if self._workload.logical:
+            self._check_cluster(NAME)
+            self._checksums[at] = read_checksums(self._url)
 
-    def _draw_target(self) -> tuple[Mapping[str, str], float]:
+    def _draw_target(self, *, snapshot: bool = False) -> tuple[Mapping[str, str], float]:
         """Return the fields that name a point, and its time: mostly the moment in which a commit was acknowledged."""
         kind, at = self._dice.random(), self._dice.choice(self._dice.choice([*self._ledgers.values()])).end + INSTANT
-        if kind < 0.1:
+        if snapshot or kind < 0.1:
             name = self._dice.choice([*self._snapshots])
             return {"snapshot": name}, self._snapshots[name]
         moment = datetime.fromtimestamp(self._dice.uniform(at, time.time()) if kind < 0.3 else at, UTC)
@@ -125,8 +143,9 @@ class TravelSoak(Soak):
 
     def _go_and_return(self) -> None:
         """Backtrack, and undo every third one."""
-        name = self._backtrack(*self._draw_target())
-        self._compare(NAME, time.time())
+        target, to = self._draw_target()
+        name = self._backtrack(target, to)
+        self._compare(NAME, time.time(), like=to)
         if self._dice.random() < 1 / 3:
             self._backtrack({"undo": name}, self._jumps[-1].at - INSTANT)
             self._compare(NAME, time.time())
@@ -135,8 +154,8 @@ class TravelSoak(Soak):
         """Return the name of a Backtrack that has ended. Under faults it may fail, and must have changed nothing."""
         path = begin_backtrack(self._client, "default", NAME, target)
         if faults:
-            time.sleep(self._dice.uniform(0.0, STRIKE_S))
-            self._strike(time.monotonic() + STRIKE_S)
+            time.sleep(self._dice.uniform(0.0, self.strike_s))
+            self._strike(time.monotonic() + self.strike_s)
         try:
             left = await_backtrack(self._client, path, lambda _: None, timeout=IMAGE_S)["status"]["leftTime"]
         except CommandError as error:
@@ -154,21 +173,23 @@ class TravelSoak(Soak):
 
     def _restore(self, book: list[Attempt]) -> None:
         """Restore the moment of one of these commits from the backup."""
+        self._clone("restore", *self._draw_backup(book))
+
+    def _draw_backup(self, book: list[Attempt]) -> tuple[Mapping[str, object], float]:
+        """Return the source that names the moment of one of these commits in the backup, and its time."""
         self._await_backup()
         moment = datetime.fromtimestamp(self._dice.choice(book).end + INSTANT, UTC)
         source = {"backup": {"url": self._store.as_uri(), "cluster": NAME}, "time": render_time(moment)}
-        self._clone("restore", source, moment.timestamp())
+        return source, moment.timestamp()
 
     def _clone(self, kind: str, source: Mapping[str, object], at: float) -> None:
         """Make a cluster from a source while faults strike both clusters, check it, and delete it."""
         name, mode = f"{kind}-{self.report.cycles}", self._dice.choice(("copy", "copyOnWrite"))
         path = clusters.cluster_path("default", name)
-        spec = {"source": {**source, "mode": mode}, "readers": 0, "databaseName": DATABASE}
-        spec |= ENCRYPTED if self.report.encrypted else {}
-        self._client.request("POST", clusters.cluster_path("default"), render_object("DBCluster", name, spec))
-        time.sleep(self._dice.uniform(0.0, 2 * STRIKE_S))
-        self._strike(time.monotonic() + STRIKE_S)
-        self._compare(name, at, pages=True)
+        self._create_copy(name, {**source, "mode": mode})
+        time.sleep(self._dice.uniform(0.0, 2 * self.strike_s))
+        self._strike(time.monotonic() + self.strike_s)
+        self._compare(name, at, like=at, pages=True)
         if mode == "copy":
             uid = self._client.request("GET", path)["metadata"]["uid"]
             self._local.until(
@@ -177,29 +198,62 @@ class TravelSoak(Soak):
             )
         self._count(kind, mode, str(source.get("time") or source["snapshot"]))
         self._client.request("DELETE", path)
+        self._await_deletion(name)
+
+    def _await_deletion(self, name: str) -> None:
+        path = clusters.cluster_path("default", name)
         self._local.until(lambda: self._client.find(path) is None, f"{name} is not deleted")
 
-    def _compare(self, name: str, at: float, *, pages: bool = False) -> None:
-        """Compare a cluster with the books as of a time. With `pages`, check all its tables and indexes too."""
-        path, spans = clusters.cluster_path("default", name), find_spans(at, self._jumps)
-        self._local.until(
-            lambda: is_usable(self._client, self._client.request("GET", path)),
-            f"{name} does not become whole", seconds=IMAGE_S,
-        )  # fmt: skip
-        cluster = self._client.request("GET", path)
-        with psycopg.connect(access.find_login(self._client, cluster, reader=False).uri) as connection:
-            rows = dict[str, list[int]](
-                connection.execute("select run, array_agg(id) from borealis_ledger group by run").fetchall()
-            )
+    def _compare(self, name: str, at: float, *, like: float = 0.0, pages: bool = False) -> None:
+        """Compare a cluster with the books as of a time. With `pages`, check all its tables and indexes too.
+
+        `like` is a time whose content it has exactly. If a Snapshot was taken then, the checksums are compared.
+        """
+        self._await_usable(name)
+        rows, spans = defaultdict[str, set[int]](set), find_spans(at, self._jumps)
+        for run, number in ask(self._local.uri(name), "select run, id from borealis_ledger"):
+            rows[run].add(number)
         for run, book in self._ledgers.items():
-            lost, risen = audit_past(book, set(rows.get(run, ())), spans)
+            lost, risen = audit_past(book, rows[run], spans)
             self.report.lost += len(lost)
             if lost or risen:
                 self._find([f"{name} at {at}, ledger {run}: lost {lost[:9]}, too many {risen[:9]}"])
+        if like in self._checksums:
+            self._compare_checksums(name, self._checksums[like])
         if pages:
-            writer = self._client.request("GET", f"{PODS}/{cluster['status']['writer']}")
-            self._find(find_faults(read_variable(self._injector.processes(writer)[0], names.ENV_RUN_DIR), DATABASE))
+            self._check_cluster(name)
 
     def _count(self, kind: str, *words: str) -> None:
         self.report.travels[kind] += 1
         self._say(f"{kind}: {' '.join(words)}")
+
+
+class BriefTravelSoak(TravelSoak):
+    """Each kind of travel once, in the least time. It does not wait until the volume has dropped what they kept."""
+
+    least_cycles = 1
+    load_s = 9.0
+    strike_s = 1.0
+
+    def __init__(self, local: LocalCluster, workload: Workload, folder: Path, report: Report, say: Say) -> None:
+        super().__init__(local, workload, folder, report, say)
+        self._faults = draw_brief_faults(report.seed)
+
+    def cycle(self) -> None:
+        """Write under faults. Then make a clone and a restore at once, and backtrack."""
+        book = self._write_under_faults()
+        copies = {"clone": self._draw_target(snapshot=True), "restore": self._draw_backup(book)}
+        for kind, (source, _) in copies.items():
+            self._create_copy(kind, {**source, "mode": "copyOnWrite"})
+        for kind, (source, at) in copies.items():
+            self._compare(kind, at, like=at, pages=True)
+            self._count(kind, "copyOnWrite", str(source.get("time") or source["snapshot"]))
+            self._client.request("DELETE", clusters.cluster_path("default", kind))
+        for kind in copies:
+            self._await_deletion(kind)
+        self._backtrack_under_load()
+        self._end_cycle()
+
+    def finish(self) -> None:
+        """Stop watching the instances."""
+        self._end_comparisons()

@@ -14,7 +14,7 @@ def test_the_writers_postgres_is_killed(healthy: LocalCluster) -> None:
     before = healthy.status()
     with healthy.ledger(rate=0) as ledger:
         killed = time.time()
-        healthy.kill_postgres(before["writer"])
+        healthy.kill_server(before["writer"])
         ledger.await_commit(since=killed)
         result = ledger.audit()
     after = healthy.status()
@@ -28,7 +28,7 @@ def test_a_readers_postgres_is_killed(healthy: LocalCluster) -> None:
     writer = healthy.status()["writer"]
     reader = next(pod for pod in healthy.names("pods") if "-instance-" in pod and pod != writer)
     with healthy.ledger() as ledger:
-        healthy.kill_postgres(reader)
+        healthy.kill_server(reader)
         healthy.until(lambda: not healthy.healthy(), "nobody noticed that a reader died")
         healthy.until(healthy.healthy, "the reader did not come back")
         ledger.await_commit(since=time.time())

@@ -5,11 +5,13 @@ from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import psycopg
+import pymysql
 import pytest
 from borealis_local.ledger import clients
 from borealis_local.ledger.audit import audit
 from borealis_local.ledger.book import Attempt, BookWriter, Outcome, is_acked_after, read_book, summarise
-from borealis_local.ledger.clients import DeadlinePassed, outcome_of
+from borealis_local.ledger.clients import outcome_of
+from borealis_local.ledger.drivers import DeadlinePassed
 
 
 def attempt(id: int, outcome: Outcome = Outcome.ACKED, *, end: float = 0.0) -> Attempt:
@@ -69,6 +71,11 @@ def test_books_of_two_runs_are_refused(tmp_path: Path) -> None:
         (psycopg.errors.AdminShutdown(), Outcome.UNKNOWN),
         (psycopg.OperationalError("server closed the connection"), Outcome.UNKNOWN),
         (DeadlinePassed(), Outcome.UNKNOWN),
+        (pymysql.OperationalError(1290, "--super-read-only", sqlstate="HY000"), Outcome.REFUSED),
+        (pymysql.OperationalError(1213, "Deadlock found", sqlstate="40001"), Outcome.REFUSED),
+        (pymysql.OperationalError(1180, "Got error during COMMIT", sqlstate="HY000"), Outcome.UNKNOWN),
+        (pymysql.OperationalError(1317, "Query execution was interrupted", sqlstate="70100"), Outcome.UNKNOWN),
+        (pymysql.OperationalError(2013, "Lost connection to MySQL server during query"), Outcome.UNKNOWN),
     ],
     ids=lambda value: type(value).__name__,
 )
@@ -94,7 +101,8 @@ def test_an_acknowledged_commit_is_seen_in_a_book_that_grows(line: str, acked: b
 @pytest.mark.parametrize(("interval", "many"), [(0, True), (3600, False)])
 async def test_a_client_waits_for_its_interval_and_stops_at_once(monkeypatch, interval: float, many: bool) -> None:
     stop, written = asyncio.Event(), []
-    monkeypatch.setattr(clients, "connect", AsyncMock(return_value=Mock(closed=False, execute=AsyncMock())))
+    connection = Mock(closed=False, execute=lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr(clients, "connect", AsyncMock(return_value=connection))
     client = clients.LedgerClient(
         url="", run="r", first=0, step=1, deadline=60, write=written.append, interval=interval
     )

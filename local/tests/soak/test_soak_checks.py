@@ -17,8 +17,8 @@ from borealis_engine.postgres.testing import place
 from borealis_local.ledger.book import Attempt, BookWriter, Outcome
 from borealis_local.ledger.clients import prepare
 from borealis_local.soak.books import Books
-from borealis_local.soak.changes import CHANGES, SETUP, Changes
-from borealis_local.soak.checks import CHECKS, EXTENSIONS, find_faults
+from borealis_local.soak.postgres.changes import CHANGES, SETUP, PostgresChanges
+from borealis_local.soak.postgres.checks import CHECKS, EXTENSIONS, find_faults
 
 pytestmark = [pytest.mark.postgres, pytest.mark.slow]
 
@@ -82,7 +82,7 @@ def test_every_change_is_valid_and_all_checks_hold_afterwards(server: Server) ->
 
 
 def test_what_no_failover_causes_is_a_finding(server: Server) -> None:
-    changes = Changes(server.url, seed=1)
+    changes = PostgresChanges(server.url, seed=1)
     server.execute("alter table soak_right rename to elsewhere")
     try:
         changes.start()

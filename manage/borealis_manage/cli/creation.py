@@ -51,6 +51,7 @@ def create(
     \b
     Examples:
       borealis create shop
+      borealis create shop --engine mysql --database shop
       borealis create shop --readers 2 --database shop --class db.large
       borealis create shop --kms-key-id secret://shop-key
       borealis create shop --set storage.pageCopies=6 --dry-run -o yaml

@@ -19,7 +19,8 @@ from borealis_manage.operations.logs import GROUPS, LogLine, LogRange, find_sour
 COLOURS: Final = {"warning": "yellow", "error": "red", "critical": "red"}
 TRACES: Final = ("trace", "traceback")  # the field in the engine's lines, and in the operator's
 # PostgreSQL's verbose log adds a line with the place in its source to each message, and the code for success
-NOISE: Final = re.compile(r"\nLOCATION:  .*|(?<=^LOG:  )00000: ", re.MULTILINE)
+# to its first. mysqld begins each with the time and a thread's number.
+NOISE: Final = re.compile(r"\nLOCATION:  .*|(?<=^LOG:  )00000: |^[-\d]{10}T[\d:.]+Z \d+ (?=\[)", re.MULTILINE)
 IMPLIED: Final = ("time", "level", "message", "cluster", "logger", *TRACES)
 
 

@@ -68,7 +68,7 @@ def _options(
         bool, typer.Option("--version", help="Print the version, and exit.", callback=_print_version, is_eager=True)
     ] = False,
 ) -> None:
-    """Aurora-style PostgreSQL clusters.
+    """Aurora-style clusters of PostgreSQL and MySQL.
 
     kubectl's flags -n, --context, --kubeconfig and -o may stand before or after a command.
 

@@ -17,8 +17,13 @@ class SpecOptions:
     """What the user has asked for; None leaves a field out."""
 
     readers: Annotated[int | None, Option(metavar="N", help="Readers beside the writer, 0 to 15. Default: 1.")] = None
-    engine_version: Annotated[str | None, Option(metavar="MAJOR", help="Such as 17. Default: the newest.")] = None
-    database: Annotated[str | None, Option(metavar="NAME", help="A database to create. Default: only postgres.")] = None
+    engine: Annotated[str | None, Option(metavar="NAME", help="postgresql or mysql. Default: postgresql.")] = None
+    engine_version: Annotated[str | None, Option(metavar="MAJOR", help="Such as 17 or 8.4. Default: the newest.")] = (
+        None
+    )
+    database: Annotated[
+        str | None, Option(metavar="NAME", help="A database to create. Default: only the engine's own.")
+    ] = None
     username: Annotated[str | None, Option(metavar="NAME", help="The master user. Default: borealis.")] = None
     password_secret: Annotated[
         str | None, Option(metavar="SECRET", help="Has the master user's password. Default: one is generated.")
@@ -39,9 +44,11 @@ class SpecOptions:
     backtrack_window: Annotated[int | None, Option(metavar="HOURS", help="How far a backtrack can go.")] = None
     deletion_protection: Annotated[bool, Option("--deletion-protection", help="Refuse its deletion.")] = False
     parameter: Annotated[
-        list[str] | None, Option(metavar="NAME=VALUE", help="A parameter of PostgreSQL; may be repeated.")
+        list[str] | None, Option(metavar="NAME=VALUE", help="A parameter of the SQL engine; may be repeated.")
     ] = None
-    extension: Annotated[list[str] | None, Option(metavar="NAME", help="An extension; may be repeated.")] = None
+    extension: Annotated[
+        list[str] | None, Option(metavar="NAME", help="An extension of PostgreSQL; may be repeated.")
+    ] = None
     fields: Annotated[
         list[str] | None,
         Option("--set", metavar="FIELD=VALUE", help="Any field of the spec, as JSON or text; may be repeated."),
@@ -51,6 +58,7 @@ class SpecOptions:
         """Return the fields of the spec that these options set."""
         named = {
             "readers": self.readers,
+            "engine": self.engine,
             "engineVersion": self.engine_version,
             "databaseName": self.database,
             "masterUsername": self.username,

@@ -1,9 +1,6 @@
 """`borealis sql` and `borealis uri`. Their namesakes in `borealis local` call the same functions."""
 
 import os
-import shutil
-import signal
-import subprocess
 import sys
 import tempfile
 import threading
@@ -14,9 +11,10 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.engines import MYSQL
 
 from borealis_manage import programs
-from borealis_manage.cli import output
+from borealis_manage.cli import output, sql_programs
 from borealis_manage.cli.options import ClusterArgument, Format, OutputOption, Target, on_kubernetes
 from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient, Object
@@ -26,9 +24,11 @@ from borealis_manage.operations.trust import Trust, find_trust
 
 ReaderOption = Annotated[bool, typer.Option("--reader", help="The reader endpoint instead of the writer's.")]
 VerifyOption = Annotated[
-    bool, typer.Option("--verify", help="Check the server's certificate (sslmode=verify-full, for libpq's clients).")
+    bool, typer.Option("--verify", help="Check the server's certificate (libpq's sslmode, or MySQL's ssl-mode).")
 ]
-PsqlArguments = Annotated[list[str] | None, typer.Argument(metavar="ARGUMENTS", help="After --: passed on to psql.")]
+ClientArguments = Annotated[
+    list[str] | None, typer.Argument(metavar="ARGUMENTS", help="After --: passed on to psql or mysql.")
+]
 CommandOption = Annotated[
     list[str] | None, typer.Option("--command", "-c", metavar="SQL", help="Run this, and exit; may be repeated.")
 ]
@@ -41,7 +41,7 @@ ScriptOption = Annotated[
 def sql(
     target: Target,
     cluster: ClusterArgument = "",
-    arguments: PsqlArguments = None,
+    arguments: ClientArguments = None,
     commands: CommandOption = None,
     script: ScriptOption = None,
     reader: ReaderOption = False,
@@ -50,9 +50,9 @@ def sql(
 ) -> None:
     """Run SQL as the master user, from anywhere.
 
-    It opens psql through a tunnel, verifies the server's certificate, and passes on psql's exit status. A script, on
-    stdin or of --file, stops at its first error. Without psql, and with -o, a built-in client runs the SQL; it has no
-    backslash commands and no COPY.
+    It opens psql or mysql through a tunnel, verifies the server's certificate, and passes on that program's exit
+    status. A script, on stdin or of --file, stops at its first error. Without the program, and with -o, a built-in
+    client runs the SQL; it has no backslash commands, no COPY and no LOAD DATA LOCAL.
 
     \b
     Examples:
@@ -67,8 +67,8 @@ def sql(
         raise typer.BadParameter("give either it or --command", param_hint="--file")
     client = target.connect()
     with connecting(client, cluster, reader=reader, database=database) as (login, trust):
-        stops = [] if sys.stdin.isatty() and not commands and not script else ["--set=ON_ERROR_STOP=1"]
-        run_client(login, trust, commands or [], arguments or [], script=script, defaults=stops, form=form)
+        scripted = bool(commands or script) or not sys.stdin.isatty()
+        run_client(login, trust, commands or [], arguments or [], script=script, stop_on_error=scripted, form=form)
 
 
 @contextmanager
@@ -80,7 +80,9 @@ def connecting(client: ApiClient, cluster: str, *, reader: bool, database: str =
         tempfile.TemporaryDirectory() as folder,
     ):
         trust = find_trust(client, live, login, Path(folder, "ca.crt"), reader=reader)
-        yield replace(login, database=database or login.database), trust
+        named = login.engine is MYSQL and not client.local and access.reaches_services(client)  # see `trust`
+        host = access.endpoint_name(live, reader=reader) if named else login.host
+        yield replace(login, host=host, database=database or login.database), trust
 
 
 def _complain(reason: str) -> None:
@@ -94,42 +96,25 @@ def run_client(
     arguments: Sequence[str],
     *,
     script: Path | None = None,
-    defaults: Sequence[str] = (),
+    stop_on_error: bool = False,
     form: Format | None = None,
 ) -> None:
-    """Run psql with `defaults` before the user's `arguments`, or else the built-in client."""
+    """Run the engine's client program with the user's `arguments`, or else the built-in client."""
     for name in ("PGSERVICE", "PGHOSTADDR"):  # libpq would prefer them to the login's host, and send the password there
         os.environ.pop(name, None)
-    psql = next(filter(None, (shutil.which(folder / "psql") for folder in programs.list_folders())), None)
-    if psql and not form:
-        work = [f"--file={script}"] if script else [f"--command={each}" for each in commands]
-        _run_psql([str(psql), *defaults, *work, *arguments], login, trust)
+    own = programs.CLIENTS[login.engine.name]
+    path = None if form else programs.find_client(own)
+    if path and login.engine is MYSQL:
+        sql_programs.run_mysql(path, login, trust, commands, arguments, script=script)
+    elif path:
+        sql_programs.run_psql(path, login, trust, commands, arguments, script=script, stop_on_error=stop_on_error)
     elif arguments:
-        reason = "-o does not run psql" if form else "psql is not installed (package postgresql-client)"
+        reason = f"-o does not run {own.name}" if form else f"{own.name} is not installed (package {own.package})"
         raise CommandError(f"{reason}: leave out its arguments, and give the SQL with `borealis sql -c` or on stdin")
     else:
-        from borealis_manage.cli import sql_client  # psycopg would slow the start of every command
+        from borealis_manage.cli import sql_client  # the drivers would slow the start of every command
 
-        sql_client.run(trust.uri(login) if trust else login.uri, login.database, commands, script, form)
-
-
-def _run_psql(command: Sequence[str], login: Login, trust: Trust | None) -> None:
-    """Run psql as a child, because this process is the tunnel. The password goes by the environment."""
-    known = {"PGHOST": login.host, "PGPORT": str(login.port), "PGUSER": login.user, "PGDATABASE": login.database}
-    variables = os.environ | known | {"PGPASSWORD": login.password} | (trust.environment(login) if trust else {})
-    with subprocess.Popen(command, env=variables) as child:
-        # Ctrl-C reaches psql too, which cancels its statement through the tunnel
-        before = (
-            signal.signal(signal.SIGINT, signal.SIG_IGN),
-            signal.signal(signal.SIGTERM, lambda *_: child.terminate()),
-        )
-        try:
-            status = child.wait()
-        finally:
-            signal.signal(signal.SIGINT, before[0])
-            signal.signal(signal.SIGTERM, before[1])
-    if status:
-        raise typer.Exit(status if status > 0 else 128 - status)
+        sql_client.run(login, trust, commands, script, form)
 
 
 @on_kubernetes

@@ -1,31 +1,36 @@
-"""The built-in client of `borealis sql`, for machines without psql and for `-o`."""
+"""The built-in client of `borealis sql`, for machines without psql or mysql, and for `-o`."""
 
 import codecs
 import sys
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
 from borealis_manage.cli import output
 from borealis_manage.cli.options import Format
 from borealis_manage.errors import CommandError
-from borealis_manage.operations.sql import PSQL_REMEDY, Answer, SqlSession, open_session, split_statements
+from borealis_manage.operations.access import Login
+from borealis_manage.operations.sql.endpoints import open_session
+from borealis_manage.operations.sql.session import Answer, SqlSession
+from borealis_manage.operations.trust import Trust
+from borealis_manage.programs import CLIENTS, ClientProgram
 
 QUIT = ("\\q", "quit", "exit")
 
 
-def run(uri: str, database: str, commands: Sequence[str], script: Path | None, form: Format | None) -> None:
+def run(login: Login, trust: Trust | None, commands: Sequence[str], script: Path | None, form: Format | None) -> None:
     """Run `commands`, else `script`, else stdin. With `form`, print only the rows of the last query, as a list."""
+    program = CLIENTS[login.engine.name]
     with (
-        open_session(uri, output.note) as session,
+        open_session(login, trust, output.note) as session,
         script.open("rb") if script else nullcontext(sys.stdin.buffer) as lines,
     ):
         if not commands and not script and not form and sys.stdin.isatty():
-            _converse(session, database)
+            _converse(session, login.database, program)
             return
         last = None
-        for statement in commands or read_statements(lines):
-            for answer in session.run(_refuse_backslash(statement)):
+        for statement in commands or read_statements(lines, session.split):
+            for answer in session.run(_refuse_backslash(statement, program)):
                 last = answer if answer.columns else last
                 if not form:
                     _show(answer)
@@ -33,7 +38,7 @@ def run(uri: str, database: str, commands: Sequence[str], script: Path | None, f
             output.show(last.to_json() if last else [], form)
 
 
-def read_statements(lines: Iterable[bytes]) -> Iterator[str]:
+def read_statements(lines: Iterable[bytes], split: Callable[[str], tuple[list[str], str]]) -> Iterator[str]:
     """Yield the statements of a script in UTF-8, whatever the locale. The server refuses bytes that are not."""
     pending = ""
     for number, line in enumerate(lines):
@@ -41,36 +46,38 @@ def read_statements(lines: Iterable[bytes]) -> Iterator[str]:
             raise CommandError("the script is in UTF-16: save it as UTF-8")
         pending += line.decode("utf-8" if number else "utf-8-sig", errors="surrogateescape")
         if line.rstrip().endswith(b";"):  # not at each semicolon: a long INSERT would be scanned once for every row
-            statements, pending = split_statements(pending)
+            statements, pending = split(pending)
             yield from statements
-    statements, pending = split_statements(pending)
+    statements, pending = split(pending)
     yield from filter(None, [*statements, pending])
 
 
-def _refuse_backslash(statement: str) -> str:
+def _refuse_backslash(statement: str, program: ClientProgram) -> str:
     if statement.lstrip().startswith("\\"):
-        raise CommandError(f"{statement.split(maxsplit=1)[0]} is a command of psql: {PSQL_REMEDY}")
+        raise CommandError(f"{statement.split(maxsplit=1)[0]} is a command of {program.name}: {program.remedy}")
     return statement
 
 
-def _converse(session: SqlSession, database: str) -> None:
+def _converse(session: SqlSession, database: str, program: ClientProgram) -> None:
     with suppress(ImportError):
         import readline  # noqa: F401 - its import gives `input` a history
 
-    output.note("psql is not installed, so this is the built-in client. End a statement with ; and leave with \\q")
+    output.note(
+        f"{program.name} is not installed, so this is the built-in client. End a statement with ; and leave with \\q"
+    )
     pending = ""
     while True:
         try:
             line = input(f"{database}{'->' if pending else '=>'} ")
             if not pending and line.strip() in QUIT:
                 return
-            statements, pending = split_statements(_refuse_backslash(f"{pending}{line}\n"))
+            statements, pending = session.split(_refuse_backslash(f"{pending}{line}\n", program))
             for statement in statements:
                 for answer in session.run(statement):
                     _show(answer)
         except EOFError:
             return
-        except KeyboardInterrupt:  # psycopg has cancelled the statement
+        except KeyboardInterrupt:  # the session has cancelled the statement
             pending = ""
             output.note("")
         except CommandError as error:

@@ -8,7 +8,9 @@ from borealis_manage.cli import output
 from borealis_manage.cli.options import ClusterArgument, OutputOption, Target, on_kubernetes
 from borealis_manage.operations import clusters, tokens
 
-UserOption = Annotated[str, typer.Option("--user", "-U", metavar="ROLE", help="The database role to log in as.")]
+UserOption = Annotated[
+    str, typer.Option("--user", "-U", metavar="ROLE", help="The database role or user to log in as.")
+]
 IdentityOption = Annotated[
     str,
     typer.Option(
@@ -37,6 +39,7 @@ def token(
     Examples:
       borealis token shop --user app
       PGPASSWORD=$(borealis token shop --user app) psql 'host=shop.default.svc user=app sslmode=require'
+      MYSQL_PWD=$(borealis token shop --user app) mysql -h shop -u app --enable-cleartext-plugin --ssl-mode=REQUIRED
     """
     client = target.connect()
     made = tokens.make_token(

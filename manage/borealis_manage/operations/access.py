@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
-from borealis_engine.contract.engines import POSTGRESQL
+from borealis_engine.contract.engines import DEFAULT_ENGINE, EngineProfile
 
 from borealis_manage.errors import CommandError
 from borealis_manage.kube import tunnel
@@ -19,20 +19,21 @@ from borealis_manage.operations import clusters
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Login:
-    """Address and credentials for a connection to PostgreSQL."""
+    """Address and credentials for a connection to a database server."""
 
     host: str
     port: int
     user: str
     password: str = field(repr=False)
-    database: str
+    database: str  # empty if the engine needs none
+    engine: EngineProfile = field(default=DEFAULT_ENGINE, repr=False)
 
     @property
     def uri(self) -> str:
         """Connection URI, password included."""
         user, secret, database = (quote(part, safe="") for part in (self.user, self.password, self.database))
         host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{POSTGRESQL.scheme}://{user}:{secret}@{host}:{self.port}/{database}"
+        return f"{self.engine.scheme}://{user}:{secret}@{host}:{self.port}/{database}"
 
 
 def read_secret(client: ApiClient, namespace: str, name: str) -> dict[str, bytes] | None:
@@ -49,13 +50,14 @@ def find_login(client: ApiClient, cluster: Mapping[str, Any], *, reader: bool) -
     service = client.find(f"/api/v1/namespaces/{namespace}/services/{name}{'-ro' if reader else ''}")
     if secret is None or service is None:
         raise CommandError(f"{name} has no endpoint yet ({clusters.progress(cluster)})")
-    values = {key: value.decode() for key, value in secret.items()}
+    values, engine = {key: value.decode() for key, value in secret.items()}, clusters.engine_of(cluster)
     return Login(
         host=service["spec"]["clusterIP"],
-        port=int(values.get("port") or POSTGRESQL.port),
+        port=int(values.get("port") or engine.port),
         user=values.get("username") or values["user"],
         password=values["password"],
-        database=values.get("dbname") or POSTGRESQL.default_database,
+        database=values.get("dbname") or engine.default_database,
+        engine=engine,
     )
 
 

@@ -96,7 +96,7 @@ def find_restored_spec(
     (about, ring), secret = read_store(store, describe), {"secret": {"name": store.secret}} if store.secret else {}
     place = {"url": store.url, "cluster": cluster, "uid": about.uid, **secret}
     spec = {
-        **inheritance.inherit(store.spec),
+        **inheritance.inherit(store.spec, engine=about.engine),
         "engine": about.engine,
         "engineVersion": about.major,
         "masterUsername": about.master_username,

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote
 
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, EngineProfile
+
 from borealis_manage.errors import CommandError, NotFound
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations.waiting import FOR_THE_OPERATOR, conditions_of
@@ -65,6 +67,14 @@ def belongs_to(obj: Object, cluster: Object) -> bool:
     if uid := (obj.get("status") or {}).get("clusterUid"):
         return bool(uid == own["uid"])
     return bool(obj["metadata"]["creationTimestamp"] >= own["creationTimestamp"])
+
+
+def engine_of(cluster: Mapping[str, Any]) -> EngineProfile:
+    """Return the SQL engine of a DBCluster; CommandError if only a later release knows it."""
+    name = (cluster.get("spec") or {}).get("engine") or DEFAULT_ENGINE.name
+    if name not in ENGINES:
+        raise CommandError(f'spec.engine is "{name}", which this command does not know: install a newer one')
+    return ENGINES[name]
 
 
 def wanted_readers(cluster: Mapping[str, Any]) -> int:

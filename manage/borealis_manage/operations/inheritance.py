@@ -6,7 +6,10 @@ A field that a later release adds is therefore inherited, unless it gets a line 
 from collections.abc import Mapping
 from typing import Any, Final
 
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
+
 FROM_THE_DATA: Final = ("engineVersion", "source")  # the new cluster has them from the point that it begins with
+OF_THE_ENGINE: Final = ("parameters", "extensions")
 NOT_INHERITED: Final = (
     *("backup", "backupRetentionPeriod", "backtrackWindow"),  # a copy for a test would fill the store and its disks
     *("readers", "readerAutoscaling"),  # it has no clients yet
@@ -17,9 +20,14 @@ NOT_INHERITED: Final = (
 )
 
 
-def inherit(spec: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields of a source's spec that a new cluster gets."""
-    kept = {field: value for field, value in spec.items() if field not in (*FROM_THE_DATA, *NOT_INHERITED)}
+def inherit(spec: Mapping[str, Any], *, engine: str = "") -> dict[str, Any]:
+    """Return the fields of a source's spec that a new cluster gets.
+
+    `engine` is that of the data, if they may be of an earlier cluster of the source's name.
+    """
+    foreign = engine and ENGINES.get(engine) is not ENGINES.get(spec.get("engine") or DEFAULT_ENGINE.name)
+    dropped = (*FROM_THE_DATA, *NOT_INHERITED, *(OF_THE_ENGINE if foreign else ()))
+    kept = {field: value for field, value in spec.items() if field not in dropped}
     if tls := kept.get("tls"):  # the certificate has the source's names, so a copy could pass for the source
         kept["tls"] = {field: value for field, value in tls.items() if field != "serverSecret"}
     return kept

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from borealis_engine.contract.audit import LogName
+from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, EngineProfile
 
 from borealis_manage.operations.logs import LogLine
 
@@ -27,10 +28,12 @@ _IN_TEXT: Final = tuple(  # group 1 stays, and the rest of a match is hidden
         r"(\b(?:bearer|basic)\s+)[\w.~+/=-]{8,}",
         rf"({_SECRET}\\?[\"']?\s*=\s*|{_SECRET}\\?[\"']\s*:\s*|{_SECRET}:\s*(?=\S*\d))(?:{_QUOTED}|[^\s,;]+)",
         r"(password\s+)(?:e?'|\$\w*\$).*",  # in SQL; the end of the literal is not to be trusted
+        r"(\b(?:identified\s+(?:with\s+\S+\s+)?(?:by|as)|replace)\s+)(?:['\"]|0x).*",  # the same in MySQL
+        r"(\b(?-i:Duplicate entry|Query:|Error|near|value:?) )'.*",  # MySQL's errors quote rows and statements
         r"(SCRAM-SHA-256\$|\b(?-i:AKIA|ASIA|eyJ))[\w$:+/=.-]{12,}",  # a verifier, an AWS key's id, a JSON Web Token
     )
 )
-_OWN_VARIABLES: Final = ("BOREALIS_", "POD_", "PG_BIN")
+_OWN_VARIABLES: Final = ("BOREALIS_", "POD_", "PG_BIN", "MYSQL_BIN")
 _OWN_ANNOTATION: Final = re.compile(
     r"(?:[\w.-]*[.-])?(?:borealis\.dev|prometheus\.io|(?:pv|volume|storageclass|autoscaler)\.kubernetes\.io)/"
 )
@@ -46,6 +49,12 @@ _LABELLED: Final = re.compile(r"([A-Z]+[1-5]?):  (?:([0-9A-Z]{5}): )?(.*)")
 _OF_THE_SERVER: Final = ("LOG", "WARNING", "FATAL", "PANIC")
 _SERVER_FAULTS: Final = ("25", "40", "53", "57", "58")  # classes of SQLSTATE whose errors quote no data
 _SQL: Final = re.compile(r"\b(statement|plan|parameters|(?:execute|parse|bind) [^:]*):.*", re.IGNORECASE)
+
+# mysqld's error log: time, thread, level, code and subsystem. A crash dump and InnoDB's dumps of records have no head.
+_HEADED: Final = re.compile(r"([-\d]{10}T[\d:.]+Z \d+ \[(\w+)\] \[MY-\d+\] \[\w+\] )(.*)")
+_PLAIN_WORDS: Final = re.compile(r"(?:\[FATAL\] )?[\w ,./#%-]*")  # data follow a quote, a bracket or a colon
+_CODES: Final = re.compile(r"\b(?:Error_code: (?:MY-)?\d+|errno:? \d+|HA_ERR_[A-Z_]+|\w+\.(?:cc|h|ic):\d+)")
+_OF_A_CRASH: Final = re.compile(r"\S+ UTC - mysqld got signal \d+ ;|/\S+\(.*\) ?\[0x[0-9a-f]+\]")
 
 
 def redact_text(text: str) -> str:
@@ -77,7 +86,8 @@ def _is_foreign(field: str, parent: Mapping[str, Any], key: str) -> bool:
     if field == "annotations":
         return not _OWN_ANNOTATION.match(key)
     if field == "parameters":  # an application's own has a dot; a StorageClass's may be anything
-        return ("." in key or key.endswith("_command")) and not _NUMBER_OR_SWITCH.fullmatch(str(parent[key]))
+        free = "." in key or key.endswith("_command") or key == "init_connect"
+        return free and not _NUMBER_OR_SWITCH.fullmatch(str(parent[key]))
     if key == "value" and field in ("env", "httpHeaders"):
         name = str(parent.get("name"))
         return not name.startswith(_OWN_VARIABLES) or bool(_SECRET_FIELD.search(name))
@@ -86,7 +96,7 @@ def _is_foreign(field: str, parent: Mapping[str, Any], key: str) -> bool:
     return False
 
 
-def redact_log(lines: Iterable[LogLine], *, with_server: bool) -> Iterator[str]:
+def redact_log(lines: Iterable[LogLine], *, with_server: bool, engine: EngineProfile = DEFAULT_ENGINE) -> Iterator[str]:
     """Yield the lines of a log without secrets, and without the SQL and the data in the SQL engine's messages.
 
     An agent passes its server's log on in pieces, as lines without epoch and LSN. The rest of a long statement has no
@@ -100,11 +110,28 @@ def redact_log(lines: Iterable[LogLine], *, with_server: bool) -> Iterator[str]:
         if line.entry.get("log") == LogName.AUDIT:  # statements, and the names and addresses of people
             continue
         message, hide = line.entry["message"], redact_text
-        if line.entry.get("level") == "info" and line.entry.keys() <= _PLAIN_FIELDS:
+        plain = line.entry.get("level") == "info" and line.entry.keys() <= _PLAIN_FIELDS
+        if plain and with_server and engine is MYSQL:  # any piece may be a dump, which has no head
+            hide = _redact_mysqld_log
+        elif plain:
             if may_continue or _OF_THE_LOG.search(message):
                 hide = _redact_server_log
             may_continue = hide is not redact_text and (len(message) > _LONG_PIECE or message.endswith(HIDDEN))
         yield json.dumps({**redact({**line.entry, "message": ""}), "message": hide(message)})
+
+
+def _redact_mysqld_log(text: str) -> str:
+    """Keep what mysqld says of its own life. Of the rest keep the head, the first words and the codes of errors."""
+    kept = []
+    for line in text.split("\n"):
+        if not (found := _HEADED.fullmatch(line)):
+            kept.append(line if _OF_A_CRASH.fullmatch(line) else HIDDEN)
+            continue
+        head, level, words = found.groups()
+        if level != "System" and (plain := _PLAIN_WORDS.match(words)) and plain[0] != words:
+            words = " ".join([plain[0].rstrip(), HIDDEN, *_CODES.findall(words[plain.end() :])]).lstrip()
+        kept.append(head + redact_text(words))
+    return "\n".join(kept)
 
 
 def _redact_server_log(text: str) -> str:

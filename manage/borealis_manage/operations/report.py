@@ -16,7 +16,7 @@ import yaml
 
 from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient, Object
-from borealis_manage.operations import logs, pods
+from borealis_manage.operations import clusters, logs, pods
 from borealis_manage.operations.redaction import redact, redact_log, redact_text
 from borealis_manage.operations.status.assembly import assemble
 from borealis_manage.operations.status.observation import list_dependents, observe
@@ -159,7 +159,8 @@ class Report:
 
     def _read_log(self, source: logs.LogSource, wanted: logs.LogRange) -> Iterator[str]:
         lines = logs.read_log(self._client, source, wanted)
-        return redact_log(lines, with_server=source.container in ("instance", "materializer"))
+        with_server = source.container in ("instance", "materializer")
+        return redact_log(lines, with_server=with_server, engine=clusters.engine_of(self._cluster))
 
 
 def write_report(

@@ -4,6 +4,8 @@ import secrets
 from datetime import UTC, datetime
 from http import HTTPStatus
 
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
+
 from borealis_manage.errors import CommandError, NotFound, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
@@ -43,14 +45,16 @@ def require_own(client: ApiClient, cluster: Object, name: str) -> Object:
 
 
 def find_source_spec(client: ApiClient, name: str) -> Object:
-    """Return the spec of a Snapshot's cluster. If that is gone, the Snapshot still knows master user and key."""
+    """Return the spec of a Snapshot's cluster. If that is gone, the Snapshot still knows engine, user and key."""
     snapshot = select_snapshot(client, name)
     _refuse_failed(snapshot)
     live = client.find(clusters.cluster_path(client.namespace, snapshot["spec"]["clusterName"]))
     if live is not None and clusters.belongs_to(snapshot, live):
         return dict(live["spec"])
     status = snapshot.get("status") or {}
+    engine = next((each for each in ENGINES.values() if status.get("engineVersion") in each.versions), DEFAULT_ENGINE)
     known = {
+        "engine": engine is not DEFAULT_ENGINE and engine.name,
         "masterUsername": status.get("backup", {}).get("masterUsername"),
         "storageEncrypted": "kmsKeyId" in status,
         **{field: status.get(field) for field in ("kmsKeyId", "kmsSecret")},

@@ -1,4 +1,4 @@
-"""Times and durations as users write them on the command line, and as PostgreSQL prints them.
+"""Times and durations as users write them on the command line, and as the SQL engines print them.
 
 Nothing is guessed: a wrong zone, or a day taken for a month, would restore another database than the one meant.
 """

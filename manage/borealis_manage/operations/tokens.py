@@ -6,12 +6,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from borealis_engine.contract import logins
-from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.logins import IdentityKind, RoleMapping
 
 from borealis_manage.errors import CommandError, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
-from borealis_manage.operations import access
+from borealis_manage.operations import access, clusters
 
 MADE_HERE: Final = (IdentityKind.SERVICE_ACCOUNT, IdentityKind.ACCESS_KEY, IdentityKind.AWS)  # the preferred one first
 
@@ -72,7 +71,7 @@ def _sign_for_rds(client: ApiClient, cluster: Object, mapping: RoleMapping) -> s
     key = [secret.get(name, b"").decode(errors="replace") for name in (logins.KEY_ID, logins.SECRET_KEY)]
     if not all(key):
         raise CommandError(f"Secret {mapping.name} is missing, or lacks {logins.KEY_ID} or {logins.SECRET_KEY}: add it")
-    url = f"https://{access.endpoint_name(cluster, reader=False)}:{POSTGRESQL.port}/"
+    url = f"https://{access.endpoint_name(cluster, reader=False)}:{clusters.engine_of(cluster).port}/"
     request = AWSRequest(method="GET", url=url, params={"Action": "connect", "DBUser": mapping.role})
     SigV4QueryAuth(Credentials(*key), "rds-db", logins.AWS_REGION, logins.LIFETIME_S).add_auth(request)
     return str(request.url).removeprefix("https://")

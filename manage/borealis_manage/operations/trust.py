@@ -1,7 +1,8 @@
 """TLS to the database: whether an endpoint offers it, and what a client needs to verify the server.
 
 Names of Services do not resolve outside Kubernetes. libpq therefore gets the address (`hostaddr`) and the name to
-verify (`host`) separately.
+verify (`host`) separately. MySQL's clients cannot take both: at another address than its name they verify only that
+the certificate is from the cluster's authority.
 """
 
 import socket
@@ -13,11 +14,14 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
+from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, EngineProfile
+
 from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.access import Login, endpoint_name, read_secret
 
 SSL_REQUEST: Final = struct.pack("!II", 8, 80877103)
+CLIENT_SSL: Final = 0x800  # a capability in the greeting of a MySQL server
 TIMEOUT_S: Final = 3.0
 
 
@@ -37,22 +41,43 @@ class Trust:
             "PGSSLROOTCERT": str(self.authority),
         }
 
+    def mysql_options(self, login: Login) -> dict[str, str]:
+        """Return the options of MySQL's clients for a verified connection."""
+        return {
+            "ssl-mode": "VERIFY_IDENTITY" if login.host == self.host else "VERIFY_CA",
+            "ssl-ca": str(self.authority),
+        }
+
     def uri(self, login: Login) -> str:
         """Return a URI for a verified connection, password included."""
+        if login.engine is MYSQL:
+            return f"{login.uri}?{urlencode(self.mysql_options(login), safe='/', quote_via=quote)}"
         address = {} if login.host == self.host else {"hostaddr": login.host}
         query = {**address, "sslmode": "verify-full", "sslrootcert": str(self.authority)}
         # libpq does not read "+" as a space
         return f"{replace(login, host=self.host).uri}?{urlencode(query, safe='/', quote_via=quote)}"
 
 
-def offers_tls(host: str, port: int) -> bool:
-    """Return whether a PostgreSQL server accepts TLS; CommandError if it does not answer."""
+def offers_tls(host: str, port: int, engine: EngineProfile = DEFAULT_ENGINE) -> bool:
+    """Return whether a database server accepts TLS; CommandError if it does not answer."""
     try:
         with socket.create_connection((host, port), timeout=TIMEOUT_S) as connection:
+            if engine is MYSQL:
+                return bool(_read_capabilities(connection) & CLIENT_SSL)
             connection.sendall(SSL_REQUEST)
             return connection.recv(1) == b"S"
     except OSError as error:
         raise CommandError(f"{host}:{port} does not answer ({error}): see `borealis status`") from error
+
+
+def _read_capabilities(connection: socket.socket) -> int:
+    """Return the first 16 capabilities of a MySQL server; OSError if it refuses, which says nothing about TLS."""
+    with connection.makefile("rb") as stream:
+        greeting = stream.read(int.from_bytes(stream.read(4)[:3], "little"))
+    if not greeting.startswith(b"\x0a"):  # the protocol's version; an error has its number, then its message
+        raise OSError(greeting[3:].decode(errors="replace") or "it has closed the connection")
+    after_version = greeting.partition(b"\0")[2]
+    return int.from_bytes(after_version[13:15], "little")  # behind the session's id, 8 bytes of salt and a filler
 
 
 def find_trust(client: ApiClient, cluster: Mapping[str, Any], login: Login, file: Path, *, reader: bool) -> Trust:

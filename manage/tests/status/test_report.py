@@ -28,6 +28,10 @@ IN_TEXT = [
     "SCRAM-SHA-256$4096:PLANTED$abcdef:ghi=",
     "<AWSAccessKeyId>AKIAPLANTED123456789<",
     "eyJhbGciOi.PLANTED.abc",
+    "create user app identified with caching_sha2_password by 'PLANTED'",
+    'ALTER USER app IDENTIFIED BY "PLANTED"',
+    "replay has stopped: Duplicate entry 'it's PLANTED' for key 't.PRIMARY'",
+    "replay has stopped: Error 'PLANTED' on query. Query: 'alter table t comment 'PLANTED''",
 ]
 IN_THE_SERVER_LOG = [
     "continued from a line that --tail has cut off, PLANTED')",
@@ -41,6 +45,18 @@ IN_THE_SERVER_LOG = [
     "x" * 8000 + "PLANTED",
     "PLANTED')",
     f"PANIC:  53100: could not write to file: No space left on device{PLACE}",
+]
+HEAD = "2026-03-01T12:00:00.000000Z 7"
+IN_THE_LOG_OF_MYSQLD = [
+    f"{HEAD} [System] [MY-010931] [Server] mysqld: ready for connections. Version: '8.4.2'",
+    f"{HEAD} [ERROR] [MY-010584] [Repl] Replica SQL for channel '': Worker 1 failed executing transaction; Duplicate "
+    "entry 'PLANTED' for key 't.PRIMARY', Error_code: 1062; handler error HA_ERR_FOUND_DUPP_KEY",
+    f"{HEAD} [ERROR] [MY-010584] [Repl] Replica SQL: Query: 'create table t (\nPLANTED int\n)', Error_code: MY-001050",
+    f"{HEAD} [ERROR] [MY-010045] [Server] Event Scheduler: [app@%][shop.nightly] PLANTED",
+    f"{HEAD} [ERROR] [MY-012869] [InnoDB] Record in index `k` was not found on update: TUPLE {{[7]PLANTED}}",
+    " 0: len 7; hex 504c414e544544; asc PLANTED;;",
+    "2026-03-01T12:00:00Z UTC - mysqld got signal 11 ;\nQuery (7f00): select PLANTED",
+    f"{HEAD} [ERROR] [MY-012592] [InnoDB] Operating system error number 28 in a file operation.",
 ]
 
 
@@ -82,6 +98,17 @@ def test_no_planted_secret_is_in_the_archive_and_the_rest_is(run, shop, kubernet
     assert [path for path in kubernetes.asked if "secrets" in path] == []
     assert yaml.safe_load(files["objects/dbclusters.yaml"])["items"][0]["spec"]["parameters"]["work_mem"] == "32MB"
     assert all(kept in files[f"logs/{WRITER}.log"] for kept in ("42601", "duration: 1.2 ms", "No space left on device"))
+
+
+def test_no_row_and_no_statement_of_mysql_is_in_the_archive(run, shop, tmp_path):
+    shop.spec.update(engine="mysql", parameters={"init_connect": "set @key = 'PLANTED'"})
+    for piece in IN_THE_LOG_OF_MYSQLD:
+        shop.write(WRITER, 1, piece)
+    run("report", "--file", tmp_path / "r.tgz")
+    files = unpack(tmp_path / "r.tgz")
+    assert [line for text in files.values() for line in text.splitlines() if "PLANTED" in line] == []
+    for kept in ("Version: '8.4.2'", "Error_code: 1062", "MY-010584", "got signal 11", "error number 28 in a file"):
+        assert kept in files[f"logs/{WRITER}.log"]
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ from typing import Final
 from borealis_engine.contract import names
 
 from borealis_local.local_cluster import LocalCluster
-from borealis_local.soak.checks import connect
-from borealis_local.soak.injection import PODS, Injector
+from borealis_local.soak.injection import PODS, Injector, await_successor
+from borealis_local.soak.postgres.checks import connect
 from borealis_local.soak.processes import read_variable, send
 
 DURABLE_S: Final = 30.0  # seconds for the record of the switch to become durable
@@ -29,10 +29,5 @@ def kill_after_switch(local: LocalCluster) -> str:
         while (beyond := int(str(connection.execute(_BEYOND, [switch]).fetchall()[0][0]))) < 0:  # no pause: it is short
             assert time.monotonic() < deadline, "a segment switch does not become durable"
         send([agent], signal.SIGKILL)
-
-    def has_successor() -> bool:
-        status = local.status()
-        return bool(status.get("writer")) and status.get("epoch", 0) > before["epoch"]
-
-    local.until(has_successor, "no writer follows the one that died after a segment switch")
+    await_successor(local, before["epoch"], "after a segment switch")
     return f"kill writer {before['writer']} with D {beyond >> 10} KiB behind the segment switch at {switch}"

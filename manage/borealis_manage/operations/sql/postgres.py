@@ -1,20 +1,17 @@
-"""SQL without psql: a session as the master user, and the statements of a script."""
+"""A session with PostgreSQL, and the statements of its scripts."""
 
-import json
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
-from decimal import Decimal
 from typing import Any, Final
-from urllib.parse import urlencode
 
 import psycopg
 from psycopg.pq.abc import PGresult
 
 from borealis_manage.errors import CommandError
-from borealis_manage.kube.client import ApiClient
-from borealis_manage.operations import access, clusters
+from borealis_manage.operations.access import Login
+from borealis_manage.operations.sql.session import Answer, ValueKind
+from borealis_manage.programs import PSQL
 
 # The lexical structure of PostgreSQL. A quote that does not end takes the rest; a comment's end is sought apart.
 _TOKEN: Final = re.compile(
@@ -22,43 +19,17 @@ _TOKEN: Final = re.compile(
     | (?P<tag>\$(?:[^\W\d]\w*)?\$).*?(?:(?P=tag)|\Z) | [^\W\d][\w$]* | \S""",
     re.VERBOSE | re.DOTALL,
 )
-PSQL_REMEDY: Final = "install the package postgresql-client, and leave out -o"
 _ROUTINE: Final = re.compile(r"create (or replace )?(function|procedure) ")
 _NESTING: Final = {"(": 1, ")": -1}
 _BLOCKS: Final = {"begin": 1, "case": 1, "end": -1}  # of a routine's BEGIN ATOMIC, which may hold semicolons
-_BOOLEAN, _AS_JSON = 16, (20, 21, 23, 26, 114, 700, 701, 3802)  # OIDs; integers, floats, json and jsonb
-_NOT_JSON: Final = ("NaN", "Infinity", "-Infinity")
+KINDS: Final = {  # by the OID of a type
+    16: ValueKind.BOOLEAN,
+    **dict.fromkeys((20, 21, 23, 26, 114, 700, 701, 3802), ValueKind.JSON),  # integers, floats, json and jsonb
+}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
-    """What the server has answered to one statement."""
-
-    tag: str  # such as "INSERT 0 1"
-    columns: tuple[str, ...]  # none if the statement returns no rows
-    types: tuple[int, ...]  # the OID of each column's type
-    rows: tuple[tuple[str | None, ...], ...]  # as the server writes the values
-
-    def to_json(self) -> list[dict[str, Any]]:
-        """Return an object for each row. Types that JSON would round, such as numeric, stay text."""
-        if len(set(self.columns)) < len(self.columns):
-            raise CommandError("the statement has run, but two of its columns have one name: rename one with AS")
-        return [dict(zip(self.columns, map(_to_json, row, self.types), strict=True)) for row in self.rows]
-
-
-def _to_json(text: str | None, kind: int) -> Any:
-    if text is not None and kind in _AS_JSON and text not in _NOT_JSON:
-        return json.loads(text, parse_float=_parse_float)
-    return text == "t" if text is not None and kind == _BOOLEAN else text
-
-
-def _parse_float(text: str) -> float | str:
-    """Return a number inside JSON; as text if a float would round it, or make it infinite."""
-    return float(text) if Decimal(repr(float(text))) == Decimal(text) else text
-
-
-class SqlSession:
-    """A connection in autocommit mode."""
+class PostgresSession:
+    """A `SqlSession` by psycopg."""
 
     def __init__(self, connection: "psycopg.Connection[Any]") -> None:
         self._connection = connection
@@ -67,6 +38,10 @@ class SqlSession:
     def usable(self) -> bool:
         """Whether it can run another statement."""
         return not self._connection.closed
+
+    def split(self, script: str) -> tuple[list[str], str]:
+        """Return what `split_statements` does."""
+        return split_statements(script)
 
     def run(self, text: str) -> list[Answer]:
         """Run one or more statements; CommandError has the server's error."""
@@ -77,7 +52,7 @@ class SqlSession:
             if self._connection.info.transaction_status != psycopg.pq.TransactionStatus.ACTIVE:
                 raise CommandError(f"{error.diag.severity or 'ERROR'}:  {str(error).strip()}") from error
             self._connection.close()
-            raise CommandError(f"COPY from or to the client needs psql: {PSQL_REMEDY}") from error
+            raise CommandError(f"COPY from or to the client needs psql: {PSQL.remedy}") from error
 
 
 def _read_answer(result: PGresult) -> Answer:
@@ -88,13 +63,13 @@ def _read_answer(result: PGresult) -> Answer:
     return Answer(
         tag=read(result.command_status) or "",
         columns=tuple(read(result.fname(column)) or "" for column in fields),
-        types=tuple(map(result.ftype, fields)),
+        kinds=tuple(KINDS.get(result.ftype(column), ValueKind.TEXT) for column in fields),
         rows=tuple(tuple(read(result.get_value(row, column)) for column in fields) for row in range(result.ntuples)),
     )
 
 
 @contextmanager
-def open_session(uri: str, notify: Callable[[str], None]) -> Iterator[SqlSession]:
+def open_session(uri: str, notify: Callable[[str], None]) -> Iterator[PostgresSession]:
     """Open a session; `notify` receives the server's notices. A transaction that is open at the end is rolled back."""
     try:
         connection = psycopg.connect(uri, autocommit=True, connect_timeout=20, client_encoding="UTF8")
@@ -102,7 +77,7 @@ def open_session(uri: str, notify: Callable[[str], None]) -> Iterator[SqlSession
         raise CommandError(f"cannot connect ({' '.join(str(error).split())}): see `borealis status`") from None
     connection.add_notice_handler(lambda notice: notify(f"{notice.severity}:  {notice.message_primary}"))
     try:
-        yield SqlSession(connection)
+        yield PostgresSession(connection)
     finally:
         connection.close()  # `with connection` would commit
 
@@ -134,21 +109,10 @@ def _scan(script: str) -> Iterator[tuple[str, int]]:
             yield found[0], position
 
 
-def is_usable(client: ApiClient, cluster: Mapping[str, Any]) -> bool:
-    """Return whether a cluster is available, its pods are ready now, and its writer's Service leads to a writer.
-
-    Pods and connection are checked too because the status can be older than the last start: the old writer comes back
-    at its address as a reader. Pods that are not scheduled are not waited for.
-    """
-    if not clusters.is_available(cluster):
-        return False
-    metadata = cluster["metadata"]
-    query = urlencode({"labelSelector": f"borealis.dev/cluster={metadata['name']}"})
-    pods = client.items(f"/api/v1/namespaces/{metadata['namespace']}/pods?{query}")
-    if not pods or not all(clusters.is_ready(pod) for pod in pods if pod["spec"].get("nodeName")):
-        return False
+def is_writer(login: Login) -> bool:
+    """Return whether a server answers the login, and is a writer."""
     try:
-        with psycopg.connect(access.find_login(client, cluster, reader=False).uri, connect_timeout=3) as connection:
+        with psycopg.connect(login.uri, connect_timeout=3) as connection:
             return connection.execute("SELECT pg_is_in_recovery()").fetchone() == (False,)
-    except (CommandError, psycopg.Error):
+    except psycopg.Error:
         return False

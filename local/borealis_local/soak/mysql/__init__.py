@@ -1,0 +1,1 @@
+"""What a soak writes to MySQL, and checks there."""

@@ -1,0 +1,90 @@
+"""MySQL in a soak. Its checks run as the master user, at the address of each instance."""
+
+import signal
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from borealis_engine.contract.engines import MYSQL
+from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS
+from borealis_manage.operations import access, clusters
+
+from borealis_local.checksums import await_replay, list_differences, read_checksums
+from borealis_local.local_cluster import RECOVERY_S, LocalCluster
+from borealis_local.sessions import ask
+from borealis_local.soak.books import ROWS, Books
+from borealis_local.soak.injection import PODS, Injector, Pod, await_successor, name_of
+from borealis_local.soak.mysql.changes import ACCOUNTS, SETUP, TRANSFER, MysqlChanges, connect, run_script
+from borealis_local.soak.mysql.checks import find_faults
+from borealis_local.soak.processes import send
+
+COMPARE_S: Final = 5
+TRANSFER_PAUSE_S: Final = 0.005
+
+
+class Transfers(MysqlChanges):
+    """One client of TPC-B."""
+
+    def __init__(self, url: str, seed: int) -> None:
+        super().__init__(url, seed, {TRANSFER: 1}, TRANSFER_PAUSE_S)
+
+    def stop(self) -> None:
+        """End the load; AssertionError if it has met an error that no failover causes."""
+        super().stop()
+        assert not self.findings, f"a transfer has failed: {self.findings[0]}"
+
+
+class MysqlWorkload:
+    """The `Workload` of MySQL."""
+
+    spec: Mapping[str, object] = {"engine": MYSQL.name, "parameters": {COMPARE_SECONDS: str(COMPARE_S)}}
+    logical = True
+
+    def create_tables(self, url: str, scale: int) -> None:
+        """Create the tables of TPC-B and the mirrored ones."""
+        with connect(url) as connection:
+            run_script(connection, SETUP.format(accounts=ACCOUNTS * scale))
+
+    def make_changes(self, url: str, seed: int) -> MysqlChanges:
+        """Return a session that changes the mirrored tables."""
+        return MysqlChanges(url, seed)
+
+    def make_transfers(self, url: str, seed: int) -> Transfers:
+        """Return a client of TPC-B."""
+        return Transfers(url, seed)
+
+    def kill_writer(self, local: LocalCluster) -> tuple[str, str]:
+        """Kill the writer's agent, while clients wait for it to release their commits."""
+        before = local.status()
+        agent = Injector(local).processes(local.client().request("GET", f"{PODS}/{before['writer']}"))[0]
+        send([agent], signal.SIGKILL)
+        await_successor(local, before["epoch"], "under load")
+        return "kill", f"kill writer {before['writer']}"
+
+    def check_reader(self, local: LocalCluster, reader: Pod, books: Books) -> list[str]:
+        """Compare all readers with the writer, and check ledgers, indexes and balances of one."""
+        differing, url = _compare_readers(local, local.name), _uri_at(local, local.name, reader)
+        return [*differing, *books.compare(ask(url, ROWS)), *find_faults(url)]
+
+    def check_cluster(self, local: LocalCluster, name: str, writer: Pod) -> list[str]:
+        """Compare all readers with the writer, and check its indexes and balances."""
+        return [*_compare_readers(local, name), *find_faults(_uri_at(local, name, writer))]
+
+
+def _compare_readers(local: LocalCluster, cluster: str) -> list[str]:
+    """Return where the readers of a cluster differ from its writer, once they have replayed everything."""
+    writer, found = local.uri(cluster), list[str]()
+    labels = f"borealis.dev%2Fcluster%3D{cluster}%2Cborealis.dev%2Frole%3Dreader"
+    pods = local.client().items(f"{PODS}?labelSelector={labels}")
+    for pod in (each for each in pods if not clusters.is_deleted(each)):
+        reader = _uri_at(local, cluster, pod)
+        assert await_replay(writer, reader, seconds=RECOVERY_S), f"{name_of(pod)} does not follow"
+        differing = list_differences(read_checksums(writer), read_checksums(reader))
+        found += [f"{name_of(pod)} differs from the writer: {line}" for line in differing]
+    return found
+
+
+def _uri_at(local: LocalCluster, cluster: str, pod: Pod) -> str:
+    client = local.client()
+    login = access.find_login(client, client.request("GET", clusters.cluster_path("default", cluster)), reader=False)
+    return replace(login, host=pod["status"]["podIP"]).uri

@@ -1,0 +1,1 @@
+"""What a soak writes to PostgreSQL, and checks there."""

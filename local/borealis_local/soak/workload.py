@@ -1,0 +1,51 @@
+"""What a soak needs of an SQL engine."""
+
+from collections.abc import Mapping
+from typing import Final, Protocol
+
+from borealis_local.local_cluster import LocalCluster
+from borealis_local.soak.books import Books
+from borealis_local.soak.changes import Changes
+from borealis_local.soak.injection import Pod
+
+DATABASE: Final = "app"
+
+
+class Traffic(Protocol):
+    """A thread that writes, over failovers too."""
+
+    def start(self) -> None:
+        """Begin to write."""
+
+    def stop(self) -> None:
+        """Return once the last statement has ended."""
+
+
+class Workload(Protocol):
+    """The statements and the checks of one engine. A check returns what is wrong, and runs while nothing is written."""
+
+    @property
+    def spec(self) -> Mapping[str, object]:
+        """The engine's fields in the spec of the cluster."""
+
+    @property
+    def logical(self) -> bool:
+        """Whether replicas repeat the writer's work, so that copies may differ, and all are compared."""
+
+    def create_tables(self, url: str, scale: int) -> None:
+        """Create the tables; those of TPC-B grow with `scale`."""
+
+    def make_changes(self, url: str, seed: int) -> Changes:
+        """Return a session that changes the mirrored tables."""
+
+    def make_transfers(self, url: str, seed: int) -> Traffic:
+        """Return the clients of TPC-B."""
+
+    def kill_writer(self, local: LocalCluster) -> tuple[str, str]:
+        """Kill the writer at the engine's worst moment, and wait for the next. Return the fault's name and a line."""
+
+    def check_reader(self, local: LocalCluster, reader: Pod, books: Books) -> list[str]:
+        """Check a reader once it has replayed everything."""
+
+    def check_cluster(self, local: LocalCluster, name: str, writer: Pod) -> list[str]:
+        """Check all tables and indexes of a cluster that has come from an image."""

@@ -1,0 +1,45 @@
+"""Sessions at the endpoints of a cluster, with the driver of its engine."""
+
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
+from typing import Any
+from urllib.parse import urlencode
+
+from borealis_engine.contract.engines import MYSQL
+
+from borealis_manage.errors import CommandError
+from borealis_manage.kube.client import ApiClient
+from borealis_manage.operations import access, clusters
+from borealis_manage.operations.access import Login
+from borealis_manage.operations.sql import mysql, postgres
+from borealis_manage.operations.sql.session import SqlSession
+from borealis_manage.operations.trust import Trust
+
+
+def open_session(
+    login: Login, trust: Trust | None, notify: Callable[[str], None]
+) -> AbstractContextManager[SqlSession]:
+    """Open a session, which verifies the server if there is `trust`. `notify` receives PostgreSQL's notices."""
+    if login.engine is MYSQL:
+        return mysql.open_session(login, trust)
+    return postgres.open_session(trust.uri(login) if trust else login.uri, notify)
+
+
+def is_usable(client: ApiClient, cluster: Mapping[str, Any]) -> bool:
+    """Return whether a cluster is available, its pods are ready now, and its writer's Service leads to a writer.
+
+    Pods and connection are checked too because the status can be older than the last start: the old writer comes back
+    at its address as a reader. Pods that are not scheduled are not waited for.
+    """
+    if not clusters.is_available(cluster):
+        return False
+    metadata = cluster["metadata"]
+    query = urlencode({"labelSelector": f"borealis.dev/cluster={metadata['name']}"})
+    pods = client.items(f"/api/v1/namespaces/{metadata['namespace']}/pods?{query}")
+    if not pods or not all(clusters.is_ready(pod) for pod in pods if pod["spec"].get("nodeName")):
+        return False
+    try:
+        login = access.find_login(client, cluster, reader=False)
+    except CommandError:
+        return False
+    return mysql.is_writer(login) if login.engine is MYSQL else postgres.is_writer(login)

@@ -1,0 +1,62 @@
+"""What a session with any SQL engine offers, and what it answers."""
+
+import json
+import re
+from dataclasses import dataclass
+from decimal import Decimal
+from enum import Enum, auto
+from typing import Any, Final, Protocol
+
+from borealis_manage.errors import CommandError
+
+_NOT_JSON: Final = ("NaN", "Infinity", "-Infinity")
+_ZERO_FILL: Final = re.compile(r"^0+(?=\d)")  # MySQL's attribute ZEROFILL
+
+
+class ValueKind(Enum):
+    """How the text of a column becomes JSON."""
+
+    TEXT = auto()
+    JSON = auto()  # it is JSON already, as integers and floats are
+    BOOLEAN = auto()  # `t` or `f`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """What the server has answered to one statement."""
+
+    tag: str  # such as "INSERT 0 1"
+    columns: tuple[str, ...]  # none if the statement returns no rows
+    kinds: tuple[ValueKind, ...]  # of each column
+    rows: tuple[tuple[str | None, ...], ...]  # as the server writes the values
+
+    def to_json(self) -> list[dict[str, Any]]:
+        """Return an object for each row. Types that JSON would round, such as numeric, stay text."""
+        if len(set(self.columns)) < len(self.columns):
+            raise CommandError("the statement has run, but two of its columns have one name: rename one with AS")
+        return [dict(zip(self.columns, map(_to_json, row, self.kinds), strict=True)) for row in self.rows]
+
+
+def _to_json(text: str | None, kind: ValueKind) -> Any:
+    if text is not None and kind is ValueKind.JSON and text not in _NOT_JSON:
+        return json.loads(_ZERO_FILL.sub("", text), parse_float=_parse_float)
+    return text == "t" if text is not None and kind is ValueKind.BOOLEAN else text
+
+
+def _parse_float(text: str) -> float | str:
+    """Return a number inside JSON; as text if a float would round it, or make it infinite."""
+    return float(text) if Decimal(repr(float(text))) == Decimal(text) else text
+
+
+class SqlSession(Protocol):
+    """A connection in autocommit mode. A transaction that is open at its end is rolled back."""
+
+    @property
+    def usable(self) -> bool:
+        """Whether it can run another statement."""
+
+    def split(self, script: str) -> tuple[list[str], str]:
+        """Return the complete statements of a script, and the rest if that is more than comments and space."""
+
+    def run(self, text: str) -> list[Answer]:
+        """Run one or more statements; CommandError has the server's error. Ctrl-C cancels them."""
