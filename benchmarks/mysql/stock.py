@@ -25,7 +25,9 @@ from benchmarks.stock import ADDRESS, POLL_S, QUORUM, RECEIVERS, START_S, USER
 
 FIRST_PORT: Final = 25490  # below the range of ports that systems use for outgoing connections
 REPLICAS: Final = 2
-ALIKE: Final = ("innodb_buffer_pool_size", "replica_parallel_workers", "transaction_isolation")  # as Borealis has them
+ALIKE: Final = (  # as Borealis has them
+    "innodb_buffer_pool_size", "innodb_log_writer_threads", "replica_parallel_workers", "transaction_isolation",
+)  # fmt: skip
 COMMON: Final[Mapping[str, object]] = {"character_set_server": "utf8mb4", "collation_server": "utf8mb4_0900_ai_ci"}
 SERVING: Final[Mapping[str, object]] = {
     "bind_address": ADDRESS,
