@@ -4,7 +4,8 @@ The plugin refuses statements that would give a replica other rows, takes tokens
 the audit log records. Its C only passes things on; the rules are in Python. A file imports only lower layers:
 
     C:      plugin > statements | logins > session > channel > server > mysqld
-    Python: host > gatekeeper | collector | tokens > refusals | records > definitions | commands | passwords > lexer | frames
+    Python: host > gatekeeper | collector | tokens > refusals | records
+            > definitions | commands | passwords > lexer | frames
 """
 
 from pathlib import Path

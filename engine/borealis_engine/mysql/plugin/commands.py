@@ -11,8 +11,8 @@ _COMMANDS: Final = {  # mysqld's names for them, by class; all others are `misc`
     "ddl": (
         "alter_db alter_event alter_function alter_procedure alter_server alter_table alter_tablespace create_db "
         "create_event create_function create_index create_procedure create_server create_spfunction create_srs "
-        "create_table create_trigger create_view drop_db drop_event drop_function drop_index drop_procedure drop_server "
-        "drop_srs drop_table drop_trigger drop_view import rename_table"
+        "create_table create_trigger create_view drop_db drop_event drop_function drop_index drop_procedure "
+        "drop_server drop_srs drop_table drop_trigger drop_view import rename_table"
     ),
     "role": (
         "alter_user alter_user_default_role create_role create_user drop_role drop_user grant grant_role rename_user "

@@ -12,7 +12,9 @@ from borealis_engine.mysql.plugin.lexer import Token
 
 Code: TypeAlias = Sequence[Token]
 # Reserved words, so no column has such a name without quotes
-_NO_COLUMNS: Final = frozenset("check constraint foreign fulltext index key like partition primary select spatial table unique values with (".split())  # fmt: skip
+_NO_COLUMNS: Final = (
+    "check", "constraint", "foreign", "fulltext", "index", "key", "like", "partition", "primary", "spatial", "unique",
+)  # fmt: skip
 _BEFORE_NAMES: Final = ("after", "references", "constraint", ".")
 
 
@@ -50,7 +52,7 @@ def parse_table(code: Code, database: str) -> TableDefinition | None:
     found = _find_altered(rest) if exists else ((None, each) for each in split_list(_enclosed(rest, 0)))
     return TableDefinition(
         database=database, table=name.name, exists=exists,
-        columns=[_parse_column(each, was) for was, each in found if each[0].key not in _NO_COLUMNS],
+        columns=[_parse_column(each, was) for was, each in found if each[1:] and each[0].key not in _NO_COLUMNS],
         checks=[_enclosed(rest, at + 1) for at, token in enumerate(rest) if token.key == "check"],
     )  # fmt: skip
 
@@ -79,7 +81,7 @@ def _find_altered(clauses: Code) -> Iterator[tuple[str | None, Code]]:
         body = rest[1:] if rest and rest[0].key == "column" else rest
         if verb.key == "add":
             yield from ((None, each) for each in split_list(_enclosed(body, 0) or body))
-        elif verb.key in ("modify", "change"):
+        elif verb.key in ("modify", "change") and body:  # else it is a name in a list, as of DROP PARTITION
             yield body[0].name.lower(), body[1:] if verb.key == "change" else body
 
 

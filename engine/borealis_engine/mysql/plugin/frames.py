@@ -1,6 +1,6 @@
 """The frames in which the plugin and the agent talk (channel.c). Pure.
 
-A frame is its size, and then fields. A field is its size, and then its bytes. Sizes have 32 bits, in the machine's order.
+A frame is its size and then fields. A field is its size and then its bytes. Sizes are native 32-bit numbers.
 """
 
 import struct
@@ -49,7 +49,7 @@ async def read_fields(read_exactly: Callable[[int], Awaitable[bytes]], longest: 
 
 
 def decode_query(query: bytes, charset: str, errors: str) -> str:
-    """Return the text of a query in one of MySQL's character sets. Python lacks a few, which have a byte a character."""
+    """Return the text of a query in one of MySQL's character sets. Python lacks a few of the 8-bit ones."""
     try:
         return query.decode(_CODECS.get(charset) or charset_by_name(charset).encoding, errors)
     except (LookupError, AttributeError):

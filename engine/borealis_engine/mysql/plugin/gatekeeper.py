@@ -27,10 +27,7 @@ ANSWER_S: Final = 20.0  # less than PATIENCE_S in channel.c
 HOLD_S: Final = 20.0  # for ALTER TABLE to get through an empty table
 LOOK_S: Final = 0.002
 UNCHECKED: Final = "Borealis could not check whether this statement keeps all copies equal: {}. Try again"
-IN_USE: Final = (
-    "Borealis allows this ALTER TABLE only on an empty table, and cannot lock the table to see that: end the transactions "
-    "that have written it, run UNLOCK TABLES, and try again"
-)
+IN_USE: Final = "{}. If the table is empty, end the transactions that have written it, and run UNLOCK TABLES"
 _ESCAPED: Final = re.compile(r"(?s)\\(.)")  # information_schema shows an expression as if it were in a string
 _VARIABLE: Final = """
     select variable_value from performance_schema.variables_by_thread
@@ -39,7 +36,8 @@ _VARIABLE: Final = """
 _COLUMNS: Final = """
     select lower(column_name), data_type, extra like '%%auto_increment%%', column_key = 'PRI',
            if(extra like '%%STORED GENERATED%%', generation_expression, '')
-    from information_schema.columns where table_schema = %s and table_name = %s
+    from information_schema.columns join information_schema.tables using (table_schema, table_name)
+    where table_schema = %s and table_name = %s and table_type = 'BASE TABLE'
 """
 _CHECKS: Final = """
     select check_clause from information_schema.table_constraints
@@ -99,15 +97,17 @@ class _Vetting:
             return UNCHECKED.format(str(error) or "it took too long")
 
     async def hand_over(self, reader: asyncio.StreamReader) -> None:
-        """Keep a table locked until the statement waits for it, ahead of all writers, or has ended. Else cancel that."""
+        """Keep the table locked until the statement waits for it, ahead of all writers, or has ended.
+
+        Cancel the statement if the lock cannot be kept for so long.
+        """
         if self._lock is None:
             return
         session, table = self._lock
+        asked = self._client, table.database, table.table
         try:
             async with asyncio.timeout(HOLD_S):
-                while not reader.at_eof() and not await session.rows(
-                    _QUEUED, (self._client, table.database, table.table)
-                ):
+                while not (reader.at_eof() or await session.rows(_QUEUED, asked)):  # noqa: ASYNC110 (SQL has no event)
                     await asyncio.sleep(LOOK_S)
         except (TimeoutError, ServerDied, StatementFailed):
             await self._sessions.rows("kill query %s", (self._client,))
@@ -136,17 +136,18 @@ class _Vetting:
         except MysqlRefusal as error:
             if error.code != LOCK_TIMEOUT:
                 raise
-            return IN_USE
+            return refusals.NEEDS_ORDER.format(why=IN_USE.format(why))
 
     async def _keep_empty(self, table: TableDefinition) -> bool:
-        """Return whether a table is empty, and if so keep writers out. One with rows is not locked: the client may lack all rights."""
-        name = quote_name(table.database, table.table)
+        """Return whether a table is empty, and if so keep writers out.
+
+        The lock comes first, and then the proof that it is still no view: that could run a user's code as the agent.
+        """
+        place, name = (table.database, table.table), quote_name(table.database, table.table)
         async with AsyncExitStack() as stack:
             session = await stack.enter_async_context(self._sessions.open())
-            if await session.rows(f"select 1 from {name} limit 1"):
-                return False
             await session.rows(f"lock tables {name} read")
-            if await session.rows(f"select 1 from {name} limit 1"):
+            if not await session.rows(_COLUMNS, place) or await session.rows(f"select 1 from {name} limit 1"):
                 await session.rows("unlock tables")
                 return False
             self._lock = session, table

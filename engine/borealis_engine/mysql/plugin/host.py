@@ -60,9 +60,7 @@ class PluginHost:
     def install(self) -> Mapping[str, str]:
         """Make the plugin loadable, and return the options by which mysqld loads it. This blocks."""
         if not LIBRARY.exists():
-            raise BinariesMissing(
-                f"Borealis was installed without {LIBRARY.name}, which MySQL needs: install a C compiler, then Borealis again"
-            )
+            raise BinariesMissing(f"{LIBRARY} is missing: install a C compiler, and then Borealis again")
         base, plugins = Path(self._binaries.path("mysqld")).resolve().parents[1], self._folder / "plugins"
         own = next((base / name for name in OWN_PLUGINS if (base / name).is_dir()), None)
         with self._using_folder():

@@ -3,6 +3,7 @@
 Invariant: no text of a user decides what a report means. Each is a field of its own, with its size.
 """
 
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -17,6 +18,8 @@ from borealis_engine.mysql.sql.session import AGENT
 
 TLS_REQUIRED: Final = 3159  # ER_SECURE_TRANSPORT_REQUIRED
 SCHEDULER: Final = "event scheduler"  # the identity of a statement without a login
+_SUBQUERY: Final = re.compile(r"(?i)select|table")
+_BEFORE_TARGET: Final = ("create", "temporary", "into", "truncate")  # TABLE behind these names what is written
 _REASONS: Final = {
     1040: "too many connections", 1044: "access to the database is denied", 1045: "access denied",
     1049: "unknown database", 1203: "too many connections of the user", 1226: "the user has exceeded a limit",
@@ -34,6 +37,7 @@ class Report:
     connection: int
     error: int
     truncated: bool
+    rest_may_read: bool  # what is cut off has a word with which a subquery begins
     role: str
     client: str
     database: str
@@ -44,12 +48,12 @@ class Report:
 def parse_report(content: bytes) -> Report:
     """Return the report in a frame. Raise ValueError if it is none."""
     *fields, text = split_fields(content)
-    kind, at, connection, error, truncated, role, client, database, name, charset = (
+    kind, at, connection, error, cut, role, client, database, name, charset = (
         field.decode(errors="backslashreplace") for field in fields
     )
     return Report(
         kind=kind, time=render_time(int(at) / 1000), connection=int(connection), error=int(error),
-        truncated=bool(truncated), role=role, client=client, database=database, name=name,
+        truncated=bool(cut), rest_may_read=cut == "reads", role=role, client=client, database=database, name=name,
         text=decode_query(text, charset or "utf8mb4", "backslashreplace"),
     )  # fmt: skip
 
@@ -83,10 +87,9 @@ class ReportParser:
             reason = f"{_REASONS.get(report.error, 'the login has failed')} (error {report.error})"
             message = f"{reason}: {detail}" if detail and not accepted else reason
             return self._make_event(report, RecordKind.LOGIN_FAILED, message, identity)
-        message = f"connection authorized by {'token' if accepted else 'password'}, {'with' if report.name else 'without'} TLS"
-        login = self._logins[report.connection] = self._make_event(
-            report, RecordKind.LOGIN, message, identity or report.role
-        )
+        how = f"by {'token' if accepted else 'password'}, {'with' if report.name else 'without'} TLS"
+        login = self._make_event(report, RecordKind.LOGIN, f"connection authorized {how}", identity or report.role)
+        self._logins[report.connection] = login
         return login
 
     def _parse_statement(self, report: Report) -> Iterator[LogEvent]:
@@ -107,14 +110,10 @@ class ReportParser:
 
 
 def _also_reads(report: Report) -> bool:
-    """Return whether a statement of another class reads a table. Of one that is cut off, that cannot be excluded."""
+    """Return whether a statement of another class reads a table, or may do so in the part that is cut off."""
     if report.name not in MAY_READ:
         return False
-    if report.name in JOINING or report.name.endswith("_select"):
+    if report.name in JOINING or report.name.endswith("_select") or report.rest_may_read:
         return True
-    lower = report.text.lower()
-    if "select" not in lower and "table" not in lower:
-        return report.truncated and report.name not in ("insert", "replace", "load")
-    keys = pairwise(token.key for token in split_code(report.text))
-    own = ("create", "temporary", "into", "truncate")  # stand before the table that the statement writes
-    return report.truncated or any(key == "select" or (key == "table" and before not in own) for before, key in keys)
+    keys = pairwise(token.key for token in split_code(report.text)) if _SUBQUERY.search(report.text) else ()
+    return any(key == "select" or (key == "table" and before not in _BEFORE_TARGET) for before, key in keys)

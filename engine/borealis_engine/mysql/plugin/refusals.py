@@ -8,7 +8,7 @@ any. Each rule here answers a difference that was seen between two plain servers
 import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from typing import Final
 
 from borealis_engine.mysql.plugin.definitions import Code, TableDefinition, split_list
@@ -61,9 +61,9 @@ def explain_setting(statement: str, code: Code, sql_mode: str) -> str:
 
 def explain_schedule(code: Code) -> str:
     """Return why the schedule of CREATE EVENT or ALTER EVENT is refused, or an empty string."""
-    head = list(takewhile(lambda token: token.key != "do", code)) if code[0].key in ("create", "alter") else []
+    head = list(takewhile(lambda token: token.key != "do", code)) if _is_about_event(code) else []
     keys = [token.key for token in head]
-    if "event" not in keys or "schedule" not in keys or not (call := _find_unsteady(head[keys.index("schedule") :])):
+    if "schedule" not in keys or not (call := _find_unsteady(head[keys.index("schedule") :])):
         return ""
     return f"{_REFUSES} would compute another schedule from {call}. Instead, write its value into the statement"
 
@@ -128,6 +128,10 @@ def explain_numbering(table: TableDefinition, present: Sequence[PresentColumn], 
     return "the session has set insert_id" if insert_id else ""
 
 
+def _is_about_event(code: Code) -> bool:
+    return len(code) > 1 and code[0].key in ("create", "alter") and code[1].key in ("event", "definer")
+
+
 def _list_computed(table: TableDefinition) -> Iterator[tuple[str, Code]]:
     """Yield what a replica computes for every row, with its name for a message."""
     yield from ((f"the column {column.name}", column.stored) for column in table.columns if column.stored)
@@ -135,10 +139,7 @@ def _list_computed(table: TableDefinition) -> Iterator[tuple[str, Code]]:
 
 
 def _calls(code: Code, function: str) -> bool:
-    return any(
-        token.name.lower() == function and following.key == "("
-        for token, following in zip(code, code[1:], strict=False)
-    )
+    return any(token.name.lower() == function and following.key == "(" for token, following in pairwise(code))
 
 
 def _find_unsteady(code: Code) -> str:

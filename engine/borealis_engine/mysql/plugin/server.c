@@ -42,14 +42,20 @@ struct text database_name(struct thread *thread, char buffer[NAME_SIZE]) {
   return (struct text){buffer, strnlen(buffer, NAME_SIZE)};
 }
 
-struct text definer_name(struct thread *thread) {
+static void read_right(struct thread *thread, const char *name, void *value) {
   void *rights = NULL;
+  if (!mysqld_rights(thread, &rights)) mysqld_right(rights, name, value);
+}
+
+struct text definer_name(struct thread *thread) {
   struct text name = {"", 0};
-  if (!mysqld_rights(thread, &rights)) mysqld_right(rights, "priv_user", &name);
+  read_right(thread, "priv_user", &name);
   return name;
 }
 
 bool is_servers_own(struct thread *thread) {
-  return mysqld_is_applier(thread) || mysqld_is_starting(thread) || flag_attribute(thread, "is_upgrade_thread") ||
-         flag_attribute(thread, "is_init_file_thread");
+  bool without_account = false;
+  read_right(thread, "is_skip_grants_user", &without_account);
+  return without_account || mysqld_is_applier(thread) || mysqld_is_starting(thread) ||
+         flag_attribute(thread, "is_upgrade_thread") || flag_attribute(thread, "is_init_file_thread");
 }

@@ -14,7 +14,7 @@ bool report_record(const struct record *record) {
       text_of_number(now.tv_sec * 1000ULL + now.tv_nsec / 1000000, numbers[0]),
       text_of_number(record->id, numbers[1]),
       text_of_number((unsigned)record->error, numbers[2]),
-      record->truncated ? TEXT("1") : TEXT(""),
+      record->cut,
       record->role,
       text_of(session.client),
       record->database,

@@ -16,7 +16,7 @@ struct record { /* records.py reads it */
   const char *kind;
   unsigned long id;
   int error;
-  bool truncated;
+  struct text cut; /* empty if `text` is whole; "reads" if the rest may have a subquery */
   struct text role, database, name, charset, text;
 };
 

@@ -53,10 +53,19 @@ static bool is_vetted(unsigned duties, struct text query) {
   return sets && mentions(query, fixed_variables);
 }
 
+static bool may_read(struct text query) { return mentions(query, "\nselect\ntable\n"); }
+
+static struct text describe_cut(unsigned duties, struct text query) {
+  if (query.size <= LONGEST_RECORDED) return TEXT("");
+  const size_t begin = LONGEST_RECORDED - strlen("select"); /* the cut may go through the word */
+  const struct text rest = {query.bytes + begin, query.size - begin};
+  return duties & RECORDED_IF_READING && may_read(rest) ? TEXT("reads") : TEXT("cut");
+}
+
 static bool is_recorded(unsigned duties, struct text role, struct text query) {
   if (duties & RECORDED) return true;
   if (session.of_agent || (*audited_roles && !is_listed(audited_roles, role))) return false;
-  return duties & RECORDED_FOR_ROLES || (duties & RECORDED_IF_READING && mentions(query, "\nselect\ntable\n"));
+  return duties & RECORDED_FOR_ROLES || (duties & RECORDED_IF_READING && may_read(query));
 }
 
 /* Return false if the statement is audited, and cannot be reported. */
@@ -64,11 +73,11 @@ static bool record_statement(struct thread *thread, const struct statement_event
   const struct text role = session.logged_in ? text_of(session.role) : definer_name(thread);
   if (!is_recorded(duties, role, event->query)) return true;
   char database[NAME_SIZE];
-  const bool truncated = event->query.size > LONGEST_RECORDED;
+  const struct text cut = describe_cut(duties, event->query);
   return report_record(&(struct record){
-      .kind = session.of_agent ? "agent" : "statement", .id = event->id, .error = error, .truncated = truncated,
+      .kind = session.of_agent ? "agent" : "statement", .id = event->id, .error = error, .cut = cut,
       .role = role, .database = database_name(thread, database), .name = command_name(thread),
-      .charset = query_charset(thread), .text = {event->query.bytes, truncated ? LONGEST_RECORDED : event->query.size},
+      .charset = query_charset(thread), .text = {event->query.bytes, cut.size ? LONGEST_RECORDED : event->query.size},
   });
 }
 
@@ -93,8 +102,8 @@ static const char *vet(struct thread *thread, unsigned long id, char answer[ANSW
 
 static int begin(struct thread *thread, const struct statement_event *event, unsigned duties, bool vetted) {
   char answer[ANSWER_SIZE];
-  const char *refusal = record_statement(thread, event, duties, 0) ? "" : "The statement cannot be recorded for the audit log";
-  if (!*refusal && vetted) refusal = vet(thread, event->id, answer);
+  const char *refusal = "Borealis cannot record this statement in the audit log: the agent has ended";
+  if (record_statement(thread, event, duties, 0)) refusal = vetted ? vet(thread, event->id, answer) : "";
   if (!*refusal) return 0;
   hang_up();
   record_statement(thread, event, duties, NOT_SUPPORTED); /* mysqld reports no end of it */
