@@ -1,9 +1,11 @@
-"""`borealis import`: move a database from a running PostgreSQL into a cluster."""
+"""`borealis import`: move a database from another PostgreSQL, MySQL or MariaDB into a cluster."""
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from pathlib import Path
 from typing import Annotated, Final
 
 import typer
@@ -16,17 +18,18 @@ from borealis_manage.cli.options import (
     on_kubernetes,
 )
 from borealis_manage.errors import CommandError
-from borealis_manage.importing.postgres import cutover as completion
-from borealis_manage.importing.postgres import steps
-from borealis_manage.importing.postgres.job import Import
-from borealis_manage.importing.postgres.record import ImportPlan, Phase
+from borealis_manage.importing.importer import NOT_STARTED, BeginOptions, CutoverOptions, Importer, ImportOutline, Phase
+from borealis_manage.importing.mysql.dump_file import DumpFile
+from borealis_manage.importing.mysql.servers import ENV_PASSWORD, MysqlServer
+from borealis_manage.importing.postgres.importer import clean_source
 from borealis_manage.importing.postgres.servers import Database, parse_uri
 from borealis_manage.kube.client import ApiClient
+from borealis_manage.mysql_uri import is_mysql, parse_mysql_uri
 from borealis_manage.operations import imports
 
 ENV_FROM, ENV_TO, ENV_INSIDE = "BOREALIS_IMPORT_FROM", "BOREALIS_IMPORT_TO", "BOREALIS_IMPORT_FROM_INSIDE"
 NEXT: Final = {
-    Phase.SCHEMA: "the import has not started yet: run `borealis import` again",
+    Phase.SCHEMA: NOT_STARTED,
     Phase.STARTED: "next: run `borealis import` again, which waits for the rows and rehearses the cut-over",
     Phase.REHEARSED: "next: stop all that writes to the source, and run `borealis import cutover`",
     Phase.COPIED: "the cut-over is not complete: run `borealis import cutover` again",
@@ -34,7 +37,12 @@ NEXT: Final = {
     Phase.DONE: "the import is complete: point your applications at the cluster",
 }
 FromOption = Annotated[
-    str, typer.Option("--from", envvar=ENV_FROM, help="URI of the source; its password is in PGPASSWORD or ~/.pgpass.")
+    str,
+    typer.Option(
+        "--from",
+        envvar=ENV_FROM,
+        help="URI of the source, or a dump file of MySQL. The password is in PGPASSWORD, ~/.pgpass or MYSQL_PWD.",
+    ),
 ]
 ToOption = Annotated[
     str, typer.Option("--to", envvar=ENV_TO, help="URI of the target, or parts of it. --cluster adds the rest.")
@@ -46,9 +54,11 @@ IntoOption = Annotated[
     str, typer.Option("--cluster", "-c", help="DBCluster to import into.", autocompletion=complete_clusters)
 ]
 LeaveOutOption = Annotated[
-    list[str] | None, typer.Option(help="Do without this object, named as by `pg_restore --list`.")
+    list[str] | None,
+    typer.Option(help="Do without this object, named as by `pg_restore --list`, or for MySQL as 'VIEW shop.totals'."),
 ]
 WaitOption = Annotated[bool, typer.Option("--wait/--no-wait", help="Wait for the rows, and rehearse the cut-over.")]
+FollowOption = Annotated[bool, typer.Option("--follow", help="For MySQL: keep applying changes until the cut-over.")]
 AcceptOption = Annotated[
     bool, typer.Option("--accept-differences", help="Accept how the cluster's schema, rights and roles differ now.")
 ]
@@ -67,9 +77,10 @@ def begin(
     dump: Annotated[bool, typer.Option("--dump", help="Replicate nothing: the cut-over copies all rows.")] = False,
     leave_out: LeaveOutOption = None,
     wait: WaitOption = True,
+    follow: FollowOption = False,
     accept_differences: AcceptOption = False,
 ) -> None:
-    """Import a database from a running PostgreSQL.
+    """Import a database from a running PostgreSQL, MySQL or MariaDB, or a dump of the latter two.
 
     The cluster is made if it is missing, and follows the source until the cut-over. Every command can be repeated.
 
@@ -77,27 +88,39 @@ def begin(
     Examples:
       borealis import --from postgresql://postgres@old.example.com/shop --cluster shop
       borealis import cutover --from postgresql://postgres@old.example.com/shop --cluster shop
+      borealis import --from mysql://admin@old.example.com/shop --cluster shop --follow
+      borealis import --from shop.sql.gz --cluster shop
     """
     if invocation.invoked_subcommand:
         if cluster or replace(target, state=None) != Target() or to != os.environ.get(ENV_TO, ""):
             raise CommandError(f"write the options after `{invocation.invoked_subcommand}`")
         return
-    origin, replaced = _source(source), _parse(inside, "--from-inside", ENV_INSIDE)
+    origin = _source(source)
+    _require_no_password(inside, "--from-inside", ENV_INSIDE)
+    if follow and not wait:
+        raise CommandError("--follow waits for the rows: leave --no-wait out")
     if client := _connect("importing into", cluster, target):
         with output.progress(f"looking for {cluster}") as shown:
             imports.ensure_cluster(client, cluster, origin, shown, by_dump=dump)
-    with _job(source, cluster, to, client) as job:
-        phase, plan = steps.begin(
-            job, by_dump=dump, leave_out=leave_out or [], inside=replaced, accept_differences=accept_differences
+    with _job(source, cluster, to, client, inside=inside) as job:
+        outline = job.begin(
+            BeginOptions(by_dump=dump, leave_out=leave_out or [], accept_differences=accept_differences)
         )
-        _say_plan(job, plan)
-        _say_next(job, _await_rehearsal(job, plan) if wait and phase < Phase.VERIFIED else phase)
+        _say_plan(outline)
+        _say_next(
+            job, _await_rehearsal(job, outline, follow) if wait and outline.phase < Phase.VERIFIED else outline.phase
+        )
 
 
-def _await_rehearsal(job: Import, plan: ImportPlan) -> Phase:
-    phase = imports.await_rehearsal(job, plan)
-    if plan.replicated:
-        output.say("the cluster has caught up, and follows the source")
+def _await_rehearsal(job: Importer, outline: ImportOutline, follow: bool) -> Phase:
+    phase = job.await_rehearsal()
+    for note in job.read_outline().notes[len(outline.notes) :]:
+        output.say(f"  {note}")
+    if outline.replicated and follow:
+        _say_next(job, phase)
+        return job.keep_following()
+    if outline.replicated:
+        output.say(job.when_caught_up)
     return phase
 
 
@@ -119,15 +142,16 @@ def status(
       borealis import status --from postgresql://postgres@old.example.com/shop --cluster shop
     """
     with _job(source, cluster, to, _connect("the import into", cluster, target), aside=bool(form)) as job:
-        phase, plan = imports.read_phase(job)
+        outline = job.read_outline()
+        phase = outline.phase
         if not form:
-            _say_plan(job, plan)
-        if (replication := imports.check_replication(job, phase, plan)) and not form:
+            _say_plan(outline)
+        if (replication := job.check_replication()) and not form:
             output.say(replication)
-        imports.check_schema(job, phase, plan)
+        job.check_schema()
         if form:
-            known = {"name": plan.name, "phase": phase.name.lower(), "replicatedTables": len(plan.replicated)}
-            output.show({**known, "replication": replication, "notes": [*plan.notes], "next": NEXT[phase]}, form)
+            known = {"name": outline.name, "phase": phase.name.lower(), "replicatedTables": outline.replicated}
+            output.show({**known, "replication": replication, "notes": [*outline.notes], "next": NEXT[phase]}, form)
         else:
             _say_next(job, phase)
 
@@ -150,17 +174,17 @@ def cutover(
 ) -> None:
     """Complete an import, once nothing writes to the source.
 
-    It waits for the last changes, copies what is not replicated, compares, and drops slot and publication.
+    It waits for the last changes, copies what is not replicated, compares, and ends the replication.
 
     \b
     Examples:
       borealis import cutover --from postgresql://postgres@old.example.com/shop --cluster shop
     """
     with _job(source, cluster, to, _connect("cutting over to", cluster, target)) as job:
-        notes = completion.cut_over(
-            job, verify=verify, ignore_sessions=ignore_sessions, seconds=timeout, accept_differences=accept_differences
+        options = CutoverOptions(
+            verify=verify, ignore_sessions=ignore_sessions, seconds=timeout, accept_differences=accept_differences
         )
-        for note in notes:
+        for note in job.cut_over(options):
             output.say(f"  {note}")
         _say_next(job, Phase.DONE)
 
@@ -174,7 +198,7 @@ def abort(
     to: ToOption = "",
     slot: Annotated[str, typer.Option(help="Clean only the source of this import, because the cluster is gone.")] = "",
 ) -> None:
-    """Abandon an import, and drop its slot and publication.
+    """Abandon an import; for PostgreSQL, drop its slot and publication.
 
     \b
     Examples:
@@ -182,11 +206,13 @@ def abort(
       borealis import abort --from postgresql://postgres@old.example.com/shop --slot borealis_import_1a2b3c4d
     """
     if slot:
-        imports.clean_source(_source(source), slot)
+        if not isinstance(origin := _source(source), Database):
+            raise CommandError("--slot is for PostgreSQL: an import leaves nothing on a source of MySQL")
+        clean_source(origin, slot)
     else:
         client = _connect("aborting the import into", cluster, target)
         with _job(source, cluster, to, client) as job:
-            steps.abort(job)
+            job.abort()
     output.say("the import is aborted, and the source is as it was; what was copied is incomplete, so delete it")
 
 
@@ -200,46 +226,59 @@ def _connect(doing: str, cluster: str, target: Target) -> ApiClient | None:
 
 
 @contextmanager
-def _job(source: str, cluster: str, to: str, client: ApiClient | None, *, aside: bool = False) -> Iterator[Import]:
+def _job(
+    source: str, cluster: str, to: str, client: ApiClient | None, *, aside: bool = False, inside: str = ""
+) -> Iterator[Importer]:
     """Yield the import that the options name, and show its progress."""
     with output.progress("connecting", aside=aside) as shown:
-        origin, parameters = _source(source), _parse(to, "--to", ENV_TO)
+        origin = _source(source)
+        _require_no_password(to, "--to", ENV_TO)
         if not client and not to:
             raise CommandError("name the target with --cluster or --to")
-        with imports.open_import(origin, parameters, client, cluster, shown) as job:
+        with imports.open_import(origin, to, client, cluster, shown, inside=inside) as job:
             try:
                 yield job
             except KeyboardInterrupt:
-                output.say("interrupted: run this again to go on. The source keeps log until a cut-over or an abort")
+                output.say(f"interrupted: run this again to go on. {job.when_interrupted}")
                 raise
 
 
-def _source(uri: str) -> Database:
-    if not uri:
-        raise CommandError("name the source with --from postgresql://USER@HOST/DATABASE")
-    return Database(label="source", parameters=_parse(uri, "--from", ENV_FROM))
+def _source(text: str) -> imports.Source:
+    if not text:
+        raise CommandError("name the source with --from postgresql://USER@HOST/DATABASE, mysql://..., or a dump file")
+    if os.path.isfile(text) or re.fullmatch(r"[^:=@]+\.(sql|gz)", text):
+        return DumpFile(path=Path(text))
+    if text.startswith("mariadb://"):
+        raise CommandError("begin --from with mysql://, also for MariaDB")
+    _require_no_password(text, "--from", ENV_FROM)
+    if is_mysql(text):
+        return MysqlServer(label="source", uri=parse_mysql_uri(text))
+    return Database(label="source", parameters=parse_uri(text, "--from"))
 
 
-def _parse(uri: str, option: str, variable: str) -> dict[str, str]:
-    parameters = parse_uri(uri, option)
-    if "password" in parameters and uri != os.environ.get(variable):
+def _require_no_password(uri: str, option: str, variable: str) -> None:
+    if is_mysql(uri):
+        has_one, other_place = bool(re.match(r"\w+://[^/:@]*:.*@", uri)), ENV_PASSWORD
+    else:
+        has_one, other_place = "password" in parse_uri(uri, option), "~/.pgpass"
+    if has_one and uri != os.environ.get(variable):
         raise CommandError(
             f"{option} has a password, which other users of this machine can see: put the URI into the variable "
-            f"{variable}, or the password into ~/.pgpass"
+            f"{variable}, or the password into {other_place}"
         )
-    return parameters
 
 
-def _say_plan(job: Import, plan: ImportPlan) -> None:
-    how = f"replicated tables: {len(plan.replicated)}" if plan.replicated else "the cut-over copies all rows"
-    database = job.target.parameters.get("dbname")
-    output.say(f"{plan.name}{f' into database {database}' if database else ''}; {how}")
-    for note in plan.notes:
+def _say_plan(outline: ImportOutline) -> None:
+    how = f"replicated tables: {outline.replicated}" if outline.replicated else "the cut-over copies all rows"
+    into = f" into database {', '.join(outline.databases)}" if outline.databases else ""
+    output.say(f"{outline.name}{into}{'' if outline.from_file else f'; {how}'}")
+    for note in outline.notes:
         output.say(f"  {note}")
 
 
-def _say_next(job: Import, phase: Phase) -> None:
-    if at := imports.read_milestone(job, phase):  # an earlier command may have ended the replication long ago
+def _say_next(job: Importer, phase: Phase) -> None:
+    # An earlier command may have ended the replication long ago
+    if (phase is Phase.REHEARSED or phase >= Phase.VERIFIED) and (at := job.read_time(phase)):
         done = f"the cut-over was at {at}: later writes to the source are not carried over"
         output.say(f"the cut-over was rehearsed at {at}" if phase is Phase.REHEARSED else done)
     output.say(NEXT[phase])

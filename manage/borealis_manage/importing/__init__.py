@@ -1,1 +1,1 @@
-"""Imports a database from another server."""
+"""Imports a database from another server. `importer` says what the command needs, and each engine has a package."""

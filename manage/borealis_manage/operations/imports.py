@@ -1,27 +1,37 @@
-"""An import into a DBCluster: the cluster's creation, the way to its writer, and the steps in their order."""
+"""An import into a DBCluster: the cluster's creation, the way to its writer, and the importer for the source."""
 
 import json
 import math
 import re
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
+from urllib.parse import unquote, urlsplit
 
+from borealis_engine.contract.engines import MYSQL, POSTGRESQL
 from borealis_engine.contract.extensions import ALLOWED, PRELOADED, SCHEMA
 
 from borealis_manage.errors import CommandError
-from borealis_manage.importing.postgres import cutover, progress, schema, steps, subscription, survey
-from borealis_manage.importing.postgres.job import Import, require_record
-from borealis_manage.importing.postgres.record import ImportPlan, Phase, read_time
-from borealis_manage.importing.postgres.servers import Database, ServerAway, column
+from borealis_manage.importing.importer import Importer, ServerAway
+from borealis_manage.importing.mysql import survey as mysql_survey
+from borealis_manage.importing.mysql.dump_file import DumpFile
+from borealis_manage.importing.mysql.importer import FileImporter, ServerImporter
+from borealis_manage.importing.mysql.job import MysqlJob
+from borealis_manage.importing.mysql.servers import MysqlServer
+from borealis_manage.importing.postgres import steps, survey
+from borealis_manage.importing.postgres.importer import PostgresImporter
+from borealis_manage.importing.postgres.job import Import
+from borealis_manage.importing.postgres.servers import Database, column, parse_uri
 from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.mysql_uri import MysqlUri, is_mysql, parse_mysql_uri
 from borealis_manage.operations import access, clusters, creation
 from borealis_manage.operations.waiting import POLL_S
 from borealis_manage.progress import Progress
 
+Source: TypeAlias = Database | MysqlServer | DumpFile
 DATABASE_NAME: Final = re.compile(r"(?!pg_|postgres$|template[01]$)[a-z_][a-z0-9_]*")  # as spec.databaseName
 OTHER_NAME: Final = "app"
 READY_S, SETTLE_S = 600.0, 15.0
@@ -30,16 +40,30 @@ GIB: Final = 1 << 30
 SMALLEST_GIB: Final = 10  # the default of spec.storage.size
 
 
-def ensure_cluster(client: ApiClient, name: str, source: Database, show: Progress, *, by_dump: bool) -> Object:
+def ensure_cluster(client: ApiClient, name: str, source: Source, show: Progress, *, by_dump: bool) -> Object:
     """Return the ready DBCluster. A missing one is created, unless the source cannot be imported."""
     if client.find(clusters.cluster_path(client.namespace, name)) is None:
-        spec = _plan_spec(source, by_dump=by_dump)
+        if isinstance(source, Database):
+            spec = _plan_postgres(source, by_dump=by_dump)
+        else:
+            spec = _plan_mysql(source, by_dump=by_dump)
         show(f"creating DBCluster {name}")
         creation.create_planned(client, creation.ClusterPlan(name=name, spec=spec))
     return creation.await_cluster(client, name, show, READY_S)
 
 
-def _plan_spec(source: Database, *, by_dump: bool) -> dict[str, Any]:
+def _plan_mysql(source: MysqlServer | DumpFile, *, by_dump: bool) -> dict[str, Any]:
+    if isinstance(source, DumpFile):
+        return {"engine": MYSQL.name, "storage": {"size": _choose_storage(source.estimate_size())}}
+    with source.session() as session:
+        databases = mysql_survey.choose_databases(session, source.database)
+        mysql_survey.check_source(session, databases, by_dump=by_dump)
+        size = mysql_survey.measure_size(session, databases)
+    named = {"databaseName": source.database} if DATABASE_NAME.fullmatch(source.database) else {}
+    return {"engine": MYSQL.name, "storage": {"size": _choose_storage(size)}, **named}
+
+
+def _plan_postgres(source: Database, *, by_dump: bool) -> dict[str, Any]:
     with source.session() as session:
         steps.check_source(session, by_dump=by_dump)
         name, (size,) = session.info.dbname, column(session, "select pg_database_size(current_database())")
@@ -60,76 +84,69 @@ def _choose_storage(size: int) -> str:
 
 @contextmanager
 def open_import(
-    source: Database, to: Mapping[str, str], client: ApiClient | None, cluster: str, show: Progress
-) -> Iterator[Import]:
-    """Yield the import into a DBCluster, whose parameters `to` may replace; without a client, into `to` alone."""
-    job = Import(source=source, target=Database(label="target", parameters=to), show=show)
-    if client is None:
-        yield job
+    source: Source, to: str, client: ApiClient | None, name: str, show: Progress, *, inside: str = ""
+) -> Iterator[Importer]:
+    """Yield the import into a DBCluster, of whose URI `to` may replace parts; without a client, into `to` alone."""
+    cluster = clusters.select_cluster(client, client.namespace, name) if client else None
+    engine = POSTGRESQL if isinstance(source, Database) else MYSQL
+    if cluster and (other := clusters.engine_of(cluster)) is not engine:
+        raise CommandError(f"{name} runs {other.title}, and --from is for {engine.title}: name another --cluster")
+    if isinstance(source, Database):
+        given, replaced = parse_uri(to, "--to"), parse_uri(inside, "--from-inside")
+        with _reach(client, cluster, direct="host" in given or "hostaddr" in given) as login:
+            job = Import(source=source, target=_complete_postgres(given, login), show=show)
+            if client and cluster:
+                _await_target(
+                    partial(_has_extensions, job.target, set() if "dbname" in given else _first_extensions(cluster))
+                )
+                job = replace(job, read_log=partial(_read_log, client, name))
+            yield PostgresImporter(job, replaced)
         return
-    with _reach_database(client, clusters.select_cluster(client, client.namespace, cluster), to) as target:
-        yield replace(job, target=target, read_log=partial(_read_log, client, cluster))
+    _check_mysql_options(source, to, inside)
+    with _reach(client, cluster, direct=bool(urlsplit(to).hostname)) as login:
+        target = MysqlServer(label="target", uri=_complete_mysql(to, login))
+        if login:
+            _await_target(partial(_answers, target))
+        if isinstance(source, DumpFile):
+            yield FileImporter(source, target, show)
+        else:
+            yield ServerImporter(MysqlJob(source=source, target=target, show=show))
 
 
-def await_rehearsal(job: Import, plan: ImportPlan) -> Phase:
-    """Wait for the rows, rehearse the cut-over, and return the phase that the import has reached."""
-    progress.follow_closely(job, plan)
-    phase = cutover.rehearse(job)
-    if plan.replicated:
-        progress.follow_closely(job, plan)  # the rehearsal has held the replication up
-    return phase
+def _reach(
+    client: ApiClient | None, cluster: Object | None, *, direct: bool
+) -> AbstractContextManager[access.Login | None]:
+    """Return the way to the master user's login. With `direct`, the user has an address, and needs no tunnel."""
+    if client is None or cluster is None:
+        return nullcontext()
+    return nullcontext(access.find_login(client, cluster, reader=False)) if direct else access.reach(client, cluster)
 
 
-def read_phase(job: Import) -> tuple[Phase, ImportPlan]:
-    """Return how far an import is, and its plan; CommandError if none has begun."""
-    with job.source.session() as old, job.target.session() as new:
-        return require_record(old, new)
+def _complete_postgres(to: Mapping[str, str], login: access.Login | None) -> Database:
+    if login is None:
+        return Database(label="target", parameters=to)
+    known = {"host": login.host, "port": str(login.port), "user": login.user, "password": login.password}
+    return Database(label="target", parameters={**known, "dbname": login.database, "sslmode": "require", **to})
 
 
-def check_replication(job: Import, phase: Phase, plan: ImportPlan) -> str:
-    """Return how far the replication is; empty if none runs in this phase. CommandError if it has stopped."""
-    if not (plan.replicated and Phase.STARTED <= phase < Phase.VERIFIED):
-        return ""
-    with job.source.session() as old, job.target.session() as new:
-        return progress.check(job, old, new, plan)
+def _check_mysql_options(source: MysqlServer | DumpFile, to: str, inside: str) -> None:
+    if inside:
+        raise CommandError("--from-inside is for PostgreSQL: a MySQL cluster never connects to the source")
+    if to and not is_mysql(to):
+        raise CommandError("--from is for MySQL, so --to must begin with mysql://")
+    if isinstance(source, MysqlServer) and unquote(urlsplit(to).path[1:]) not in ("", source.database):
+        raise CommandError("a database of MySQL keeps its name, which its views and routines use: name none in --to")
 
 
-def check_schema(job: Import, phase: Phase, plan: ImportPlan) -> None:
-    """Raise CommandError if an import is under way, and schema, rights or roles differ from the source's."""
-    if Phase.STARTED <= phase < Phase.VERIFIED:
-        with job.source.session() as old, job.target.session() as new:
-            schema.require_same(job, old, new, plan, complete=phase is Phase.COPIED)
-
-
-def read_milestone(job: Import, phase: Phase) -> str:
-    """Return when the cut-over was, or in phase REHEARSED its rehearsal; empty in other phases."""
-    if phase is not Phase.REHEARSED and phase < Phase.VERIFIED:
-        return ""
-    with job.target.session() as target:
-        return str(read_time(target, phase if phase is Phase.REHEARSED else Phase.COPIED))
-
-
-def clean_source(source: Database, slot: str) -> None:
-    """Drop slot and publication of an import whose target is gone."""
-    with source.session() as session:
-        known = subscription.find_imports(session)
-        if slot not in known:
-            raise CommandError(f"--slot names no import of this database; it has: {', '.join(known) or 'none'}")
-        subscription.unpublish(session, slot)
-
-
-@contextmanager
-def _reach_database(client: ApiClient, cluster: Object, to: Mapping[str, str]) -> Iterator[Database]:
-    """Yield the first database with the master user's credentials; `to` replaces any of these parameters."""
-    if "host" in to or "hostaddr" in to:
-        way: AbstractContextManager[access.Login] = nullcontext(access.find_login(client, cluster, reader=False))
-    else:
-        way = access.reach(client, cluster)
-    with way as login:
-        known = {"host": login.host, "port": str(login.port), "user": login.user, "password": login.password}
-        target = Database(label="target", parameters={**known, "dbname": login.database, "sslmode": "require", **to})
-        _await_extensions(target, set() if "dbname" in to else _first_extensions(cluster))
-        yield target
+def _complete_mysql(to: str, login: access.Login | None) -> MysqlUri:
+    if login is None:
+        return parse_mysql_uri(to)
+    given, known = urlsplit(to), urlsplit(login.uri)
+    (user, _, host), (known_user, _, known_host) = given.netloc.rpartition("@"), known.netloc.rpartition("@")
+    path = given.path if given.path.strip("/") else known.path
+    return parse_mysql_uri(
+        f"{MYSQL.scheme}://{user or known_user}@{host or known_host}{path}?{given.query or 'ssl-mode=REQUIRED'}"
+    )
 
 
 def _read_log(client: ApiClient, name: str) -> str:
@@ -151,13 +168,22 @@ def _first_extensions(cluster: Object) -> set[str]:
     return {each["name"] for each in cluster["spec"].get("extensions", ()) if "database" not in each}
 
 
-def _await_extensions(target: Database, wanted: set[str]) -> None:
+def _has_extensions(target: Database, wanted: set[str]) -> bool:
+    with target.session() as session:
+        return wanted <= survey.find_extensions(session).keys()
+
+
+def _answers(target: MysqlServer) -> bool:
+    with target.session():
+        return True
+
+
+def _await_target(is_settled: Callable[[], bool]) -> None:
     """Wait a little for endpoint and extensions, which follow condition Ready. ServerAway without a connection."""
     deadline = time.monotonic() + SETTLE_S
     while time.monotonic() < deadline:
-        with suppress(ServerAway), target.session() as session:
-            if wanted <= survey.find_extensions(session).keys():
+        with suppress(ServerAway):
+            if is_settled():
                 return
         time.sleep(POLL_S)
-    with target.session():
-        return
+    is_settled()

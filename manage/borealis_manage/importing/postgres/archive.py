@@ -15,8 +15,8 @@ from typing import IO, Final, TypeAlias
 from borealis_engine.contract.names import ENV_PG_BIN
 
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import SCHEMA
 from borealis_manage.importing.postgres.entries import ArchiveEntry, parse_entries
-from borealis_manage.importing.postgres.record import SCHEMA
 from borealis_manage.importing.postgres.servers import SETTINGS, Database, render
 from borealis_manage.programs import list_folders
 

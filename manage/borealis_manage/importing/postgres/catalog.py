@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
-from borealis_manage.importing.postgres.record import SCHEMA
+from borealis_manage.importing.importer import SCHEMA
 from borealis_manage.importing.postgres.servers import Session
 from borealis_manage.importing.postgres.survey import FUNCTIONS, RELATIONS
 

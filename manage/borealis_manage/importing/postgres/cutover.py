@@ -8,15 +8,23 @@ from contextlib import contextmanager
 from typing import Final
 
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import (
+    NOT_STARTED,
+    RESTART,
+    STOP_WRITES,
+    Phase,
+    ServerAway,
+    name_some,
+    require_no_writers,
+)
 from borealis_manage.importing.postgres import constraints, digests, roles, scaffold, schema, subscription, survey
 from borealis_manage.importing.postgres.archive import Archive, Part
 from borealis_manage.importing.postgres.entries import ArchiveEntry, Stage, split_constraints
-from borealis_manage.importing.postgres.job import RESTART, Import, exclusive, require_record
+from borealis_manage.importing.postgres.job import Import, exclusive, require_record
 from borealis_manage.importing.postgres.progress import catch_up
-from borealis_manage.importing.postgres.record import ImportPlan, Phase, forget_phase, render_phase
-from borealis_manage.importing.postgres.servers import ServerAway, Session, attempt, column
+from borealis_manage.importing.postgres.record import ImportPlan, forget_phase, render_phase
+from borealis_manage.importing.postgres.servers import Session, attempt, column
 
-STOP_WRITES: Final = "stop all that writes to the source, and run the cut-over again"
 CORRECT: Final = "Correct rows on the source, or give `borealis import` a --leave-out (docs/guides/import.md)"
 _UNANALYZED: Final = f"""
     select name from {survey.RELATIONS} where relkind in ('r', 'p', 'm') and pg_stat_get_autoanalyze_count(oid) = 0
@@ -79,11 +87,11 @@ def cut_over(
     with job.source.session() as source, exclusive(job) as target:
         phase, plan = require_record(source, target)
         if phase is Phase.SCHEMA:
-            raise CommandError("the import has not started yet: run `borealis import` again")
+            raise CommandError(NOT_STARTED)
 
         def require_quiet(*, complete: bool) -> None:
             if not ignore_sessions:
-                _require_no_writers(source)
+                require_no_writers(survey.find_writers(source))
             schema.require_same(job, source, target, plan, complete=complete, accepting=accept_differences)
 
         if phase < Phase.VERIFIED:
@@ -114,14 +122,6 @@ def _clean_up(job: Import, source: Session, target: Session, plan: ImportPlan) -
     notes += roles.find_changed_passwords(source, plan)
     target.execute(scaffold.render_removal(target, plan) + render_phase(Phase.DONE, plan))
     return notes
-
-
-def _require_no_writers(source: Session) -> None:
-    if writers := survey.find_writers(source):
-        raise CommandError(
-            f"the source has sessions that may write ({survey.name_some(writers)}): {STOP_WRITES}; "
-            "add --ignore-sessions if they only read"
-        )
 
 
 def _find_rest(source: Session, plan: ImportPlan) -> list[str]:
@@ -162,7 +162,7 @@ def _copy_rest(
         if verify:
             _require_replicated(job, source, target, plan)
             if changed := digests.find_differences(before, digests.digest_rest(source, rest)):
-                raise CommandError(f"the source still changes ({survey.name_some(changed)}): {STOP_WRITES}")
+                raise CommandError(f"the source still changes ({name_some(changed)}): {STOP_WRITES}")
         job.show("restoring them, with triggers, constraints and materialized views")
         parts = _arrange_rest(source, target, plan, archive, entries)
         try:
@@ -186,7 +186,7 @@ def _require_restored(source: Session, target: Session, rest: list[str]) -> None
         restored = digests.digest_rest(target, rest)
     if changed := digests.find_differences(restored, digests.digest_rest(source, rest)):
         raise CommandError(
-            f"changed since the cut-over copied them: {survey.name_some(changed)}. "
+            f"changed since the cut-over copied them: {name_some(changed)}. "
             f"Make them equal and run the cut-over again, or {RESTART}. --accept-differences gives the changes up"
         )
 

@@ -12,10 +12,10 @@ from typing import Final
 
 import psycopg
 
+from borealis_manage.importing.importer import name_some
 from borealis_manage.importing.postgres.job import Import
 from borealis_manage.importing.postgres.record import ImportPlan
 from borealis_manage.importing.postgres.servers import Session, column, explain
-from borealis_manage.importing.postgres.survey import name_some
 
 TRIAL_S: Final = 60.0  # limits the trial copy of all tables together
 RELEASE_S: Final = 10.0  # how long the worker may take to release its slot

@@ -3,17 +3,15 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Final
 
 import psycopg
 
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import BUSY, SCHEMA, Phase, require_same_source
 from borealis_manage.importing.postgres import survey
-from borealis_manage.importing.postgres.record import SCHEMA, ImportPlan, Phase, read_record
+from borealis_manage.importing.postgres.record import ImportPlan, read_record
 from borealis_manage.importing.postgres.servers import Database, Session
 from borealis_manage.progress import Progress
-
-RESTART: Final = "run `borealis import abort`, and import into a new cluster"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,8 +42,7 @@ def require_begun(target: Session) -> tuple[Phase, ImportPlan]:
 
 def require_source(source: Session, plan: ImportPlan) -> None:
     """Raise CommandError if the import began with another source."""
-    if (found := survey.identify(source)) != plan.source:
-        raise CommandError(f"the target imports {plan.source}, but --from leads to {found}: correct --from")
+    require_same_source(plan.source, survey.identify(source))
 
 
 @contextmanager
@@ -55,5 +52,5 @@ def exclusive(job: Import) -> Iterator[Session]:
         try:
             target.execute("select pg_advisory_lock(hashtext(%s))", (SCHEMA,))
         except psycopg.errors.LockNotAvailable:
-            raise CommandError("another `borealis import` is at work on the target: wait for it, or end it") from None
+            raise CommandError(BUSY) from None
         yield target

@@ -10,14 +10,13 @@ import time
 from typing import Final
 
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import AWAY_S, CLOSE_S, ServerAway
 from borealis_manage.importing.postgres import failures, subscription
 from borealis_manage.importing.postgres.job import Import
 from borealis_manage.importing.postgres.record import ImportPlan
-from borealis_manage.importing.postgres.servers import ServerAway, Session, render
+from borealis_manage.importing.postgres.servers import Session, render
 from borealis_manage.importing.postgres.subscription import POLL_S, ReplicationState
 
-AWAY_S: Final = 120.0  # how long a server may be away during a wait, as in a failover
-CLOSE_S: Final = 15.0
 SLOWEST_POLL_S: Final = 5.0
 PROBE_S: Final = 2.0  # after so long without a connection to the source, the writer is asked why
 STATUS_S: Final = 35.0  # how long `check` watches a subscription that has had errors

@@ -5,32 +5,19 @@ Invariant: a phase is written in the transaction that does its work. Its key kee
 
 import json
 from dataclasses import dataclass, field
-from enum import IntEnum
 from typing import Final
 
 from borealis_engine.contract.formats import Extensible, FormatTooNew, parse_value, render_value
 from psycopg import sql
 
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import SCHEMA, Phase
 from borealis_manage.importing.postgres.servers import Session, column
 
-SCHEMA: Final = "borealis_import"
 CREATE: Final = f"""
     create schema {SCHEMA};
     create table {SCHEMA}.phases (phase text primary key, reached timestamptz default now(), plan jsonb not null);
 """
-
-
-class Phase(IntEnum):
-    """How far an import is. The record has the names, and not the numbers."""
-
-    SCHEMA = 1  # the target has roles and schema
-    STARTED = 2  # the subscription runs, if there is one; its slot must never be made again
-    REHEARSED = 3  # the last rehearsal of the cut-over has succeeded
-    COPIED = 4  # the target also has all that is not replicated
-    VERIFIED = 5  # only the removal of the replication is left
-    DONE = 6
-    ABORTED = 7
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

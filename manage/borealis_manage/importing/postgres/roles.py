@@ -10,7 +10,8 @@ from typing import Final
 from borealis_engine.contract.names import REPLICATION, SUPERUSER
 from psycopg import sql
 
-from borealis_manage.importing.postgres.record import SCHEMA, ImportPlan
+from borealis_manage.importing.importer import SCHEMA
+from borealis_manage.importing.postgres.record import ImportPlan
 from borealis_manage.importing.postgres.servers import Session, attempt, column, render
 
 _CARRIED: Final = f"(select * from pg_roles where rolname !~ '^(pg_|{SCHEMA}_|{SUPERUSER}$|{REPLICATION}$)') carried"

@@ -13,7 +13,8 @@ from typing import Final
 
 from psycopg import sql
 
-from borealis_manage.importing.postgres.record import SCHEMA, ImportPlan
+from borealis_manage.importing.importer import SCHEMA
+from borealis_manage.importing.postgres.record import ImportPlan
 from borealis_manage.importing.postgres.roles import find_owners
 from borealis_manage.importing.postgres.servers import Session, column, major_of, render, render_block
 from borealis_manage.importing.postgres.survey import FUNCTIONS, HERE, RELATIONS

@@ -8,13 +8,13 @@ from typing import Final
 from psycopg import sql
 
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import RESTART, name_some
 from borealis_manage.importing.postgres import catalog, constraints, roles
 from borealis_manage.importing.postgres.archive import Archive, Part, dump, find_programs
 from borealis_manage.importing.postgres.entries import PG_CLASS, PG_CONSTRAINT, ArchiveEntry, Stage, plan_stages
-from borealis_manage.importing.postgres.job import RESTART, Import
+from borealis_manage.importing.postgres.job import Import
 from borealis_manage.importing.postgres.record import ImportPlan, update_plan
 from borealis_manage.importing.postgres.servers import Session, column, major_of, render_block
-from borealis_manage.importing.postgres.survey import name_some
 
 # All at once, and again after a deadlock with the subscription, which takes its locks in any order
 _LOCK: Final = """

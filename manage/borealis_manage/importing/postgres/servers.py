@@ -11,9 +11,9 @@ from psycopg import sql
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import APPLICATION, ServerAway
 
 Session: TypeAlias = psycopg.Connection[tuple[Any, ...]]
-APPLICATION: Final = "borealis import"
 _DEFAULTS: Final = {"application_name": APPLICATION, "connect_timeout": "10", "keepalives_idle": "20"}
 # These replace the settings of role and database. Both servers must also print equal values alike.
 SETTINGS: Final = """
@@ -24,10 +24,6 @@ SETTINGS: Final = """
     set idle_in_transaction_session_timeout = 0; set xmloption = content; set array_nulls = on;
     select set_config(name, '0', false) from pg_settings where name in ('idle_session_timeout', 'transaction_timeout');
 """
-
-
-class ServerAway(CommandError):
-    """A server accepts no connection, or has ended it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

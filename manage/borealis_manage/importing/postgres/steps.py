@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import RESTART, SCHEMA, Phase, require_abortable
 from borealis_manage.importing.postgres import constraints, roles, scaffold, schema, subscription, survey
 from borealis_manage.importing.postgres.archive import Archive, Part, dump, find_programs
 from borealis_manage.importing.postgres.entries import EXTENSION_COMMENT, ArchiveEntry, Stage
 from borealis_manage.importing.postgres.job import (
-    RESTART,
     Import,
     exclusive,
     require_begun,
@@ -23,9 +23,7 @@ from borealis_manage.importing.postgres.job import (
 )
 from borealis_manage.importing.postgres.record import (
     CREATE,
-    SCHEMA,
     ImportPlan,
-    Phase,
     read_record,
     render_phase,
     update_plan,
@@ -156,8 +154,7 @@ def abort(job: Import) -> None:
     """End the replication, even if the source is away, and then clean the source. The target keeps its rows."""
     with exclusive(job) as target:
         phase, plan = require_begun(target)
-        if phase in (Phase.VERIFIED, Phase.DONE):
-            raise CommandError("the target is complete, so nothing can be aborted: `borealis import cutover` cleans up")
+        require_abortable(phase)
         if phase is not Phase.ABORTED:
             target.execute(render_phase(Phase.ABORTED, plan))
         subscription.unsubscribe(target, plan.name)

@@ -15,10 +15,10 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from borealis_manage.errors import CommandError
-from borealis_manage.importing.postgres.job import RESTART
-from borealis_manage.importing.postgres.record import SCHEMA, ImportPlan
+from borealis_manage.importing.importer import RESTART, SCHEMA, name_some
+from borealis_manage.importing.postgres.record import ImportPlan
 from borealis_manage.importing.postgres.servers import Session, column, explain, major_of, render
-from borealis_manage.importing.postgres.survey import RELATIONS, name_some
+from borealis_manage.importing.postgres.survey import RELATIONS
 
 POLL_S: Final = 0.25
 RELEASE_S: Final = 75.0  # a source notices a lost subscriber after wal_sender_timeout, by default a minute

@@ -4,17 +4,16 @@ Invariant: no table counts as replicable whose publication would make PostgreSQL
 (CheckCmdReplicaIdentity, execReplication.c).
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final
 
 import psycopg
 
 from borealis_manage.errors import CommandError
-from borealis_manage.importing.postgres.record import SCHEMA
-from borealis_manage.importing.postgres.servers import APPLICATION, Session, column, major_of
+from borealis_manage.importing.importer import APPLICATION, SCHEMA, name_some
+from borealis_manage.importing.postgres.servers import Session, column, major_of
 
 OLDEST: Final = 13  # major version of a source
-NAMED: Final = 10  # items of a list that a message names
 RELATIONS: Final = f"""(
     select c.*, c.oid::regclass::text as name from pg_class c join pg_namespace n on n.oid = c.relnamespace
     where nspname !~ '^pg_' and nspname not in ('information_schema', '{SCHEMA}') and not exists (
@@ -76,11 +75,6 @@ _LOCALE: Final = f"""
     select coalesce(to_jsonb(d) ->> 'datlocale', to_jsonb(d) ->> 'daticulocale', datcollate::text)
     from pg_database d where oid = {HERE}
 """
-
-
-def name_some(items: Sequence[str]) -> str:
-    """Return the first items of a list for a message, and the number of the others."""
-    return ", ".join(items[:NAMED]) + (f" and {len(items) - NAMED} more" if len(items) > NAMED else "")
 
 
 def identify(source: Session) -> str:

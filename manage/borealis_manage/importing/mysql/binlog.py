@@ -1,0 +1,175 @@
+"""Reads the source's binlog as a replica does, and turns its events into changes of the replicated tables.
+
+Invariant: an event that may change one of these tables is never passed over. What cannot be decoded is an error.
+"""
+
+import struct
+import zlib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from pymysql.constants import COMMAND
+
+from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import RESTART
+from borealis_manage.importing.mysql import values
+from borealis_manage.importing.mysql.record import BinlogPosition
+from borealis_manage.importing.mysql.servers import ImportSession, decode, quote_name
+from borealis_manage.importing.mysql.tables import Row, TargetTable
+from borealis_manage.importing.mysql.values import EventReader
+
+QUERY, ROTATE, FORMAT, XID, LOAD_QUERY, TABLE_MAP, XA_PREPARE, PARTIAL_UPDATE, COMPRESSED = (
+    2,
+    4,
+    15,
+    16,
+    18,
+    19,
+    38,
+    39,
+    40,
+)
+WRITE, UPDATE, DELETE = 30, 31, 32
+_ROWS: Final = {WRITE: WRITE, UPDATE: UPDATE, DELETE: DELETE, 23: WRITE, 24: UPDATE, 25: DELETE, PARTIAL_UPDATE: UPDATE}
+_BETWEEN: Final = (3, 35)  # a stop and the previous GTIDs, which belong to no transaction
+# Values and files for a statement that follows, an ignorable event, heartbeats, the text of a statement, GTIDs,
+# and events of group replication
+_WITHOUT_CHANGES: Final = frozenset({5, 9, 11, 13, 14, 17, 27, 28, 29, 33, 34, 36, 37, 41, 42})
+_HEAD: Final = struct.Struct("<IBIIIH")  # time, type, server, length, end, flags
+_NON_BLOCKING, _NO_FOREIGN_KEY_CHECKS = 1, 2
+_LARGEST_START: Final = (
+    1 << 32
+)  # a file grows beyond that only by its last transactions, and the protocol cannot name it
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RowChanges:
+    """Rows that one statement has written, updated or deleted."""
+
+    table: TargetTable
+    kind: int
+    rows: list[Row]  # of an update: before and after, in turns
+    checks_keys: bool  # the binlog lacks what foreign keys change by cascade, so the target must repeat that
+    end: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LoggedStatement:
+    """A statement that the binlog has as text."""
+
+    database: str  # the session's default
+    text: str
+    end: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Boundary:
+    """The end of a transaction, or another place between transactions."""
+
+    position: BinlogPosition
+    committed: bool = True  # False after a rollback, or the first phase of an XA transaction
+
+
+class BinlogParser:
+    """Follows the events of one connection."""
+
+    def __init__(self, start: BinlogPosition, tables: Mapping[str, TargetTable]) -> None:
+        self._tables, self._file, self._end = tables, start.file, start.start
+        self._checksums, self._in_transaction = True, False
+        self._maps = dict[int, tuple[TargetTable, list[tuple[int, bytes]]]]()
+
+    def parse(self, event: bytes) -> Iterator[RowChanges | LoggedStatement | Boundary]:
+        """Yield what an event means."""
+        _, kind, _, _, end, _ = _HEAD.unpack_from(event)
+        if kind == FORMAT:
+            self._checksums = bool(event[-5])
+        elif self._checksums:
+            if zlib.crc32(event[:-4]) != int.from_bytes(event[-4:], "little"):
+                raise CommandError(f"the source's {self._file} is damaged after byte {self._end}: {RESTART}")
+            event = event[:-4]
+        if end:  # events that the source makes up for the connection have none
+            self._end += (end - self._end) % _LARGEST_START
+        reader = EventReader(event, _HEAD.size)
+        if kind == ROTATE:
+            self._end, self._file = reader.little(8), decode(event[reader.at :])
+        if kind in (ROTATE, FORMAT, XID, *_BETWEEN):
+            yield from self._close(committed=True)
+        elif kind == XA_PREPARE:
+            yield from self._close(committed=bool(reader.little(1)))  # in one phase
+        elif kind in (QUERY, LOAD_QUERY):
+            yield from self._parse_query(reader, kind)
+        elif kind == TABLE_MAP:
+            self._parse_map(reader)
+        elif kind in _ROWS:
+            yield from self._parse_rows(reader, kind)
+        elif kind not in _WITHOUT_CHANGES:
+            what = "a session with binlog_transaction_compression" if kind == COMPRESSED else f"an event of type {kind}"
+            raise CommandError(f"the import cannot follow {what}: {RESTART}")
+
+    def _close(self, *, committed: bool) -> Iterator[Boundary]:
+        self._in_transaction = False
+        self._maps.clear()
+        if self._end < _LARGEST_START:
+            yield Boundary(position=BinlogPosition.at(self._file, self._end), committed=committed)
+
+    def _parse_query(self, reader: EventReader, kind: int) -> Iterator[LoggedStatement | Boundary]:
+        name_size, status_size = struct.unpack("<8xB2xH", reader.take(13))
+        reader.take(status_size + (13 if kind == LOAD_QUERY else 0))
+        database, text = decode(reader.take(name_size + 1)[:-1]), decode(reader.data[reader.at :])
+        if text == "BEGIN" or text.startswith("XA START"):
+            self._in_transaction = True
+        elif text in ("COMMIT", "ROLLBACK"):
+            yield from self._close(committed=text == "COMMIT")
+        else:
+            yield LoggedStatement(database=database, text=text, end=self._end)
+            # CREATE TABLE ... SELECT is logged as a definition that ends with these words, and then rows
+            self._in_transaction |= text.endswith(" START TRANSACTION")
+            if not self._in_transaction:
+                yield from self._close(committed=True)
+
+    def _parse_map(self, reader: EventReader) -> None:
+        number, _ = reader.little(6), reader.take(2)
+        database, name = (decode(reader.take(reader.little(1) + 1)[:-1]) for _ in range(2))
+        if (table := self._tables.get(quote_name(database, name))) is None:
+            return
+        kinds, _ = reader.take(reader.packed()), reader.packed()
+        if len(kinds) != len(table.columns):
+            raise CommandError(f"{table.name} has {len(kinds)} columns in the binlog: give it the same in the cluster")
+        self._maps[number] = table, [(kind, reader.take(values.METADATA.get(kind, 0))) for kind in kinds]
+
+    def _parse_rows(self, reader: EventReader, kind: int) -> Iterator[RowChanges]:
+        number, flags = reader.little(6), reader.little(2)
+        if number not in self._maps:
+            return
+        table, types = self._maps[number]
+        if kind >= WRITE:
+            reader.take(reader.little(2) - 2)
+        every, size = (1 << reader.packed()) - 1, (len(types) + 7) // 8
+        present = [reader.little(size) & every for _ in range(2 if _ROWS[kind] == UPDATE else 1)]
+        if kind == PARTIAL_UPDATE or any(columns != every for columns in present):
+            raise CommandError(
+                f"a session has logged only parts of rows of {table.name}. Set binlog_row_image to 'FULL' and "
+                f"binlog_row_value_options to '' for all sessions; then {RESTART}"
+            )
+        rows = list[Row]()
+        while reader.at < len(reader.data):
+            nulls = reader.little(size)
+            rows.append([
+                None if nulls >> place & 1
+                else values.read_value(reader, *types[place], unsigned=each.unsigned, binary=each.kind == "binary")
+                for place, each in enumerate(table.columns)
+            ])  # fmt: skip
+        checks = not flags & _NO_FOREIGN_KEY_CHECKS
+        yield RowChanges(table=table, kind=_ROWS[kind], rows=rows, checks_keys=checks, end=self._end)
+
+
+def read_changes(
+    source: ImportSession, start: BinlogPosition, tables: Mapping[str, TargetTable]
+) -> Iterator[RowChanges | LoggedStatement | Boundary]:
+    """Yield what the binlog has from a position to its end. The session is of no other use afterwards."""
+    source.run("set @master_binlog_checksum = 'CRC32', @source_binlog_checksum = 'CRC32'")
+    parser = BinlogParser(start, tables)
+    request = struct.pack("<IHI", start.start, _NON_BLOCKING, 0) + start.file.encode()  # server id 0 ends no replica
+    for packet in source.stream_packets(COMMAND.COM_BINLOG_DUMP, request):
+        yield from parser.parse(packet[1:])

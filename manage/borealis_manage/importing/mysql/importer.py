@@ -1,0 +1,175 @@
+"""The steps that the command calls, for a running server and for a dump file."""
+
+import math
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final, TypeVar
+
+from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import (
+    CLOSE_S,
+    BeginOptions,
+    CutoverOptions,
+    ImportOutline,
+    Phase,
+    require_abortable,
+)
+from borealis_manage.importing.mysql import cutover, dump_file, replay, rows, steps, survey
+from borealis_manage.importing.mysql.dump_file import DumpFile
+from borealis_manage.importing.mysql.job import (
+    MysqlJob,
+    Sitting,
+    exclusive,
+    patiently,
+    require_begun,
+    require_resumable,
+    sit,
+)
+from borealis_manage.importing.mysql.record import ImportRecord
+from borealis_manage.importing.mysql.servers import MysqlServer
+from borealis_manage.progress import Progress
+
+T = TypeVar("T")
+FOLLOW_S: Final = 2.0  # between two rounds of --follow; a cut-over takes the lock meanwhile
+
+
+class RecordedImporter:
+    """The steps that need only the target's record."""
+
+    when_interrupted = "Nothing is imported meanwhile"
+    when_caught_up = "the cluster has caught up; it gets later changes only while a command runs: see --follow"
+
+    def __init__(self, target: MysqlServer, scope: str) -> None:
+        self._target, self._scope = target, scope
+
+    def read_outline(self) -> ImportOutline:
+        with self._target.session() as target:
+            phase, plan = require_begun(ImportRecord(target, self._scope))
+        require_resumable(phase, plan, plan.source)
+        return ImportOutline(
+            name=plan.name, phase=phase, databases=plan.databases, replicated=len(plan.replicated), notes=plan.notes
+        )
+
+    def abort(self) -> None:
+        with exclusive(self._target, self._scope) as target:
+            record = ImportRecord(target, self._scope)
+            phase, plan = require_begun(record)
+            require_abortable(phase)
+            record.write(Phase.ABORTED, plan)
+
+
+class ServerImporter(RecordedImporter):
+    """The import from a running MySQL or MariaDB."""
+
+    def __init__(self, job: MysqlJob) -> None:
+        super().__init__(job.target, job.scope)
+        self._job = job
+
+    def begin(self, options: BeginOptions) -> ImportOutline:
+        steps.begin(self._job, options)
+        return self.read_outline()
+
+    def await_rehearsal(self) -> Phase:
+        rows.copy_replicated(self._job)
+        self._follow_closely()
+        phase = self._persist(cutover.rehearse)
+        self._follow_closely()
+        return phase
+
+    def keep_following(self) -> Phase:
+        while self._follow_closely():
+            self._job.show("following the source, until the cut-over or Ctrl-C")
+            time.sleep(FOLLOW_S)
+        return self.read_outline().phase
+
+    def _follow_closely(self) -> bool:
+        """Catch up until that takes at most CLOSE_S. Return whether there is a replication."""
+
+        def follow(sitting: Sitting) -> bool:
+            began, runs = -math.inf, _is_replicating(sitting)
+            while runs and time.monotonic() - began > CLOSE_S:
+                began = time.monotonic()
+                replay.catch_up(sitting)
+            return runs
+
+        return self._persist(follow, wait=True)
+
+    def _persist(self, step: Callable[[Sitting], T], *, wait: bool = False) -> T:
+        def attempt() -> T:
+            with sit(self._job, wait=wait) as sitting:
+                return step(sitting)
+
+        return patiently(attempt, self._job.show)
+
+    def check_replication(self) -> str:
+        with sit(self._job, locked=False) as sitting:
+            if not _is_replicating(sitting):
+                return ""
+            if (bookmark := sitting.record.read_bookmark()) is None or bookmark.copier:
+                return "the first copy of the rows is not complete"
+            if bookmark.stopped:
+                raise CommandError(replay.explain_stop(bookmark.stopped))
+            backlog = survey.measure_backlog(sitting.source, bookmark.position)
+            return f"all tables are copied; {replay.describe_backlog(backlog)}"
+
+    def read_time(self, phase: Phase) -> str:
+        with self._target.session() as target:
+            return ImportRecord(target, self._scope).read_time()
+
+    def check_schema(self) -> None:
+        with sit(self._job, locked=False) as sitting:
+            if Phase.STARTED <= sitting.phase < Phase.VERIFIED:
+                steps.require_same_schema(sitting)
+
+    def cut_over(self, options: CutoverOptions) -> list[str]:
+        with sit(self._job, locked=False):  # a wrong address or password fails at once
+            return self._persist(lambda sitting: cutover.cut_over(sitting, options))
+
+
+def _is_replicating(sitting: Sitting) -> bool:
+    return bool(sitting.plan.replicated) and Phase.STARTED <= sitting.phase < Phase.VERIFIED
+
+
+class FileImporter(RecordedImporter):
+    """The import from a dump file, which `begin` completes."""
+
+    def __init__(self, file: DumpFile, target: MysqlServer, show: Progress) -> None:
+        super().__init__(target, file.scope)
+        self._file, self._show = file, show
+
+    def read_outline(self) -> ImportOutline:
+        return replace(super().read_outline(), from_file=True)
+
+    def read_time(self, phase: Phase) -> str:
+        return ""
+
+    def begin(self, options: BeginOptions) -> ImportOutline:
+        def load() -> None:
+            with exclusive(self._target, self._scope) as target:
+                found = ImportRecord(target, self._scope).read()
+                if found and found[0] is not Phase.SCHEMA:  # until then, a corrected file may take its place
+                    require_resumable(*found, self._file.identify())
+                else:
+                    dump_file.load(self._file, target, self._target.database, options.leave_out, self._show)
+
+        with self._target.session():  # a wrong address or password fails at once
+            patiently(load, self._show)
+        return self.read_outline()
+
+    def await_rehearsal(self) -> Phase:
+        return self.read_outline().phase
+
+    def keep_following(self) -> Phase:
+        return self.read_outline().phase
+
+    def check_replication(self) -> str:
+        return ""
+
+    def check_schema(self) -> None:
+        """Do nothing: a file does not change."""
+
+    def cut_over(self, options: CutoverOptions) -> list[str]:
+        if self.read_outline().phase is not Phase.DONE:
+            raise CommandError("a file needs no cut-over, and this one is not loaded: run `borealis import` again")
+        return []

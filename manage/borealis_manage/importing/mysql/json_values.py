@@ -1,0 +1,49 @@
+"""Turns the text of a JSON value into an expression that gives the same value.
+
+MySQL's parser of JSON rounds long numbers wrongly in the last digit, and makes doubles of decimals. Its parser of SQL
+does neither. So a value with such a number is built by functions.
+"""
+
+import json
+import re
+from decimal import Decimal
+from typing import Final
+
+from borealis_manage.importing.mysql.servers import decode, encode, quote_text
+
+PLAIN_DOUBLES: Final = (1e-15, 1e15)  # MySQL prints the doubles between these without an exponent
+# An exponent, more than 15 digits, or a zero that only a decimal keeps
+_INEXACT: Final = re.compile(rb"(?:^|[\s:,\[])-?(?:[\d.]+e|[\d.]{17}|\d+\.\d+0\b)")
+
+
+class NumberLiteral(str):
+    """A number as SQL writes it."""
+
+
+def build_json(text: bytes) -> bytes | None:
+    """Return the expression for a value; None if MySQL parses its text exactly."""
+    if not _INEXACT.search(text):
+        return None
+    value = json.loads(decode(text), parse_int=NumberLiteral, parse_float=_choose_type)
+    return encode(f"cast({_build(value)} as json)") if type(value) is not str else None
+
+
+def _choose_type(text: str) -> NumberLiteral:
+    """Return a double if that is printed like the text, and else a decimal."""
+    number = float(text)
+    shortest = Decimal(text) == Decimal(repr(number)) and (text.endswith(".0") or not text.endswith("0"))
+    plain = not number or PLAIN_DOUBLES[0] <= abs(number) < PLAIN_DOUBLES[1]
+    return NumberLiteral(f"{text}e0" if "e" not in text and shortest and plain else text)
+
+
+def _build(value: object) -> str:
+    match value:
+        case NumberLiteral():
+            return value
+        case str():
+            return f"_utf8mb4{quote_text(value)}"
+        case list():
+            return f"json_array({','.join(map(_build, value))})"
+        case dict():
+            return f"json_object({','.join(f'{_build(key)},{_build(each)}' for key, each in value.items())})"
+    return json.dumps(value)

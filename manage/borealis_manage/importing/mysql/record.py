@@ -1,0 +1,112 @@
+"""What the target remembers of an import, so that any machine can continue it.
+
+Invariant: the position in the source's binlog is written in the transaction that applies the changes before it. Every
+other step can be done twice, and is recorded after it is complete.
+"""
+
+import json
+from dataclasses import dataclass, field
+from typing import Final
+
+from borealis_engine.contract.formats import Extensible, FormatTooNew, parse_value, render_value
+
+from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import SCHEMA, Phase
+from borealis_manage.importing.mysql.servers import ImportSession, quote_text
+
+TABLE: Final = f"{SCHEMA}.imports"
+_CREATE: Final = f"""
+    create database if not exists {SCHEMA};
+    create table if not exists {TABLE} (
+        scope varbinary(300) primary key, phase varchar(20) not null, reached timestamp not null, plan longblob not null
+    );
+    create table if not exists {SCHEMA}.positions (
+        scope varbinary(300) primary key, file varbinary(512) not null, start bigint not null, applied bigint not null,
+        copier varchar(20) not null default '', stopped blob
+    )
+"""
+
+
+@dataclass(frozen=True, slots=True, order=True, kw_only=True)
+class BinlogPosition:
+    """The beginning of a transaction in the source's binlog, and how much of that transaction is applied."""
+
+    number: int  # of the file; its name does not sort beyond 999999
+    start: int
+    file: str = field(compare=False)
+    applied: int = field(default=0, compare=False)  # the end of the last applied event, if it is inside the transaction
+
+    @classmethod
+    def at(cls, file: str, start: int, applied: int = 0) -> "BinlogPosition":
+        """Return a position in the file of that name."""
+        return cls(number=int(file.rpartition(".")[2]), start=start, file=file, applied=applied)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MysqlPlan(Extensible):
+    """What was decided when the import began."""
+
+    name: str
+    source: str  # the identity of the server or the file
+    databases: list[str]  # the import has found them empty, and may empty them again
+    replicated: list[str] = field(default_factory=list)  # quoted names of tables; the cut-over copies the others
+    leave_out: list[str] = field(default_factory=list)
+    digests: dict[str, str] = field(default_factory=dict)  # of the source's tables, views and routines, by title
+    notes: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Bookmark:
+    """How far the replicated tables are."""
+
+    position: BinlogPosition
+    copier: str  # names the command that copies the snapshot at `position`; empty once that is complete
+    stopped: str  # why the replay has ended here, if it has failed
+
+
+class ImportRecord:
+    """The record of one import. A cluster may have several, one for each `scope`: a database, a server or a file."""
+
+    def __init__(self, target: ImportSession, scope: str) -> None:
+        self._target, self._scope = target, quote_text(scope)
+        self._own = f"where scope = {self._scope}"
+
+    def read(self) -> tuple[Phase, MysqlPlan] | None:
+        """Return the phase and the plan, or None if no import has begun."""
+        made = f"select 1 from information_schema.tables where table_schema = '{SCHEMA}' and table_name = 'imports'"
+        if not self._target.ask(made) or not (rows := self._target.ask(f"select phase, plan from {TABLE} {self._own}")):
+            return None
+        try:
+            return Phase[rows[0][0]], parse_value(MysqlPlan, json.loads(rows[0][1]))
+        except (FormatTooNew, KeyError) as error:
+            raise CommandError(f"cannot read the record of the import, as of a later release: {error}") from error
+
+    def create(self, plan: MysqlPlan) -> None:
+        """Make the tables of the record, and record phase SCHEMA."""
+        self._target.run(_CREATE)
+        self.write(Phase.SCHEMA, plan)
+
+    def write(self, phase: Phase, plan: MysqlPlan) -> None:
+        """Record a phase and the plan."""
+        text = quote_text(json.dumps(render_value(plan)))
+        self._target.run(f"replace into {TABLE} values ({self._scope}, '{phase.name}', now(), {text})")
+
+    def read_time(self) -> str:
+        """Return when the import reached its phase, for a message."""
+        return f"{self._target.column(f'select reached from {TABLE} {self._own}')[0]} UTC"
+
+    def read_bookmark(self) -> Bookmark | None:
+        """Return how far the replicated tables are; None before their copy begins."""
+        rows = self._target.ask(f"select file, start, applied, copier, stopped from {SCHEMA}.positions {self._own}")
+        for file, start, applied, copier, stopped in rows:
+            return Bookmark(position=BinlogPosition.at(file, int(start), int(applied)), copier=copier, stopped=stopped)
+        return None
+
+    def write_position(self, position: BinlogPosition, *, copier: str = "") -> None:
+        """Record a position in the open transaction, if there is one."""
+        values = f"{self._scope}, {quote_text(position.file)}, {position.start}, {position.applied}, '{copier}', null"
+        self._target.run(f"replace into {SCHEMA}.positions values ({values})")
+
+    def write_stop(self, reason: str) -> None:
+        """Record why the replay cannot pass the recorded position."""
+        self._target.run(f"update {SCHEMA}.positions set stopped = {quote_text(reason)} {self._own}")

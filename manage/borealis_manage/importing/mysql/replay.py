@@ -1,0 +1,211 @@
+"""Applies the changes in the source's binlog to the target, as statements of the master user.
+
+Invariant: each transaction of the target records the position that it reaches. So no end of the command or of a server
+loses a change or applies one twice. A change that finds no row, or a statement on a replicated table, stops the replay.
+"""
+
+import math
+import re
+import time
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Final
+
+from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import RESTART, ServerAway
+from borealis_manage.importing.mysql import binlog, definitions, survey
+from borealis_manage.importing.mysql.binlog import Boundary, LoggedStatement, RowChanges
+from borealis_manage.importing.mysql.dialect import NAME
+from borealis_manage.importing.mysql.job import Sitting
+from borealis_manage.importing.mysql.record import BinlogPosition
+from borealis_manage.importing.mysql.servers import StatementRefused, encode, quote_name, unquote_name
+from borealis_manage.importing.mysql.tables import read_tables
+
+SEND_BYTES: Final = 256 << 10  # of statements in one round trip
+COMMIT_BYTES: Final = 4 << 20  # small transactions of the source share one of the target
+SPLIT_BYTES: Final = 64 << 20  # a larger one is applied in parts, because a cluster limits the size of a transaction
+SHOW_S: Final = 2.0
+MIB: Final = 1 << 20
+PURGED: Final = f"the source no longer has the binlog that the import needs: keep it longer there; then {RESTART}"
+_COMMENTS: Final = re.compile(r"/\*!\d*|/\*.*?\*/|\*/|^\s*(?:-- |#)[^\n]*", re.DOTALL | re.MULTILINE)
+# These change no row and no definition of a replicated table
+_HARMLESS: Final = re.compile(
+    r"(ANALYZE|OPTIMIZE|REPAIR|FLUSH|GRANT|REVOKE|SET|XA)\b|(CREATE|DROP)\s+TEMPORARY\b|CREATE\s+TABLE\b"
+    r"|(CREATE|ALTER|DROP|RENAME)\s+(OR\s+REPLACE\s+|ALGORITHM\s*=\s*\w+\s+|DEFINER\s*=\s*\S+\s+|SQL\s+SECURITY\s+\w+\s+)*"
+    r"(USER|ROLE|VIEW|TRIGGER|EVENT|FUNCTION|PROCEDURE)\b",
+    re.IGNORECASE,
+)
+_TRUNCATE: Final = re.compile(rf"TRUNCATE\s+(?:TABLE\s+)?(?:({NAME})\s*\.\s*)?({NAME})", re.IGNORECASE)
+
+
+def catch_up(sitting: Sitting, seconds: float = math.inf, *, skip_statement: bool = False) -> int:
+    """Apply all that the source has committed by now, and return the number of changes.
+
+    With `skip_statement`, the statement at which the last replay has stopped is passed over.
+    """
+    if not sitting.plan.replicated:
+        return 0
+    if (bookmark := sitting.record.read_bookmark()) is None or bookmark.copier:
+        raise CommandError("the rows are not copied yet: run `borealis import` again")
+    goal = survey.read_end(sitting.source)
+    if (backlog := survey.measure_backlog(sitting.source, bookmark.position)) is None:
+        raise CommandError(PURGED)
+    if not backlog:
+        return 0
+    # An interrupted rehearsal or cut-over leaves triggers, and the binlog already has the rows that they would write
+    definitions.drop_all(sitting.target, sitting.plan.databases, definitions.ACTIVE)
+    replay = Replay(sitting, bookmark.position, skip_statement=skip_statement and bool(bookmark.stopped))
+    deadline = time.monotonic() + seconds
+    try:
+        while replay.position < goal and time.monotonic() < deadline:
+            replay.run_until(goal, deadline)
+    except ServerAway:
+        raise
+    except CommandError as error:
+        sitting.target.run("rollback")
+        sitting.record.write_stop(str(error))
+        raise CommandError(explain_stop(str(error))) from error
+    if replay.position < goal:
+        raise CommandError("the target has not caught up: run `borealis import` first, or raise --timeout")
+    return replay.changes
+
+
+def explain_stop(reason: str) -> str:
+    """Return the message for a replay that has failed."""
+    return f"the replication has stopped: {reason}"
+
+
+def concerns(statement: LoggedStatement, tables: Collection[str]) -> bool:
+    """Return whether a statement may change one of some tables, judged by the names in it."""
+    text = _COMMENTS.sub(" ", statement.text).strip()
+    if _HARMLESS.match(text):
+        return False
+    names = {unquote_name(word).lower() for word in re.findall(NAME, text, re.DOTALL) if word[0] != "'"}
+    drops_database = re.match(r"DROP\s+(DATABASE|SCHEMA)\b", text, re.IGNORECASE)
+    for table in tables:
+        database, name = (unquote_name(part).lower() for part in re.findall(NAME, table))
+        if database in names and drops_database:
+            return True
+        if name in names and (database in names or database == statement.database.lower()):
+            return True
+    return False
+
+
+class Replay:
+    """One pass over the binlog. After an error it is of no further use."""
+
+    def __init__(self, sitting: Sitting, position: BinlogPosition, *, skip_statement: bool) -> None:
+        self._sitting, self._skip_at = sitting, position if skip_statement else None
+        found = read_tables(sitting.target, sitting.plan.databases)
+        self._tables = {name: found[name] for name in sitting.plan.replicated if name in found}
+        self.position, self.changes = position, 0
+        self._unsent = list[tuple[bytes, str]]()  # each with the table of which it must find a row, if it must
+        self._unsent_bytes = self._open_bytes = 0  # the latter are not committed
+        self._checks_keys: bool | None = None  # as the session has it
+        self._changed = False  # the source's current transaction has changed a replicated table
+
+    def run_until(self, goal: BinlogPosition, deadline: float) -> None:
+        """Apply and commit whole transactions up to the goal, the deadline, or the end of what the source sends."""
+        shown = time.monotonic()
+        with self._sitting.job.source.session() as feed:
+            for event in binlog.read_changes(feed, self.position, self._tables):
+                if isinstance(event, Boundary):
+                    self._pass(event)
+                    if self.position >= goal or time.monotonic() > deadline:
+                        break
+                    if time.monotonic() - shown > SHOW_S:
+                        self._commit()
+                        self._show_backlog()
+                        shown = time.monotonic()
+                elif event.end <= self.position.applied:
+                    self._changed = True
+                elif isinstance(event, RowChanges):
+                    self._apply_rows(event)
+                else:
+                    self._apply_statement(event)
+            else:
+                if self._changed:
+                    raise ServerAway("the source has ended its binlog inside a transaction: run the command again")
+        self._commit()
+
+    def _pass(self, boundary: Boundary) -> None:
+        if self._changed and not boundary.committed:
+            raise CommandError(f"an XA transaction has changed a replicated table: {RESTART}, with --dump")
+        if boundary.position > self.position:
+            self.position, self._changed = boundary.position, False
+            if self._open_bytes > COMMIT_BYTES:
+                self._commit()
+
+    def _apply_rows(self, event: RowChanges) -> None:
+        table, rows = event.table, event.rows
+        if event.checks_keys != self._checks_keys:
+            self._queue(b"set foreign_key_checks = %d" % event.checks_keys)
+            self._checks_keys = event.checks_keys
+        if event.kind == binlog.WRITE:
+            self._queue(table.render_insert([table.render_row(table.keep_stored(row)) for row in rows]))
+        elif event.kind == binlog.DELETE:
+            for row in rows:
+                self._queue(table.render_change(row, None), table.name)
+        else:
+            for before, after in zip(rows[::2], rows[1::2], strict=True):
+                self._queue(table.render_change(before, after), table.name)
+        self.changes, self._changed = self.changes + 1, True
+        if self._open_bytes > SPLIT_BYTES:
+            self.position = replace(self.position, applied=event.end)
+            self._commit()
+
+    def _apply_statement(self, statement: LoggedStatement) -> None:
+        if statement.text.startswith(("SAVEPOINT ", "ROLLBACK TO ")):
+            self._queue(encode(statement.text))
+        elif truncated := _TRUNCATE.match(_COMMENTS.sub(" ", statement.text).strip()):
+            name = quote_name(unquote_name(truncated[1] or "") or statement.database, unquote_name(truncated[2]))
+            if name in self._tables:
+                self._commit()  # TRUNCATE commits by itself, and does no harm if it is repeated from here
+                self._sitting.target.run(f"set foreign_key_checks = 0; truncate table {name}")
+                self.changes, self._checks_keys = self.changes + 1, None
+        elif concerns(statement, self._tables) and self.position != self._skip_at:
+            if not self._changed:
+                self._commit()
+            raise CommandError(
+                f"the source has run this in database '{statement.database}': {statement.text[:2000]}\nRun it in the "
+                f"cluster too, and then `borealis import --accept-differences`, which passes over it. Or {RESTART}"
+            )
+
+    def _queue(self, statement: bytes, table: str = "") -> None:
+        if self._unsent_bytes + len(statement) > SEND_BYTES:
+            self._send()
+        if not self._open_bytes:
+            self._unsent.append((b"begin", ""))
+        self._unsent.append((statement, table))
+        self._unsent_bytes += len(statement)
+        self._open_bytes += len(statement)
+
+    def _send(self) -> None:
+        unsent, self._unsent, self._unsent_bytes = self._unsent, [], 0
+        if not unsent:
+            return
+        remedy = f"Undo what was written to the cluster, and run `borealis import` again; or {RESTART}"
+        try:
+            counts = self._sitting.target.run(b";".join(statement for statement, _ in unsent))
+        except StatementRefused as error:
+            raise CommandError(f"{error}. {remedy}") from error
+        for (_, table), count in zip(unsent, counts, strict=True):
+            if table and not count:
+                raise CommandError(f"the cluster lacks a row of {table} that the source has changed. {remedy}")
+
+    def _commit(self) -> None:
+        self._send()
+        self._sitting.record.write_position(self.position)
+        self._sitting.target.run("commit")
+        self._open_bytes = 0
+
+    def _show_backlog(self) -> None:
+        backlog = survey.measure_backlog(self._sitting.source, self.position)
+        self._sitting.job.show(f"applying the source's changes: {describe_backlog(backlog)}")
+
+
+def describe_backlog(backlog: int | None) -> str:
+    """Return the result of `survey.measure_backlog` in words; CommandError if the binlog is gone."""
+    if backlog is None:
+        raise CommandError(PURGED)
+    return f"{backlog / MIB:,.1f} MiB of binlog behind"

@@ -1,0 +1,159 @@
+"""Copies the rows of tables from one snapshot of the source, and compares tables.
+
+Invariant: the snapshot of the replicated tables has exactly the transactions before its position in the binlog.
+"""
+
+import secrets
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from functools import partial
+from typing import Final
+
+from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import BUSY, RESTART, STOP_WRITES, ServerAway, name_some
+from borealis_manage.importing.mysql import steps, survey
+from borealis_manage.importing.mysql.job import MysqlJob, Sitting, patiently, sit
+from borealis_manage.importing.mysql.record import BinlogPosition
+from borealis_manage.importing.mysql.servers import ImportSession, StatementRefused
+from borealis_manage.importing.mysql.tables import TargetTable, read_tables
+
+STATEMENT_BYTES: Final = 1 << 20  # each statement is a transaction
+LOCK_TRIES, LOCK_WAIT_S, LOCK_PAUSE_S = 20, 1, 2.0  # writers of the source wait while the lock is asked for
+SHOW_S: Final = 5.0
+_LOCK_ERRORS: Final = (1205, 1213)  # a timeout, a deadlock
+_DENIED: Final = (1044, 1045, 1227)
+_LONG_STATEMENTS: Final = """
+    select 1 from information_schema.processlist
+    where command in ('Query', 'Execute') and time > 1 and info is not null and state <> 'User lock'
+"""
+_SNAPSHOT: Final = """
+    set character_set_results = binary; set session transaction isolation level repeatable read;
+    start transaction with consistent snapshot, read only
+"""
+
+
+def copy_replicated(job: MysqlJob) -> None:
+    """Copy the replicated tables, unless that is done. After a failover of the target it repeats only one table."""
+    with ExitStack() as stack:
+        with sit(job) as sitting:
+            bookmark = sitting.record.read_bookmark()
+            if not sitting.plan.replicated or (bookmark and not bookmark.copier):
+                return
+            snapshot, copier = stack.enter_context(job.source.session()), secrets.token_hex(8)
+            position = _pin_snapshot(sitting, snapshot)
+            steps.require_same_schema(sitting)
+            sitting.record.write_position(position, copier=copier)
+        patiently(partial(_copy_remaining, job, snapshot, copier, set()), job.show)
+
+
+def _pin_snapshot(sitting: Sitting, snapshot: ImportSession) -> BinlogPosition:
+    """Begin a snapshot while the source commits nothing to the tables, and return its position."""
+    source = sitting.source
+    source.run(f"set lock_wait_timeout = {LOCK_WAIT_S}")
+    for _ in range(LOCK_TRIES):
+        if _lock(source, sitting.plan.replicated):
+            snapshot.run(_SNAPSHOT)
+            position = survey.read_end(source)
+            source.run("unlock tables")
+            return position
+        sitting.job.show("waiting for a moment in which the source's tables can be locked")
+        time.sleep(LOCK_PAUSE_S)
+    raise CommandError(
+        "long statements or transactions keep the source's tables from being locked for a moment: run this again at "
+        "a quieter time. If the user in --from has RELOAD, open transactions do not matter"
+    )
+
+
+def _lock(source: ImportSession, tables: Sequence[str]) -> bool:
+    """Try the global read lock, and return whether writes are stopped. Some providers allow only locks of tables."""
+    if source.ask(_LONG_STATEMENTS):  # the flush would hold up their tables until they end, also after its timeout
+        return False
+    for statement in ("flush tables with read lock", f"lock tables {', '.join(f'{name} read' for name in tables)}"):
+        try:
+            source.run(statement)
+        except StatementRefused as error:
+            if error.code in _LOCK_ERRORS:
+                return False
+            if error.code not in _DENIED:
+                raise
+        else:
+            return True
+    raise CommandError("the user in --from may not lock the source's tables: grant it RELOAD, or LOCK TABLES")
+
+
+def _copy_remaining(job: MysqlJob, snapshot: ImportSession, copier: str, done: set[str]) -> None:
+    with sit(job) as sitting:
+        if (bookmark := sitting.record.read_bookmark()) is None or bookmark.copier != copier:
+            raise CommandError(BUSY)
+        if snapshot.is_lost():
+            raise CommandError("the source has ended the session of the copy: run this again, which copies anew")
+        tables, names = read_tables(sitting.target, sitting.plan.databases), sitting.plan.replicated
+        for number, name in enumerate(names, 1):
+            if name not in done:
+                _copy_table(sitting, snapshot, tables[name], f"{number}/{len(names)}")
+                done.add(name)
+        sitting.record.write_position(bookmark.position)
+
+
+def copy_now(sitting: Sitting, tables: Sequence[TargetTable]) -> None:
+    """Replace the rows of some tables by those that the source has now."""
+    with sitting.job.source.session() as snapshot:
+        snapshot.run(_SNAPSHOT)
+        for number, table in enumerate(tables, 1):
+            _copy_table(sitting, snapshot, table, f"{number}/{len(tables)}")
+
+
+def _copy_table(sitting: Sitting, snapshot: ImportSession, table: TargetTable, place: str) -> None:
+    sitting.job.show(f"copying {table.name} ({place})")
+    query = f"select {', '.join(each.selected for each in table.stored)} from {table.name}"
+    copied, shown = 0, time.monotonic()
+    try:
+        sitting.target.run(f"set foreign_key_checks = 0; truncate table {table.name}")
+        with closing(snapshot.stream(query)) as found:
+            try:
+                for batch in _gather(map(table.render_row, found)):
+                    copied += sitting.target.run(table.render_insert(batch))[0]
+                    if time.monotonic() - shown > SHOW_S:
+                        sitting.job.show(f"copying {table.name} ({place}): {copied:,} rows")
+                        shown = time.monotonic()
+            except ServerAway:
+                sitting.job.show(f"a server is away: reading {table.name} to its end, to keep the snapshot")
+                deque(found, maxlen=0)
+                raise
+    except StatementRefused as error:
+        raise CommandError(f"cannot copy {table.name}: {error}. Correct that, and run this again") from error
+
+
+def _gather(rows: Iterator[bytes]) -> Iterator[list[bytes]]:
+    batch, size = list[bytes](), 0
+    for row in rows:
+        if batch and size + len(row) > STATEMENT_BYTES:
+            yield batch
+            batch, size = [], 0
+        batch.append(row)
+        size += len(row)
+    if batch:
+        yield batch
+
+
+def require_equal(sitting: Sitting, tables: Sequence[TargetTable]) -> None:
+    """Raise CommandError if a table has other rows than on the source. Both servers read at the same time."""
+    differing = list[str]()
+    thread = ThreadPoolExecutor(1)
+    try:
+        for number, table in enumerate(tables, 1):
+            sitting.job.show(f"comparing {table.name} ({number}/{len(tables)})")
+            asked = thread.submit(sitting.source.ask, table.render_digest())
+            (new,), (old,) = sitting.target.ask(table.render_digest()), asked.result()
+            if old != new:
+                differing.append(f"{table.name} ({new[0]} rows, and {old[0]} on the source)")
+    except BaseException:
+        sitting.source.interrupt()
+        raise
+    finally:
+        thread.shutdown()
+    if differing:
+        raise CommandError(f"differs from the source: {name_some(differing)}: {STOP_WRITES}. If it stays so, {RESTART}")

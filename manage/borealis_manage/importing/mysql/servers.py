@@ -1,0 +1,199 @@
+"""Sessions with the source and the target. No password reaches a message.
+
+Statements and results are text in which bytes that are no UTF-8 are surrogates, so that every value survives.
+"""
+
+import os
+import re
+import socket
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import pymysql
+from pymysql.constants import CLIENT
+from pymysql.cursors import SSCursor
+
+from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import APPLICATION, SCHEMA, ServerAway
+from borealis_manage.mysql_uri import MysqlUri
+
+ENV_PASSWORD: Final = "MYSQL_PWD"
+CONNECT_S: Final = 10.0
+# Not strict: the source may hold zero dates, invalid dates and empty ENUMs. The cut-over compares what was stored.
+ROW_MODE: Final = "NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES,NO_ENGINE_SUBSTITUTION"
+SETTINGS: Final = f"""
+    set names utf8mb4; set sql_mode = '{ROW_MODE}', time_zone = '+00:00', foreign_key_checks = 0, unique_checks = 1,
+    sql_quote_show_create = 1, sql_safe_updates = 0, sql_auto_is_null = 0, sql_select_limit = 18446744073709551615,
+    sql_big_selects = 1, lock_wait_timeout = 60, wait_timeout = 604800, net_write_timeout = 3600
+    /*!50708 , max_execution_time = 0 */ /*M!100101 , max_statement_time = 0 */
+    /*!80003 , information_schema_stats_expiry = 0 */ /*!80017 , print_identified_with_as_hex = 1 */
+    /*!80030 , show_gipk_in_create_table_and_information_schema = 1 */
+"""
+OWN_SESSION: Final = f"concat('{SCHEMA}_session_', {{}})"  # each session holds this lock, and is known by it
+# The server shuts down, is read-only as a former writer is, cannot be reached, or has ended the session
+_AWAY: Final = frozenset({1053, 1290, 1927, 2003, 2006, 2013, 4031})
+_TOO_LARGE: Final = 1153
+
+
+class StatementRefused(CommandError):
+    """A server has answered a statement with an error."""
+
+    def __init__(self, label: str, code: int, reason: str) -> None:
+        super().__init__(f"the {label} says: {reason} (error {code})")
+        self.code, self.reason = code, reason
+
+
+class ImportSession:
+    """One connection in autocommit mode. Errors of the driver become StatementRefused or ServerAway."""
+
+    def __init__(self, label: str, connection: Any) -> None:
+        self._label, self._connection = label, connection
+        announced = str(connection.get_server_info()).removeprefix("5.5.5-")  # MariaDB's prefix for old clients
+        self.is_mariadb = "MariaDB" in announced
+        self.version = tuple(map(int, re.findall(r"\d+", announced)[:3]))
+        self._largest = int(self.column("select @@max_allowed_packet limit 1")[0])
+
+    @property
+    def is_legacy(self) -> bool:
+        """Whether the server is MariaDB, or older than MySQL 8."""
+        return self.is_mariadb or self.version < (8,)
+
+    @property
+    def warnings(self) -> int:
+        """The number of warnings of the last statement."""
+        return int(self._connection._result.warning_count)
+
+    def run(self, statements: str | bytes) -> list[int]:
+        """Run statements in one round trip, and return the number of rows that each has found."""
+        data = encode(statements) if isinstance(statements, str) else statements
+        if len(data) + 1 >= self._largest:  # the server would end the connection, as if it were away
+            reason = f"a statement of {len(data)} bytes is too long: raise max_allowed_packet in spec.parameters"
+            raise StatementRefused(self._label, _TOO_LARGE, reason)
+        with self._mapping_errors(), self._connection.cursor() as cursor:
+            counts = [cursor.execute(data)]
+            while cursor.nextset():
+                counts.append(cursor.rowcount)
+            return counts
+
+    def attempt(self, statement: str) -> str:
+        """Run a statement, and return why the server refuses it; nothing if it succeeds."""
+        try:
+            self.run(statement)
+        except StatementRefused as error:
+            return error.reason
+        return ""
+
+    def ask(self, query: str) -> list[tuple[str, ...]]:
+        """Return all rows of a query. NULL is empty."""
+        return [tuple(decode(value or b"") for value in row) for row in self.stream(query)]
+
+    def column(self, query: str) -> list[str]:
+        """Return the first column of all rows."""
+        return [row[0] for row in self.ask(query)]
+
+    def stream(self, query: str) -> Generator[tuple[bytes | None, ...], None, None]:
+        """Yield rows as they arrive. If the caller stops early, the session is closed."""
+        with self._mapping_errors():
+            cursor = self._connection.cursor(SSCursor)
+            cursor.execute(encode(query))
+            result = self._connection._result
+            try:
+                yield from iter(cursor.fetchone, None)
+            finally:
+                if result.unbuffered_active:  # the driver would read the rest of a table, however large
+                    result.unbuffered_active = False
+                    self._connection._force_close()
+
+    def stream_packets(self, command: int, body: bytes) -> Iterator[bytes]:
+        """Send a command for which the driver has no method, and yield the packets of its answer."""
+        with self._mapping_errors():
+            self._connection._execute_command(command, body)
+            while not (packet := self._connection._read_packet()).is_eof_packet():
+                yield packet.get_all_data()
+
+    def is_lost(self) -> bool:
+        """Return whether the connection is known to have ended."""
+        return not self._connection.open
+
+    def interrupt(self) -> None:
+        """Make a query that another thread waits for fail at once."""
+        if wire := self._connection._sock:
+            with suppress(OSError):  # the other thread has closed it meanwhile
+                wire.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        """End the connection, and with it the transaction and the locks."""
+        if self._connection.open:
+            self._connection.close()
+
+    @contextmanager
+    def _mapping_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except pymysql.MySQLError as error:
+            code, reason = _explain(error)
+            if code in _AWAY or not self._connection.open:
+                raise ServerAway(f"the {self._label} is away ({reason}): run the command again") from None
+            raise StatementRefused(self._label, code, reason) from None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MysqlServer:
+    """How to connect to one server."""
+
+    label: str  # "source" or "target"
+    uri: MysqlUri
+
+    @property
+    def database(self) -> str:
+        """The database that the user has named; empty for none."""
+        return self.uri.database
+
+    @contextmanager
+    def session(self) -> Iterator[ImportSession]:
+        """Open a session with SETTINGS, and without a default database."""
+        uri = replace(self.uri, database="", password=self.uri.password or os.environ.get(ENV_PASSWORD, ""))
+        flags = CLIENT.MULTI_STATEMENTS | CLIENT.FOUND_ROWS
+        try:
+            connection = uri.connect(
+                seconds=CONNECT_S, use_unicode=False, conv={}, client_flag=flags, program_name=APPLICATION
+            )
+        except pymysql.MySQLError as error:
+            raise ServerAway(f"cannot connect to the {self.label}: {_explain(error)[1]}") from None
+        with closing(ImportSession(self.label, connection)) as session:
+            session.run(f"{SETTINGS}; do get_lock({OWN_SESSION.format('connection_id()')}, 0)")
+            yield session
+
+
+def _explain(error: Exception) -> tuple[int, str]:
+    match error.args:
+        case (int(code), str(reason)):
+            return code, " ".join(reason.split()) or "the connection is closed"
+    return 0, str(error)
+
+
+def encode(text: str) -> bytes:
+    """Return the bytes of a statement."""
+    return text.encode(errors="surrogateescape")
+
+
+def decode(data: bytes) -> str:
+    """Return bytes as text from which `encode` restores them."""
+    return data.decode(errors="surrogateescape")
+
+
+def quote_name(*names: str) -> str:
+    """Return an identifier, qualified if it has several parts."""
+    return ".".join("`" + name.replace("`", "``") + "`" for name in names)
+
+
+def unquote_name(text: str) -> str:
+    """Return the name that an identifier or a part of an account stands for."""
+    return text[1:-1].replace(text[0] * 2, text[0]) if text[:1] in ("`", "'", '"') else text
+
+
+def quote_text(*texts: str) -> str:
+    """Return string literals with commas between them."""
+    return ", ".join("'" + text.replace("\\", "\\\\").replace("'", "''") + "'" for text in texts)

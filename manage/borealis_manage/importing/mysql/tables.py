@@ -1,0 +1,138 @@
+"""The columns of the target's tables, and their values as literals and as digests.
+
+A value travels as the bytes that SELECT gives for `TableColumn.selected` without conversion of character sets. The
+decoder of the binlog yields the same, so the copy and the replay store a row alike.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, TypeAlias
+
+from borealis_manage.importing.mysql.json_values import build_json
+from borealis_manage.importing.mysql.servers import ImportSession, encode, quote_name, quote_text
+
+Row: TypeAlias = Sequence[bytes | None]
+_BY_NUMBER: Final = frozenset({"enum", "set", "bit"})
+_NUMBERS: Final = _BY_NUMBER | {"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "year"}
+_FLOATS: Final = frozenset({"float", "double"})
+_PLAIN: Final = _FLOATS | {"date", "time", "datetime", "timestamp"}
+
+
+@dataclass(frozen=True, kw_only=True)
+class TableColumn:
+    """One column, as information_schema describes it."""
+
+    name: str  # quoted
+    kind: str  # its data_type
+    charset: str  # empty unless it holds text
+    unsigned: bool
+    generated: bool
+    in_key: bool  # in the primary key, or in the unique key that stands in for it
+
+    @property
+    def selected(self) -> str:
+        """The expression that gives the exact value. By itself a FLOAT is printed with six digits."""
+        if self.kind in _BY_NUMBER:
+            return f"cast({self.name} as unsigned)"
+        return f"{self.name} * 1e0" if self.kind in _FLOATS else self.name
+
+    @cached_property
+    def _opening(self) -> bytes:
+        if self.kind in _NUMBERS:
+            return b""
+        charset = "utf8mb4" if self.kind == "json" else self.charset or "binary"
+        return b"'" if self.kind in _PLAIN else f"_{charset}'".encode()
+
+    def render(self, value: bytes | None) -> bytes:
+        """Return the literal of a value."""
+        if value is None:
+            return b"null"
+        if self.kind == "json" and (built := build_json(value)):
+            return built
+        return self._opening + _escape(value) + b"'" if self._opening else value
+
+    def render_match(self, value: bytes | None) -> bytes:
+        """Return the condition that the column has a value. Outside of a key, text must have the same bytes."""
+        name = encode(self.name)
+        if value is None:
+            return name + b" is null"
+        if self.kind == "json":
+            return b"cast(%s as binary) = cast(cast(%s as json) as binary)" % (name, self.render(value))
+        if self.in_key or self.kind in _NUMBERS or self.kind in _PLAIN:
+            exact = encode(self.selected) if self.kind in ("set", "bit") and not self.in_key else name
+            return exact + b" = " + self.render(value)
+        return b"cast(%s as binary) = _binary'%s'" % (name, _escape(value))
+
+
+@dataclass(frozen=True, kw_only=True)
+class TargetTable:
+    """One table with all its columns, in their order."""
+
+    name: str  # quoted, with its database
+    columns: Sequence[TableColumn]
+
+    @cached_property
+    def stored(self) -> list[TableColumn]:
+        """The columns that a statement can set."""
+        return [each for each in self.columns if not each.generated]
+
+    @cached_property
+    def has_key(self) -> bool:
+        """Whether some columns identify a row."""
+        return any(each.in_key for each in self.columns)
+
+    def render_insert(self, rows: Sequence[bytes]) -> bytes:
+        """Return the statement that inserts results of `render_row`."""
+        return encode(f"insert into {self.name} ({', '.join(each.name for each in self.stored)}) values ") + b",".join(
+            rows
+        )
+
+    def render_row(self, stored: Row) -> bytes:
+        """Return the values of the stored columns in parentheses."""
+        return b"(" + b",".join([each.render(value) for each, value in zip(self.stored, stored, strict=True)]) + b")"
+
+    def keep_stored(self, row: Row) -> Row:
+        """Return a row without the values of generated columns."""
+        return [value for each, value in zip(self.columns, row, strict=True) if not each.generated]
+
+    def render_change(self, before: Row, after: Row | None) -> bytes:
+        """Return the statement that updates one row, or deletes it. It sets all columns, so none takes the time."""
+        pairs = zip(self.columns, before, strict=True)
+        found = (each.render_match(old) for each, old in pairs if (each.in_key if self.has_key else not each.generated))
+        where = b" where " + b" and ".join(found) + b" limit 1"
+        if after is None:
+            return encode(f"delete from {self.name}") + where
+        values = zip(self.stored, self.keep_stored(after), strict=True)
+        assigned = b",".join(encode(each.name) + b"=" + each.render(new) for each, new in values)
+        return encode(f"update {self.name} set ") + assigned + where
+
+    def render_digest(self) -> str:
+        """Return the query for the number of rows and their digest, a sum that does not depend on their order."""
+        values = ", ".join(f"ifnull(sha2({each.selected}, 256), '')" for each in self.stored)
+        digest = f"cast(conv(left(sha2(concat_ws(',', {values}), 256), 15), 16, 10) as unsigned)"
+        return f"select count(*), sum({digest}) from {self.name}"
+
+
+def read_tables(target: ImportSession, databases: Sequence[str]) -> dict[str, TargetTable]:
+    """Return the tables of some databases, by their quoted names."""
+    rows = target.ask(f"""
+        select table_schema, table_name, column_name, data_type, character_set_name, column_type like '% unsigned%',
+            generation_expression <> '', column_key = 'PRI'
+        from information_schema.columns join information_schema.tables using (table_schema, table_name)
+        where table_schema in ({quote_text(*databases)}) and table_type = 'BASE TABLE'
+        order by 1, 2, ordinal_position""")
+    columns = defaultdict[str, list[TableColumn]](list)
+    for database, table, name, kind, charset, *flags in rows:
+        unsigned, generated, in_key = (flag == "1" for flag in flags)
+        columns[quote_name(database, table)].append(
+            TableColumn(
+                name=quote_name(name), kind=kind, charset=charset, unsigned=unsigned, generated=generated, in_key=in_key
+            )
+        )
+    return {name: TargetTable(name=name, columns=found) for name, found in columns.items()}
+
+
+def _escape(value: bytes) -> bytes:
+    return value.replace(b"\\", b"\\\\").replace(b"'", b"\\'").replace(b"\0", b"\\0")
