@@ -8,6 +8,7 @@ from typing import Any, Final
 
 Object = Mapping[str, Any]
 NOTICES: Final = ("SnapshotsExist", "ClonesExist", "BackupIncomplete", "NameReserved", "StorageReplacement")
+IN_ORDER: Final = ("NotCompared",)  # reasons of an Unknown that a sound cluster has for up to a day
 STORAGE_FIELDS: Final = ("name", "zone", "node", "state", "since", "message")
 KINDS: Final = ("DBCluster", "DBInstance", "Snapshot")
 
@@ -15,7 +16,8 @@ KINDS: Final = ("DBCluster", "DBInstance", "Snapshot")
 def list_abnormal(obj: Object) -> list[Object]:
     """Return the conditions that the user should know about."""
     conditions = (obj.get("status") or {}).get("conditions") or ()
-    return [each for each in conditions if each["status"] != ("False" if each["type"] in NOTICES else "True")]
+    unusual = [each for each in conditions if each["status"] != ("False" if each["type"] in NOTICES else "True")]
+    return [each for each in unusual if each.get("reason") not in IN_ORDER]
 
 
 def condition_problems(obj: Object) -> Iterator[str]:

@@ -125,8 +125,9 @@ def condition(kind: str, status: str, message: str = "words") -> dict[str, Any]:
         (condition("SnapshotsExist", "False"), None),
         (condition("ClonesExist", "True"), "ClonesExist is True (Why): words"),
         (condition("BackupIncomplete", "True"), "BackupIncomplete is True (Why): words"),
+        (condition("CopiesEqual", "Unknown") | {"reason": "NotCompared"}, None),
     ],
-    ids=["good", "bad", "unknown", "notice", "no notice", "clones", "backup"],
+    ids=["good", "bad", "unknown", "notice", "no notice", "clones", "backup", "not compared yet"],
 )
 def test_what_ails_an_object(condition: dict[str, Any], line: str | None) -> None:
     obj = {"kind": "DBCluster", "metadata": {"name": "q"}, "status": {"conditions": [condition]}}
