@@ -410,7 +410,8 @@ async def test_statements_are_recorded_by_class_and_role(source, database):
     await source.sessions.rows(f"drop table `{database}`.bare")
     await source.run(
         "show tables", "set @a = 'select'", "set @a = (select 1)", "insert into vacant table vacant limit 0",
-        "call p()", "prepare s from 'select 2'", "execute s", "drop table nothing", "create user u identified by 'hush'",
+        "call p()", "prepare s from 'select 2'", "execute s", "drop table nothing",
+        "create user u identified by 'hush'",
         "create procedure q() alter user u identified by 'hush'", "call q()",
         f"do '{'é' * 140_000}', (select 1)",
         user="watched", database=database,
