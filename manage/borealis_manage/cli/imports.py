@@ -103,16 +103,14 @@ def begin(
         with output.progress(f"looking for {cluster}") as shown:
             imports.ensure_cluster(client, cluster, origin, shown, by_dump=dump)
     with _job(source, cluster, to, client, inside=inside) as job:
-        outline = job.begin(
-            BeginOptions(by_dump=dump, leave_out=leave_out or [], accept_differences=accept_differences)
-        )
-        _say_plan(outline)
-        _say_next(
-            job, _await_rehearsal(job, outline, follow) if wait and outline.phase < Phase.VERIFIED else outline.phase
-        )
+        options = BeginOptions(by_dump=dump, leave_out=leave_out or [], accept_differences=accept_differences)
+        _say_plan(outline := job.begin(options))
+        _say_next(job, _await_rehearsal(job, outline, follow) if wait else outline.phase)
 
 
 def _await_rehearsal(job: Importer, outline: ImportOutline, follow: bool) -> Phase:
+    if outline.phase >= Phase.VERIFIED:
+        return outline.phase
     phase = job.await_rehearsal()
     for note in job.read_outline().notes[len(outline.notes) :]:
         output.say(f"  {note}")

@@ -285,6 +285,15 @@ def test_a_file_of_mysqldump_arrives_whole(pair: Pair, mysql_binaries, tmp_path:
     assert "the target is not empty" in pair.run(status=1)
 
 
+def test_joined_files_keep_their_rows_and_a_table_without_own_rows_is_named(pair: Pair, tmp_path: Path) -> None:
+    enter = f"set sql_mode = ''; create database if not exists {pair.name}; use {pair.name};"
+    (tmp_path / "joined").write_text(f"{enter} {SMALL};\n{enter} create table m (n int) engine = MRG_MyISAM;")
+    loading = replace(pair, source=str(tmp_path / "joined"))
+    assert f"line 2 of joined: cannot import TABLE {pair.name}.m" in loading.run(status=1)
+    assert f"not imported: TABLE {pair.name}.m" in loading.run("--leave-out", f"TABLE {pair.name}.m")
+    pair.assert_same("show tables", "table t")
+
+
 @pytest.mark.parametrize("file", ["mysql-5.7.sql", "mariadb-10.11.sql"])
 def test_a_file_of_an_older_or_another_server_is_translated(pair: Pair, file: str) -> None:
     loading = replace(pair, source=str(DUMPS / file))

@@ -136,6 +136,7 @@ class DumpLoader:
         self._definers, self._notes = accounts.list_definers(target), set[str]()
         self._events = list[Definition]()  # they would run while the rest is loaded
         self._generated = dict[tuple[str, str], dict[str, bool]]()  # by table: whether each column is generated
+        self._touched = set[str]()  # the databases that this load has changed
         self._open_bytes = 0
         self.title = ""  # of the object that the last statement concerns
         target.run("set autocommit = 0")
@@ -168,7 +169,7 @@ class DumpLoader:
 
     def finish(self) -> MysqlPlan:
         """Commit, create the events, and return the plan with its notes."""
-        if not self._entered:
+        if not self._touched:
             raise CommandError("the file has no table and no other object: give --from a dump of MySQL or MariaDB")
         self._target.run(f"commit; set autocommit = 1; {SETTINGS}")
         for table in definitions.list_objects(self._target, self._plan.databases, "TABLE"):
@@ -181,13 +182,15 @@ class DumpLoader:
         if verb == "USE":
             self._database = name
         elif name not in SYSTEM_DATABASES:
-            self._claim(name)
-            if verb == "CREATE":  # the cluster may have made it, with another character set
+            if verb == "CREATE" and name not in self._touched:  # the cluster may have made it, with another collation
+                self._claim(name)
                 self._target.run(f"drop database if exists {quote_name(name)}")
+            self._claim(name)
             self._target.run(dialect.translate_storage(statement, self._notes, legacy=legacy))
             self._entered = "" if verb != "ALTER" and name == self._entered else self._entered
 
     def _claim(self, database: str) -> None:
+        self._touched.add(database)
         if database not in self._plan.databases:
             definitions.require_empty(self._target, [database])
             self._plan = replace(self._plan, databases=[*self._plan.databases, database])
@@ -231,8 +234,14 @@ class DumpLoader:
             self._events.append(
                 Definition(kind=kind, database=named[0], name=named[1], text=statement, settings=settings)
             )
-        elif kind == "TABLE":
+        elif (
+            kind == "TABLE"
+        ):  # a dump's sql_mode would let MySQL make an empty table of one that MERGE or the like serves
+            self._target.run(
+                "set @borealis_mode = @@sql_mode, sql_mode = concat(@@sql_mode, ',NO_ENGINE_SUBSTITUTION')"
+            )
             self._target.run(dialect.translate_storage(statement, self._notes, legacy=legacy))
+            self._target.run("set sql_mode = @borealis_mode")
         else:
             statement = dialect.translate_collations(statement, self._notes)
             self._target.run(dialect.translate_definer(statement, self._definers, self._notes))
