@@ -20,7 +20,8 @@ PASSWORD: Final = "never-to-be-seen"
 COMMON: Final = (
     *("--no-defaults", "--user=root", "--character-set-server=utf8mb4", "--collation-server=utf8mb4_0900_ai_ci"),
     *("--innodb-redo-log-capacity=16M", "--innodb-doublewrite=OFF", "--performance-schema=OFF", "--mysqlx=OFF"),
-    "--mysql-native-password=ON",
+    *("--mysql-native-password=ON", "--auto-generate-certs=OFF", "--sha256-password-auto-generate-rsa-keys=OFF"),
+    *("--tls-version=", "--innodb-log-writer-threads=OFF", "--innodb-log-spin-cpu-pct-hwm=0"),
 )
 AS_A_CLUSTER: Final = (
     *("--partial-revokes=ON", "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--log-bin-trust-function-creators"),
