@@ -26,6 +26,7 @@ class Column:
     was: str | None  # the name of the column that it replaces; None for a new one
     type: str
     numbered: bool  # AUTO_INCREMENT
+    primary: bool  # its definition makes it the primary key
     default: Code  # an expression in parentheses
     stored: Code  # the expression of a stored generated column
 
@@ -39,6 +40,8 @@ class TableDefinition:
     exists: bool  # the statement is ALTER TABLE
     columns: Sequence[Column]
     checks: Sequence[Code]
+    may_change_key: bool  # it drops something, or names a primary key
+    copies: bool  # ALGORITHM = COPY
 
 
 def parse_table(code: Code, database: str) -> TableDefinition | None:
@@ -50,9 +53,11 @@ def parse_table(code: Code, database: str) -> TableDefinition | None:
     if rest and rest[0].key == ".":
         database, (name, *rest) = name.name, rest[1:]
     found = _find_altered(rest) if exists else ((None, each) for each in split_list(_enclosed(rest, 0)))
+    columns = [_parse_column(each, was) for was, each in found if each[1:] and each[0].key not in _NO_COLUMNS]
+    algorithms = [clause[-1].name.lower() for clause in split_list(rest) if clause[0].key == "algorithm"]
     return TableDefinition(
-        database=database, table=name.name, exists=exists,
-        columns=[_parse_column(each, was) for was, each in found if each[1:] and each[0].key not in _NO_COLUMNS],
+        database=database, table=name.name, exists=exists, columns=columns, copies=algorithms[-1:] == ["copy"],
+        may_change_key=any(each.primary for each in columns) or any(each.key in ("drop", "primary") for each in rest),
         checks=[_enclosed(rest, at + 1) for at, token in enumerate(rest) if token.key == "check"],
     )  # fmt: skip
 
@@ -93,6 +98,7 @@ def _parse_column(code: Code, was: str | None) -> Column:
     defaults = (_enclosed(code, at + 1) for at, token in enumerate(code) if token.key == "default")
     return Column(
         name=code[0].name.lower(), was=was, type=code[1].key, numbered="auto_increment" in own or "serial" in own,
+        primary="primary" in own or ("key" in own and code[own["key"] - 1].key != "unique"),
         default=[token for each in defaults for token in each],
         stored=_enclosed(code, own["as"] + 1) if "as" in own and "stored" in own else (),
     )  # fmt: skip

@@ -27,7 +27,7 @@ ANSWER_S: Final = 20.0  # less than PATIENCE_S in channel.c
 HOLD_S: Final = 20.0  # for ALTER TABLE to get through an empty table
 LOOK_S: Final = 0.002
 UNCHECKED: Final = "Borealis could not check whether this statement keeps all copies equal: {}. Try again"
-IN_USE: Final = "{}. If the table is empty, end the transactions that have written it, and run UNLOCK TABLES"
+IN_USE: Final = "An empty table needs none of this, once its transactions and LOCK TABLES have ended"
 _ESCAPED: Final = re.compile(r"(?s)\\(.)")  # information_schema shows an expression as if it were in a string
 _VARIABLE: Final = """
     select variable_value from performance_schema.variables_by_thread
@@ -130,13 +130,13 @@ class _Vetting:
         return await self._check_numbering(table, present) if numbered else ""
 
     async def _check_numbering(self, table: TableDefinition, present: Sequence[PresentColumn]) -> str:
-        why = refusals.explain_numbering(table, present, int(await self._read_variable("insert_id")))
+        refusal = refusals.explain_numbering(table, present, int(await self._read_variable("insert_id")))
         try:
-            return refusals.NEEDS_ORDER.format(why=why) if why and not await self._keep_empty(table) else ""
+            return "" if not refusal or await self._keep_empty(table) else refusal
         except MysqlRefusal as error:
             if error.code != LOCK_TIMEOUT:
                 raise
-            return refusals.NEEDS_ORDER.format(why=IN_USE.format(why))
+            return f"{refusal}. {IN_USE}"
 
     async def _keep_empty(self, table: TableDefinition) -> bool:
         """Return whether a table is empty, and if so keep writers out.

@@ -10,7 +10,7 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 
-class Kind(Enum):
+class TokenKind(Enum):
     """The kinds of tokens."""
 
     SPACE = auto()  # also the marks around a versioned comment
@@ -23,7 +23,7 @@ class Kind(Enum):
 class Token(NamedTuple):
     """A piece of a statement."""
 
-    kind: Kind
+    kind: TokenKind
     text: str
     depth: int  # of the parentheses around it; a parenthesis itself counts as outside
 
@@ -36,7 +36,7 @@ class Token(NamedTuple):
     def name(self) -> str:
         """Return the name for which the token stands."""
         quote = self.text[0]
-        return self.text[1:-1].replace(2 * quote, quote) if self.kind is Kind.QUOTED else self.text
+        return self.text[1:-1].replace(2 * quote, quote) if self.kind is TokenKind.QUOTED else self.text
 
 
 def _compile(single: str, double: str) -> re.Pattern[str]:
@@ -65,9 +65,9 @@ def split_tokens(statement: str, sql_mode: str = "") -> Iterator[Token]:
     )
     at, depth, versioned = 0, 0, False
     while found := pattern.match(statement, at):
-        kind, text = Kind[str(found.lastgroup)], found[0]
+        kind, text = TokenKind[str(found.lastgroup)], found[0]
         if versioned and statement.startswith("*/", at):
-            kind, text, versioned = Kind.SPACE, "*/", False
+            kind, text, versioned = TokenKind.SPACE, "*/", False
         versioned = versioned or text.startswith("/*!")
         depth -= text == ")"
         yield Token(kind, text, depth)
@@ -77,4 +77,6 @@ def split_tokens(statement: str, sql_mode: str = "") -> Iterator[Token]:
 
 def split_code(statement: str, sql_mode: str = "") -> list[Token]:
     """Return the tokens without spaces and comments."""
-    return [token for token in split_tokens(statement, sql_mode) if token.kind not in (Kind.SPACE, Kind.COMMENT)]
+    return [
+        token for token in split_tokens(statement, sql_mode) if token.kind not in (TokenKind.SPACE, TokenKind.COMMENT)
+    ]

@@ -7,7 +7,7 @@ programs, statements in strings, and URIs. Only strings and comments lose text, 
 import re
 from typing import Final
 
-from borealis_engine.mysql.plugin.lexer import Kind, split_tokens
+from borealis_engine.mysql.plugin.lexer import TokenKind, split_tokens
 
 HIDDEN: Final = "[hidden]"
 _SUSPECT: Final = re.compile(r"(?i)identified|password|://")
@@ -24,14 +24,14 @@ def hide_in_statement(statement: str) -> str:
     identified = everything = False  # up to the semicolon: it has had IDENTIFIED; any string may be a password
     for token in split_tokens(statement):
         text, secret = token.text, last.endswith("password") or (identified and last in _BEFORE_SECRETS)
-        if token.kind is Kind.QUOTED and text[0] != "`":
+        if token.kind is TokenKind.QUOTED and text[0] != "`":
             text = HIDDEN if secret or everything else _hide_in_text(text, closing=text[0])
             everything = everything or bool(_IN_TEXT.search(token.text))  # as in CONCAT('... IDENTIFIED BY ', 'x')
-        elif token.kind is Kind.COMMENT:
+        elif token.kind is TokenKind.COMMENT:
             text = _hide_in_text(text, closing=" */" if text.startswith("/*") else "")
         elif identified and last == "as" and token.key.startswith("0x"):
             text = HIDDEN
-        elif token.kind is not Kind.SPACE and text not in ("=", "(", ":") and not text.startswith("_"):
+        elif token.kind is not TokenKind.SPACE and text not in ("=", "(", ":") and not text.startswith("_"):
             identified = (identified or token.key == "identified") and text != ";"
             everything = (everything or (last, token.key) == ("set", "password")) and text != ";"
             last = token.name.lower()

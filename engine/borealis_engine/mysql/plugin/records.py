@@ -29,7 +29,7 @@ _REASONS: Final = {
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Report:
+class PluginReport:
     """One frame of the plugin."""
 
     kind: str  # login, logout, statement, or agent for a statement of the agent
@@ -45,13 +45,13 @@ class Report:
     text: str  # of a statement its query; of a login the verdict on its token
 
 
-def parse_report(content: bytes) -> Report:
+def parse_report(content: bytes) -> PluginReport:
     """Return the report in a frame. Raise ValueError if it is none."""
     *fields, text = split_fields(content)
     kind, at, connection, error, cut, role, client, database, name, charset = (
         field.decode(errors="backslashreplace") for field in fields
     )
-    return Report(
+    return PluginReport(
         kind=kind, time=render_time(int(at) / 1000), connection=int(connection), error=int(error),
         truncated=bool(cut), rest_may_read=cut == "reads", role=role, client=client, database=database, name=name,
         text=decode_query(text, charset or "utf8mb4", "backslashreplace"),
@@ -66,7 +66,7 @@ class ReportParser:
         self._server, self._take_identity, self._reads = server, take_identity, reads
         self._logins: dict[int, LogEvent] = {}  # by connection, until the logout
 
-    def parse(self, report: Report) -> list[LogEvent]:
+    def parse(self, report: PluginReport) -> list[LogEvent]:
         """Return the events of a report."""
         if report.kind == "login":
             return [self._parse_login(report)]
@@ -80,7 +80,7 @@ class ReportParser:
         logins, self._logins = self._logins.values(), {}
         return [replace(each, time=time, kind=RecordKind.LOGOUT, message="MySQL has ended") for each in logins]
 
-    def _parse_login(self, report: Report) -> LogEvent:
+    def _parse_login(self, report: PluginReport) -> LogEvent:
         accepted, detail = report.text.startswith("+"), report.text[1:]
         identity = self._take_identity(detail) if accepted else ""
         if report.error:
@@ -92,7 +92,7 @@ class ReportParser:
         self._logins[report.connection] = login
         return login
 
-    def _parse_statement(self, report: Report) -> Iterator[LogEvent]:
+    def _parse_statement(self, report: PluginReport) -> Iterator[LogEvent]:
         login = self._logins.get(report.connection)
         identity = AGENT if report.kind == "agent" else login.identity if login else SCHEDULER
         message = name_command(report.name) + (f" failed with error {report.error}" if report.error else "")
@@ -102,14 +102,14 @@ class ReportParser:
         if self._reads and report.kind != "agent" and _also_reads(report):
             yield replace(event, statement=statement, statement_class="read")
 
-    def _make_event(self, report: Report, kind: RecordKind, message: str, identity: str) -> LogEvent:
+    def _make_event(self, report: PluginReport, kind: RecordKind, message: str, identity: str) -> LogEvent:
         return LogEvent(
             time=report.time, kind=kind, message=message, role=report.role, identity=identity, client=report.client,
             database=report.database, session=f"{self._server}.{report.connection:x}", truncated=report.truncated,
         )  # fmt: skip
 
 
-def _also_reads(report: Report) -> bool:
+def _also_reads(report: PluginReport) -> bool:
     """Return whether a statement of another class reads a table, or may do so in the part that is cut off."""
     if report.name not in MAY_READ:
         return False

@@ -12,7 +12,7 @@ from itertools import pairwise, takewhile
 from typing import Final
 
 from borealis_engine.mysql.plugin.definitions import Code, TableDefinition, split_list
-from borealis_engine.mysql.plugin.lexer import Kind, split_code, split_tokens
+from borealis_engine.mysql.plugin.lexer import TokenKind, split_code, split_tokens
 
 # With their only values. A table that one session opens keeps that session's value for all, also for the applier
 FIXED_VARIABLES: Final = {"div_precision_increment": "4", "default_week_format": "0"}
@@ -29,9 +29,10 @@ _HINT: Final = re.compile(rf"(?i)\bset_var\s*\(\s*[`\"]?({'|'.join(FIXED_VARIABL
 _COMPARING: Final = frozenset("<>=!")
 _BETWEEN_TERMS: Final = ("(", ")", ",", "and", "or", "xor", "not", "when", "then", "")
 _REFUSES: Final = "Borealis refuses this, because replicas"
-NEEDS_ORDER: Final = (
-    f"{_REFUSES} could give the rows other AUTO_INCREMENT numbers: {{why}}. Instead, copy the table: CREATE TABLE new "
-    "LIKE old; run this ALTER TABLE on new; INSERT INTO new (columns) SELECT columns FROM old; RENAME TABLE"
+_OTHER_NUMBERS: Final = f"{_REFUSES} could give the rows other AUTO_INCREMENT numbers"
+_COPY_TABLE: Final = (
+    "copy the table: CREATE TABLE new LIKE old; run this ALTER TABLE on new; INSERT INTO new (columns) SELECT columns "
+    "FROM old; RENAME TABLE"
 )
 
 
@@ -112,7 +113,7 @@ def explain_zone(table: TableDefinition, present: Sequence[PresentColumn], expre
 
 
 def explain_numbering(table: TableDefinition, present: Sequence[PresentColumn], insert_id: int) -> str:
-    """Return why ALTER TABLE may number rows differently on a replica, so that the table must be empty; else nothing.
+    """Return why ALTER TABLE is refused unless the table is empty, or an empty string.
 
     Rows get their numbers in the order of the table's key. Without one they have the order in which this server has
     inserted them. A table's counter is lower on a replica after a rollback.
@@ -122,10 +123,12 @@ def explain_numbering(table: TableDefinition, present: Sequence[PresentColumn], 
     if not numbered or not present:  # no such table, or a temporary one, which is not in the log
         return ""
     if counter is not None:
-        return f"the numbers would go on from the counter of the column {counter}"
+        return f"{_OTHER_NUMBERS}: they would go on from the counter of the column {counter}. Instead, {_COPY_TABLE}"
     if not any(column.in_key for column in present):
-        return "the table has no primary key (if its columns allow one, add that first, in a statement of its own)"
-    return "the session has set insert_id" if insert_id else ""
+        return f"{_OTHER_NUMBERS}: the table has no primary key. Add one in a statement of its own, or {_COPY_TABLE}"
+    if numbered[0].was is None and table.may_change_key and not table.copies:
+        return f"{_OTHER_NUMBERS}: several threads read a table whose key changes. Add the clause ALGORITHM = COPY"
+    return f"{_OTHER_NUMBERS}: the session has set insert_id. Run it in a new session" if insert_id else ""
 
 
 def _is_about_event(code: Code) -> bool:
@@ -160,7 +163,7 @@ def _uses_zone(code: Code, columns: Collection[str], stamps: Collection[str]) ->
     It does not in a test for NULL, and in a comparison of two such columns.
     """
     names = ["" if token.text[0] == "'" else token.name.lower() for token in code]
-    keys = ["", "", *(token.key if token.kind is not Kind.QUOTED else "`" for token in code), "", ""]
+    keys = ["", "", *(token.key if token.kind is not TokenKind.QUOTED else "`" for token in code), "", ""]
     harmless = {at for at in range(len(code)) if keys[at + 3] in ("is", "(") or keys[at : at + 2] == ["isnull", "("]}
     for left in (at for at, name in enumerate(names) if name in stamps):
         right = left + 1 + len(list(takewhile(_COMPARING.__contains__, keys[left + 3 : left + 6])))

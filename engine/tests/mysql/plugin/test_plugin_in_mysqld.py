@@ -202,6 +202,7 @@ async def test_each_cause_is_refused(source, database):
         NUMBERING: "no primary key",
         "alter table bare modify v int auto_increment unique": "no primary key",
         "alter table counted modify k int, add id serial": "counter of the column k",
+        "alter table keyed drop primary key, add id int auto_increment key": "ALGORITHM = COPY",
         "alter table keyed add c int default (connection_id())": "CONNECTION_ID()",
         "alter table keyed add c date as (date(ts)) stored": "time zone",
         "alter table counted modify d timestamp": "a present column or check",

@@ -41,6 +41,8 @@ def explain(statement, present=BARE):
         ("alter table t add (a int, id int serial default value)", BARE, "no primary key"),
         ("alter table t engine = innodb, change column v `w` int Auto_Increment", BARE, "no primary key"),
         ("alter table t add `key` int auto_increment key after v", BARE, "no primary key"),
+        ("alter table t drop primary key, add id serial, add primary key (id, v)", KEYED, "ALGORITHM = COPY"),
+        ("alter table t add id int auto_increment key, algorithm inplace", KEYED, "ALGORITHM = COPY"),
         ("alter table t drop k, add k int auto_increment key", COUNTED, "counter"),
         ("alter table t change k j int, change v k int auto_increment", COUNTED, "counter"),
         ("alter table t add c text default (concat('a', `Current_Role` ()))", KEYED, "CURRENT_ROLE()"),
@@ -64,7 +66,9 @@ def test_what_is_refused(statement, present, words):
 @pytest.mark.parametrize(
     ("statement", "present"),
     [
-        ("alter table t add id serial", KEYED),
+        ("alter table t add id int auto_increment unique key", KEYED),
+        ("alter table t algorithm = copy, drop primary key, add id int auto_increment primary key", KEYED),
+        ("alter table t drop primary key, modify v int auto_increment primary key", KEYED),
         ("alter table t modify column `K` bigint unsigned not null auto_increment, auto_increment = 7", COUNTED),
         ("alter table t add serial int, add auto_increment int after serial", BARE),
         ("alter table t add c int references serial (auto_increment) -- auto_increment", BARE),
