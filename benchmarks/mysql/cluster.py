@@ -5,6 +5,7 @@ from typing import Final
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.status import Role
 from borealis_manage.operations.access import Login
+from borealis_operator.plan.storage.pages import DUE
 
 from benchmarks.local_cluster import LocalCluster
 from benchmarks.mysql.server import FOLLOW_S, Server
@@ -13,6 +14,7 @@ from benchmarks.settling import await_idle
 
 ASK_S: Final = 0.25  # each question for a status is a TLS handshake
 IDLE_S: Final = 0.5
+FILLER: Final = 1 << 20  # bytes of a row
 
 
 class MysqlCluster(LocalCluster[Server]):
@@ -30,6 +32,12 @@ class MysqlCluster(LocalCluster[Server]):
         if not ends:
             raise BenchmarkFailed(f"no instance reports that it is the writer: {self.status()}")
         return max(ends)
+
+    def start_materializer(self) -> None:
+        """Write so much log that the operator starts a materializer, as every cluster in use has one."""
+        rows = [f"INSERT INTO filler VALUES (REPEAT('x', {FILLER}))"] * (DUE // FILLER + 1)
+        self.database.ask("CREATE TABLE filler (payload longblob)", *rows, "DROP TABLE filler")
+        self.await_materializer()
 
     def await_materializer(self) -> None:
         """Wait until the materializer has replayed all log of this moment, and has published any image that is due."""

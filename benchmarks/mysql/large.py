@@ -48,7 +48,7 @@ NO_IMAGES: Final = {"storage": {"replayTarget": "30m"}}  # one image after the l
 
 def measure_transaction(cluster: MysqlCluster, *, gigabytes: float, say: Say) -> dict[str, float]:
     """Commit one transaction in a cluster with one reader. Return its times, and the peak memory of each agent."""
-    cluster.until(lambda: cluster.whole(1) and bool(cluster.materializer()[0]), "the cluster does not become whole")
+    cluster.until(lambda: cluster.whole(1), "the cluster does not become whole")
     cluster.change(NO_IMAGES)
     (reader,), began = cluster.readers(), cluster.flushed()
     pods = {"writer": cluster.status()["writer"], "reader": reader, "materializer": cluster.materializer()[0]}

@@ -86,6 +86,7 @@ class MysqlRun:
         size, found = self.size, dict[str, float]()
         self.say("starting Borealis with MySQL in local mode")
         with MysqlCluster(root=self.scratch / "mysql").running(readers=0, parameters={}) as cluster:
+            cluster.start_materializer()
             stock = StockMysql(
                 root=self.scratch / "mysql-stock", binaries=self.binaries, account=choose_account(MYSQL),
                 settings=ask_alike(cluster.database),
@@ -115,6 +116,7 @@ class MysqlRun:
             return {}
         self.say("starting Borealis with MySQL and one reader")
         with MysqlCluster(root=self.scratch / "mysql-large").running(readers=1, parameters={}) as cluster:
+            cluster.start_materializer()
             found = large.measure_transaction(cluster, gigabytes=size.transaction_gb, say=self.say)
             self.say(", ".join(f"{key} {figure:g}" for key, figure in found.items()))
             rows = large.fill(cluster, gigabytes=size.database_gb, say=self.say)
