@@ -45,7 +45,7 @@ def measure_kills(cluster: LocalCluster[Any], scratch: Path, *, count: int, say:
             time.sleep(SETTLE_S)
             moments.append(time.time())
             cluster.kill_writer()
-            _await_commit(book, moments[-1] + 0.2, scratch)
+            _await_commit(book, time.time() + 0.2, scratch)  # on a busy machine the kill itself takes longer
             cluster.until(lambda: cluster.whole(READERS), "the cluster does not become whole after a kill")
             say(f"kill {number + 1}/{count}: {gaps(book, moments)[-1]:.2f} s without a commit")
     finally:
