@@ -34,8 +34,8 @@ from borealis_local.soak.travel import BriefTravelSoak, TravelSoak
 from borealis_local.soak.workload import DATABASE, Workload
 
 PLACE: Final = "/var/tmp"  # on a disk, and open to the server's user
-SPEC: Final = {"readers": 2, "databaseName": DATABASE, "storage": {"size": "20Gi", "replayTarget": "1s"}}
-BRIEF_MINUTES: Final = 2  # a soak with travel that is to be shorter does each thing once
+SPEC: Final = {"databaseName": DATABASE, "storage": {"size": "20Gi", "replayTarget": "1s"}}
+BRIEF_MINUTES: Final = 2  # a soak with travel that is to be shorter has one restore and one backtrack
 HASTY: Final = {names.ENV_COMPARE_IMAGES: "true", names.ENV_HASTY_IMAGES: "true"}
 PATIENCE_S: Final = 300  # after the given minutes something hangs: two cycles on crowded processors take as long
 BROKEN: Final = (AssertionError, CommandError, *DRIVER_ERRORS, subprocess.SubprocessError)
@@ -119,11 +119,12 @@ def _complain(number: int, frame: FrameType | None) -> None:
 def _prepare(local: LocalCluster, given: argparse.Namespace, report: Report, say: Timeline) -> Soak:
     """Start the cluster, create the tables, and return the soak that is asked for."""
     workload: Workload = MysqlWorkload() if report.engine == MYSQL.name else PostgresWorkload()
-    start_cluster(local, {**SPEC, **workload.spec}, encrypted=report.encrypted)
+    travelling = TravelSoak if given.minutes >= BRIEF_MINUTES else BriefTravelSoak
+    kind = travelling if given.travel else Soak
+    start_cluster(local, {**SPEC, **workload.spec, "readers": kind.readers}, encrypted=report.encrypted)
     workload.create_tables(local.uri(), given.scale or min(5, max(2, int(given.minutes))))
     say("the cluster is up")
-    travelling = TravelSoak if given.minutes >= BRIEF_MINUTES else BriefTravelSoak
-    return (travelling if given.travel else Soak)(local, workload, local.scratch, report, say)
+    return kind(local, workload, local.scratch, report, say)
 
 
 def _arguments() -> argparse.Namespace:

@@ -32,6 +32,7 @@ class Soak:
     """One soak of a cluster that is whole."""
 
     least_cycles = 1  # however slow the machine is: the first one has every step
+    readers = 2
 
     def __init__(self, local: LocalCluster, workload: Workload, folder: Path, report: Report, say: Say) -> None:
         """`folder` gets the ledgers' books."""

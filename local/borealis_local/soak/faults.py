@@ -109,5 +109,5 @@ def draw_brief_faults(seed: int) -> Iterator[Fault]:
         for fault in draw_faults(seed)
     )
     yield replace(next(faults), action=Action.FREEZE, target=Target.WRITER, seconds=6.0, pause_s=6.0)  # > the lease
-    yield replace(next(faults), action=Action.ZONE, target=Target.STORAGE)
+    yield replace(next(faults), action=Action.ZONE, target=Target.STORAGE, seconds=3.0, pause_s=3.0)
     yield from faults

@@ -10,9 +10,9 @@ from borealis_local.soak.workload import Workload
 class Load:
     """All that writes during one cycle; a context manager that ends when everything has stopped."""
 
-    def __init__(self, local: LocalCluster, workload: Workload, book: Path, seed: int) -> None:
+    def __init__(self, local: LocalCluster, workload: Workload, book: Path, seed: int, *, rate: int = 0) -> None:
         url = local.uri()
-        self.ledger = local.start_ledger(book)
+        self.ledger = local.start_ledger(book, rate=rate)
         self.changes = workload.make_changes(url, seed)
         self._tpcb = workload.make_transfers(url, seed)
 

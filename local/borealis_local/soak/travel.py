@@ -21,11 +21,12 @@ from borealis_manage.operations.times import render_time
 from borealis_local.checksums import Checksums, read_checksums
 from borealis_local.ledger.book import Attempt, Outcome, read_book
 from borealis_local.ledger.past import Jump, audit_past, find_spans
-from borealis_local.local_cluster import LocalCluster
+from borealis_local.local_cluster import STEADY_RATE, LocalCluster
 from borealis_local.sessions import ask
 from borealis_local.soak.cycles import IMAGE_S, Say, Soak
 from borealis_local.soak.faults import draw_brief_faults
 from borealis_local.soak.load import Load
+from borealis_local.soak.logs import find_made
 from borealis_local.soak.report import Report
 from borealis_local.soak.startup import read_volume
 from borealis_local.soak.workload import Workload
@@ -41,6 +42,7 @@ class TravelSoak(Soak):
 
     least_cycles = 2  # one with a clone, and one with a restore
     load_s = 15.0
+    rate = 0  # of the ledgers, in commits a second; 0: no limit
     strike_s = 5.0  # of faults while a backtrack or a clone is under way
 
     def __init__(self, local: LocalCluster, workload: Workload, folder: Path, report: Report, say: Say) -> None:
@@ -70,23 +72,25 @@ class TravelSoak(Soak):
         self._end_cycle()
 
     def _write_under_faults(self) -> list[Attempt]:
-        """Begin a cycle with load and faults, and take a Snapshot. Return the ledger's attempts."""
+        """Write under faults and until there is an image, then take a Snapshot. Return the ledger's attempts."""
         self.report.cycles += 1
         number = self.report.cycles
         book = self._folder / f"book-{number}.jsonl"
         self._await_backup()
-        with Load(self._local, self._workload, book, self.report.seed + number) as load:
+        with Load(self._local, self._workload, book, self.report.seed + number, rate=self.rate) as load:
             self._kill_writer()
             self._strike(time.monotonic() + self.load_s)
             load.ledger.await_commit(since=time.time())
+            self._local.until(lambda: find_made(self._local.state), "no image is made", seconds=IMAGE_S)
         self.report.changes += load.changes.done
         self._find(load.changes.findings)
+        self._say(f"the load has ended after {load.changes.done} changes")
         self._take_snapshot(f"cycle-{number}")
         return self._read(book)
 
     def _backtrack_under_load(self) -> None:
         book = self._folder / f"backtrack-{self.report.cycles}.jsonl"
-        ledger = self._local.start_ledger(book)
+        ledger = self._local.start_ledger(book, rate=self.rate)
         try:
             self._backtrack(*self._draw_target(), faults=True)
             ledger.await_commit(since=time.time())
@@ -173,14 +177,13 @@ class TravelSoak(Soak):
 
     def _restore(self, book: list[Attempt]) -> None:
         """Restore the moment of one of these commits from the backup."""
-        self._clone("restore", *self._draw_backup(book))
-
-    def _draw_backup(self, book: list[Attempt]) -> tuple[Mapping[str, object], float]:
-        """Return the source that names the moment of one of these commits in the backup, and its time."""
-        self._await_backup()
         moment = datetime.fromtimestamp(self._dice.choice(book).end + INSTANT, UTC)
-        source = {"backup": {"url": self._store.as_uri(), "cluster": NAME}, "time": render_time(moment)}
-        return source, moment.timestamp()
+        self._clone("restore", self._name_backup(moment), moment.timestamp())
+
+    def _name_backup(self, moment: datetime) -> Mapping[str, object]:
+        """Return the source that names a past moment in the backup, once the backup has it."""
+        self._await_backup()
+        return {"backup": {"url": self._store.as_uri(), "cluster": NAME}, "time": render_time(moment)}
 
     def _clone(self, kind: str, source: Mapping[str, object], at: float) -> None:
         """Make a cluster from a source while faults strike both clusters, check it, and delete it."""
@@ -198,10 +201,6 @@ class TravelSoak(Soak):
             )
         self._count(kind, mode, str(source.get("time") or source["snapshot"]))
         self._client.request("DELETE", path)
-        self._await_deletion(name)
-
-    def _await_deletion(self, name: str) -> None:
-        path = clusters.cluster_path("default", name)
         self._local.until(lambda: self._client.find(path) is None, f"{name} is not deleted")
 
     def _compare(self, name: str, at: float, *, like: float = 0.0, pages: bool = False) -> None:
@@ -229,10 +228,12 @@ class TravelSoak(Soak):
 
 
 class BriefTravelSoak(TravelSoak):
-    """Each kind of travel once, in the least time. It does not wait until the volume has dropped what they kept."""
+    """One restore and one backtrack, in the least time. It does not wait until the volume drops what they kept."""
 
     least_cycles = 1
+    readers = 1
     load_s = 9.0
+    rate = STEADY_RATE
     strike_s = 1.0
 
     def __init__(self, local: LocalCluster, workload: Workload, folder: Path, report: Report, say: Say) -> None:
@@ -240,20 +241,18 @@ class BriefTravelSoak(TravelSoak):
         self._faults = draw_brief_faults(report.seed)
 
     def cycle(self) -> None:
-        """Write under faults. Then make a clone and a restore at once, and backtrack."""
-        book = self._write_under_faults()
-        copies = {"clone": self._draw_target(snapshot=True), "restore": self._draw_backup(book)}
-        for kind, (source, _) in copies.items():
-            self._create_copy(kind, {**source, "mode": "copyOnWrite"})
-        for kind, (source, at) in copies.items():
-            self._compare(kind, at, like=at, pages=True)
-            self._count(kind, "copyOnWrite", str(source.get("time") or source["snapshot"]))
-            self._client.request("DELETE", clusters.cluster_path("default", kind))
-        for kind in copies:
-            self._await_deletion(kind)
+        """Write under faults, restore the end of that from the backup, and backtrack."""
+        self._write_under_faults()
+        at = max(self._snapshots.values())
+        source = self._name_backup(datetime.fromtimestamp(at, UTC))
+        self._create_copy("restore", {**source, "mode": "copyOnWrite"})
+        self._compare("restore", at, like=at, pages=True)
+        self._count("restore", "copyOnWrite", str(source["time"]))
+        self._client.request("DELETE", clusters.cluster_path("default", "restore"))
         self._backtrack_under_load()
         self._end_cycle()
 
     def finish(self) -> None:
-        """Stop watching the instances."""
+        """Count the images, and stop watching the instances."""
+        self.report.images = len(find_made(self._local.state))
         self._end_comparisons()

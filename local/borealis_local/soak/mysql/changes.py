@@ -33,8 +33,10 @@ SETUP: Final = """
       where a.n < {accounts} / 1000;
     create table tellers (id int primary key, balance bigint not null);
     insert into tellers select n, 0 from soak_numbers where n < 10;
-    create table history (id serial primary key, account int, delta int, made timestamp(6) default now(6))
-"""
+    create table history (id serial primary key, account int, delta int, made timestamp(6) default now(6));
+    create table soak_ballast select n, repeat('x', 12000) as filler from soak_numbers;
+    drop table soak_ballast
+"""  # the ballast is 12 MB of log, so that the first image is due soon
 _INSERT: Final = """
     insert into soak_left (number, filler) select n, repeat(sha2(rand(), 256), n * 2) from soak_numbers where n < 100;
     insert into soak_right select id, number, filler from soak_left where id >= last_insert_id();
