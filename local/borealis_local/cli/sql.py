@@ -17,7 +17,7 @@ def sql(
     namespace: NamespaceOption = "",
     state: StateOption = None,
 ) -> None:
-    """Open psql or mysql on the writer endpoint, or on that of the readers.
+    """Open psql or mysql on the writer, or on a reader.
 
     The connection is by verified TLS where the server offers it.
 
