@@ -28,6 +28,10 @@ READY_S, POLL_S = 180.0, 0.3
 SHOWN = ("DBCluster", "DBInstance", "Snapshot", "Backtrack", "Pod", "Service", "Node")
 NO_TEXT = re.compile(r'must be of type (integer,)?string: "(integer|number|boolean)"')  # in the server's refusal
 ClusterOption = Annotated[str, typer.Option("--cluster", "-c", help="DBCluster; needed if there are several.")]
+FilesOption = Annotated[
+    list[Path] | None,
+    typer.Option("--file", "-f", help="File, folder or - to apply instead of examples/quickstart.yaml."),
+]
 EngineOption = Annotated[
     str, typer.Option(metavar="NAME", help="Of the first cluster: postgresql or mysql. Default: the first installed.")
 ]
@@ -35,10 +39,7 @@ EngineOption = Annotated[
 
 def up(
     state: StateOption = None,
-    file: Annotated[
-        list[Path] | None,
-        typer.Option("--file", "-f", help="File, folder or - to apply instead of examples/quickstart.yaml."),
-    ] = None,
+    file: FilesOption = None,
     engine: EngineOption = "",
     empty: Annotated[bool, typer.Option("--empty", help="Apply nothing but the CRDs and admission policies.")] = False,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the clusters are available.")] = True,
