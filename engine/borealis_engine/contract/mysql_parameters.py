@@ -25,10 +25,10 @@ OWN: Final[Mapping[str, str]] = {
     **dict.fromkeys(
         (
             "binlog_checksum", "binlog_encryption", "binlog_error_action", "binlog_format", "binlog_order_commits",
-            "binlog_row_image", "binlog_row_value_options", "binlog_transaction_compression", "enforce_gtid_consistency",
-            "gtid_mode", "log_replica_updates", "log_slave_updates", "max_binlog_size", "max_binlog_stmt_cache_size",
-            "max_relay_log_size", "offline_mode", "read_only", "server_id", "super_read_only", "sync_relay_log",
-            "xa_detach_on_prepare",
+            "binlog_row_image", "binlog_row_value_options", "binlog_transaction_compression",
+            "enforce_gtid_consistency", "gtid_mode", "log_replica_updates", "log_slave_updates", "max_binlog_size",
+            "max_binlog_stmt_cache_size", "max_relay_log_size", "offline_mode", "read_only", "server_id",
+            "super_read_only", "sync_relay_log", "xa_detach_on_prepare",
         ),
         _FOLLOW,
     ),

@@ -48,7 +48,7 @@ class Mysqld(ServerProcess):
         cls, command: list[str], data: Path, account: Account | None, variables: Mapping[str, str],
         on_text: Callable[[str], object],
     ) -> Self:  # fmt: skip
-        """Start it. `on_text` gets its log in pieces of whole lines, on another thread. Raise ServerDied if that fails."""
+        """Start it, or raise ServerDied. `on_text` gets its log in pieces of whole lines, on another thread."""
         child = LAUNCHER.spawn(command, account, data, variables=variables)
         assert child.stderr is not None
         log = TextLog(child.stderr.fileno(), lambda text: on_text(hide_passwords(text)))
@@ -68,11 +68,16 @@ class Mysqld(ServerProcess):
         """Stop it until SIGCONT, and wait until no thread runs. Raise ServerDied if it has ended."""
         self.signal(signal.SIGSTOP)
         while self.alive:
-            with suppress(OSError):
-                if all(_read_stat(task)[:1] in (["T"], []) for task in Path(f"/proc/{self.pid}/task").iterdir()):
-                    return
+            if _is_stopped(self.pid):
+                return
             await asyncio.sleep(LOOK_S)
         raise ServerDied(f"MySQL ended with {self.died.result()}")
+
+
+def _is_stopped(pid: int) -> bool:
+    with suppress(OSError):
+        return all(_read_stat(task)[:1] in (["T"], []) for task in Path(f"/proc/{pid}/task").iterdir())
+    return False
 
 
 def _read_stat(process: Path) -> list[str]:

@@ -1,6 +1,6 @@
 """One mysqld as a `Server`: a stock replica whose source is the agent's feed, until it is promoted.
 
-Invariant: each object starts mysqld once, with `super_read_only`, and with a server id and a UUID that no other has had.
+Invariant: each object starts mysqld once, with `super_read_only`, and with a server id and a UUID of its own.
 """
 
 import asyncio

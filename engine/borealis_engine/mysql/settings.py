@@ -55,7 +55,7 @@ DEFAULTS: Final[Mapping[str, str]] = {  # defaults that differ from MySQL's own;
         for kind in ("stages", "statements", "transactions", "waits")
     },
 }
-_REPLICATION: Final[Mapping[str, str]] = {
+REPLICATION: Final[Mapping[str, str]] = {
     "log_bin": BINLOG,
     "sync_binlog": "1",
     "gtid_mode": "ON",
@@ -75,6 +75,8 @@ _REPLICATION: Final[Mapping[str, str]] = {
     "mysql_native_password": "ON",  # a replica must know each plugin that an account names
     "skip_name_resolve": "ON",
     "log_output": "TABLE",
+    # Warnings about what is meant here: a new UUID, no certificate, the place of the pid file, and no redo log
+    "log_error_suppression_list": "MY-010075,MY-013595,MY-010069,MY-011810,MY-013600,MY-013601",
     "tmpdir": TEMPORARY,
 }
 _WITHOUT_CLIENTS: Final[Mapping[str, str]] = {
@@ -100,7 +102,7 @@ def choose_options(place: LocalSettings, purpose: Purpose, parameters: Mapping[s
         **FORMAT,
         **choose_defaults(place),
         **{name: value for name, value in parameters.items() if name not in NO_OPTIONS},
-        **_REPLICATION,
+        **REPLICATION,
         **(listening if has_clients else _WITHOUT_CLIENTS),
         "max_binlog_size": "64M" if has_clients else "16M",
         "innodb_buffer_pool_size": str(place.shared_buffers),

@@ -1,4 +1,4 @@
-"""A promoted mysqld as a `Writer`. This module only connects the parts: commits pass from the gate to the leadership."""
+"""A promoted mysqld as a `Writer`. This module only connects the parts; `log.gate` passes the commits."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence

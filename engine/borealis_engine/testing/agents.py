@@ -117,8 +117,8 @@ class Agent:
         return await self.put(names.DATABASE, spec.to_json())
 
     async def put(self, path: str, body: str) -> int:
-        """PUT something and return the HTTP status."""
-        async with self._session() as session, session.put(self._url(path), data=body, ssl=self._tls()) as reply:
+        """PUT something and return the HTTP status. New parameters are answered only after a trial start."""
+        async with self._session(DEADLINE_S) as session, session.put(self._url(path), data=body, ssl=self._tls()) as reply:
             return reply.status
 
     async def probe(self, path: str) -> tuple[int, str]:
@@ -193,8 +193,8 @@ class Agent:
         async with session.get(self._url(names.STATUS), ssl=self._tls()) as reply:
             return InstanceStatus.from_json(await reply.read())
 
-    def _session(self) -> aiohttp.ClientSession:
-        return aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=10))
+    def _session(self, seconds: float = 10.0) -> aiohttp.ClientSession:
+        return aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=seconds))
 
     def _tls(self) -> ssl.SSLContext:
         return self.nodes.tls(names.ROLE_OPERATOR).client

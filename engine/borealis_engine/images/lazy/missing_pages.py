@@ -132,7 +132,7 @@ class MissingPages:
             return False
 
     def _find_renamed(self, path: str) -> None:
-        """Search for a file by its inode. If it moves again meanwhile, its pages stay missing and are asked for again."""
+        """Search for a file by its inode. If it moves meanwhile, its pages stay missing and are asked for again."""
         if path in self._renamed and self._is_at(self._renamed[path], path):
             return
         places = (Path(folder, name) for folder, _, names in os.walk(self.data) for name in names)

@@ -1,6 +1,6 @@
 """The source's side of MySQL's replication protocol, as far as a stock replica needs it. Sans-IO.
 
-The replica logs in, asks a few questions, and then for a dump. After that it only reads, and gets a packet for each event.
+The replica logs in, asks a few questions, and then for a dump. After that it only reads: a packet for each event.
 """
 
 import hashlib

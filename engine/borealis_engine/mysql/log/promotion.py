@@ -1,6 +1,6 @@
 """Promotion of a replica to the writer, without a restart.
 
-Invariant: only a replica is promoted that has applied exactly the log up to E. Its gate closes before any user can write.
+Invariant: only a replica is promoted that has applied exactly the log up to E. Its gate closes before a user writes.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Deletes the logs that a server writes for itself. The volume has the binlog, so only outside replicas read old files."""
+"""Deletes the logs that a server writes for itself. Only outside replicas read old files of the binlog."""
 
 import asyncio
 import logging

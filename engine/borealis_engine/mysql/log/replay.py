@@ -19,11 +19,12 @@ async def observe_replay(
         yield ReplayProgress(
             receive=feed.received, replay=applier.marks.applied, epoch=feed.epoch, connected=feed.connected,
             wait=applier.wait, effort=await _measure(sessions, process) if measure else None, error=applier.error,
-            differing=comparison.differing if comparison else (), compared_at=comparison.compared_at if comparison else 0,
+            differing=comparison.differing if comparison else (),
+            compared_at=comparison.compared_at if comparison else 0,
         )  # fmt: skip
 
 
 async def _measure(sessions: Sessions, process: Mysqld) -> ReplayEffort:
-    """Return the work of all threads. How long they have waited for a CPU cannot be added up, so that counts as work."""
+    """Return the work of all threads. Their waits for a CPU cannot be added up, so those count as work."""
     [(_, reads)] = await sessions.rows("show global status like 'Innodb_buffer_pool_reads'")
     return ReplayEffort(running=process.cpu_seconds, queued=0.0, reads=int(reads))

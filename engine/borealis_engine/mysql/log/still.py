@@ -5,6 +5,7 @@ checkpoint. Background threads write on, so the process is frozen: the files are
 """
 
 import asyncio
+import logging
 import math
 import signal
 from collections.abc import AsyncIterator
@@ -18,6 +19,7 @@ from borealis_engine.mysql.mysqld import Mysqld
 from borealis_engine.mysql.rules import MysqlRules
 from borealis_engine.mysql.sql.session import Sessions
 
+log = logging.getLogger(__name__)
 FREEZE_S: Final = 30.0  # seconds for a moment at which no thread is within a write
 AGAIN_S: Final = 0.01
 WITHOUT_REDO: Final = "alter instance disable innodb redo_log"
@@ -30,6 +32,7 @@ async def quiesced(
     """Let no file change during the block. Raise TimeoutError if the server does not hold still."""
     async with feed.interrupted():
         marks = feed.applier.marks
+        log.info("replay has paused for an image")
         await sessions.rows("flush binary logs")  # writes the executed GTIDs into their table: an image has no binlog
         await sessions.rows("alter instance enable innodb redo_log", seconds=math.inf)
         try:

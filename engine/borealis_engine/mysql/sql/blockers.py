@@ -1,4 +1,4 @@
-"""Finds the sessions whose locks others wait for, and ends those of clients that are in the way of the agent or replay."""
+"""Finds the sessions whose locks others wait for, and ends the clients in the way of the agent or of replay."""
 
 import asyncio
 import logging
@@ -13,7 +13,9 @@ log = logging.getLogger(__name__)
 LOOK_S: Final = 0.1
 NO_SUCH_THREAD: Final = 1094
 # Whether the row `{0}` of performance_schema.threads works for a user. Only the agent connects by a socket.
-IS_CLIENT: Final = "({0}.name = 'thread/sql/event_worker' or {0}.name = 'thread/sql/one_connection' and {0}.connection_type <> 'Socket')"
+IS_CLIENT: Final = """
+    ({0}.name = 'thread/sql/event_worker' or {0}.name = 'thread/sql/one_connection' and {0}.connection_type <> 'Socket')
+"""
 _BLOCKERS: Final = f"""
     select holder.processlist_id, {IS_CLIENT.format("holder")}, {IS_CLIENT.format("waiter")} from (
         select held.owner_thread_id as holding, wanted.owner_thread_id as waiting

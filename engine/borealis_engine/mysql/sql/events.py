@@ -1,7 +1,7 @@
 """Carries the state of scheduled events over a failover.
 
-On a replica every event is REPLICA_SIDE_DISABLED, whether the writer runs it or not. So the writer notes the enabled ones
-in a table, and its successor enables those.
+On a replica every event is REPLICA_SIDE_DISABLED, whether the writer runs it or not. So the writer notes the enabled
+ones in a table, and its successor enables those.
 """
 
 import asyncio

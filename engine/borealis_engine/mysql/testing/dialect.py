@@ -24,8 +24,10 @@ class MysqlCancelledError(MySQLError):
 
 
 _BY_CODE: Final = {
-    **dict.fromkeys((0, 1053, 2003, 2006, 2013), MysqlConnectionError), 1290: MysqlReadOnlyError, 1317: MysqlCancelledError,
-}  # fmt: skip
+    **dict.fromkeys((0, 1053, 2003, 2006, 2013), MysqlConnectionError),
+    1290: MysqlReadOnlyError,
+    1317: MysqlCancelledError,
+}
 _DIGITS: Final = f"({' union all '.join(f'select {digit} d' for digit in range(10))})"
 
 
@@ -85,7 +87,7 @@ class MysqlDialect:
     tidy = "do 0"
     long_sleep = "select 1 from dual where sleep(60)"
     shutdown_words = "Server shutdown in progress|Lost connection"
-    paused = "redo logging is enabled"
+    paused = "replay has paused"
 
     async def connect(self, address: str, spec: DatabaseSpec, **options: Any) -> MysqlClient:
         """Connect over TCP as the master user; `options` are aiomysql's."""

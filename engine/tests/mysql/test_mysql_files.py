@@ -1,0 +1,46 @@
+"""Which of MySQL's files an image has, and which parameters are Borealis's own."""
+
+import struct
+
+import pytest
+from borealis_engine.mysql.catalogue import explain_own
+from borealis_engine.mysql.image_files import FILES, INNODB_PAGE
+from borealis_engine.mysql.mysqld import hide_passwords
+from borealis_engine.mysql.settings import choose_defaults, choose_options
+from borealis_engine.sql_engine.setup import LocalSettings, Purpose
+from crc32c import crc32c
+
+
+def test_an_image_has_the_databases_whatever_their_names_and_nothing_of_one_server():
+    kept = {"ibdata1", "mysql.ibd", "undo_001", "undo_1_trunc.log", "#innodb_redo", "binlog", "relay", "server", "hot"}
+    dropped = {"binlog.000001", "relay.index", "auto.cnf", "private_key.pem", "server.key", "#ib_16384_0.dblwr", "#tmp"}
+    assert FILES.select("", kept | dropped) == kept
+    assert FILES.select("binlog", {"binlog.ibd"}) == {"binlog.ibd"}
+    assert FILES.select("#innodb_redo", {"#ib_redo7", "#ib_redo8_tmp"}) == {"#ib_redo7"}
+    assert [FILES.table_of(path) for path in ("a/t.ibd", "a/t#p#p0.ibd", "mysql.ibd")] == ["a.t", "a.t", None]
+
+
+def test_a_flipped_bit_in_a_page_is_found():
+    page = bytearray(struct.pack(">II12xIH", 0, 3, 99, 17855).ljust(INNODB_PAGE - 4, b"r") + struct.pack(">I", 99))
+    page[:4] = (crc32c(page[4:26]) ^ crc32c(page[38:-8])).to_bytes(4)
+    half = bytes(INNODB_PAGE // 2)
+    assert FILES.find_damaged("a/t.ibd", 5 * len(half), half + page + half) is None
+    page[500] ^= 1
+    assert FILES.find_damaged("a/t.ibd", 5 * len(half), half + page + half) == 3 * INNODB_PAGE
+
+
+def test_no_parameter_replaces_a_setting_of_a_server_with_clients():
+    place = LocalSettings(name="i", addresses=("127.0.0.1",), port=3306, sockets="")
+    fixed = choose_options(place, Purpose.CLIENTS, {}).keys() - choose_defaults(place).keys()
+    assert [name for name in fixed if not explain_own(name)] == []
+
+
+@pytest.mark.parametrize("name", ["skip_log_bin", "replicate_ignore_db", "plugin_load", "server_id_bits", "init_file"])
+def test_other_ways_around_the_volume_are_refused(name):
+    assert "Borealis's own" in explain_own(name)
+
+
+def test_the_log_shows_no_hash_of_a_password():
+    assert "$A$" not in hide_passwords(
+        "Query: 'CREATE USER 'a'@'%' IDENTIFIED WITH 'caching_sha2_password' AS '$A$005$x''"
+    )

@@ -1,0 +1,186 @@
+"""MySQL's log without a server: its pages, the binlog that the gate reads, and the packets that the feed sends."""
+
+import asyncio
+import struct
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from borealis_engine.client.log.latency import Latency
+from borealis_engine.contract.volume import Lsn
+from borealis_engine.host.errors import ServerDied
+from borealis_engine.mysql.formats import binlog, dump
+from borealis_engine.mysql.formats.binlog_format import BinlogFormat
+from borealis_engine.mysql.formats.records import HEAD, PAGE, Framer, Kind, LogMalformed, RecordParser
+from borealis_engine.mysql.log import binlog_tail, marks
+from borealis_engine.mysql.log.binlog_tail import BinlogTail
+from borealis_engine.mysql.log.gate import REQUEST, Gate
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+START = Lsn(4 << 20)
+SERVER = bytes(range(16))
+# Sizes that put the end of a record, or its successor's head, at the end of a page
+SIZES = st.lists(st.integers(1, 40) | st.integers(PAGE - 40, PAGE) | st.integers(1, 3 * PAGE), min_size=1, max_size=8)
+
+
+def event(kind, body):
+    return binlog.EVENT_HEAD.pack(0, kind, 7, binlog.EVENT_HEAD.size + len(body), 0, 0) + body
+
+
+def transaction(number, size=200, *, at=0, server=SERVER):
+    head = struct.pack("<B16sQ9xQ", 0, server, number, number) + at.to_bytes(7, "little")
+    first = event(binlog.GTID, head + b"\xfe" + size.to_bytes(8, "little") + bytes(8))
+    return first + event(30, bytes([number % 256]) * (size - len(first) - binlog.EVENT_HEAD.size))
+
+
+def frame(bodies, kind=Kind.TRANSACTION):
+    framer, ends = Framer(START), []
+    for body in bodies:
+        framer.add_record(kind, body)
+        ends.append(framer.end)
+    return bytes(framer.out), ends
+
+
+def read_bodies(log, step=1 << 30):
+    parser, bodies = RecordParser(START), []
+    for at in range(0, len(log), step):
+        for part in parser.parse(log[at : at + step]):
+            bodies += [b""] if part.first else []
+            bodies[-1] += part.data
+    return bodies
+
+
+@settings(max_examples=60)
+@given(SIZES, st.integers(300, 2 * PAGE), st.data())
+def test_records_are_found_from_any_page_up_to_any_byte(sizes, step, data):
+    bodies = [bytes([0xB1]) * size for size in sizes]
+    log, ends = frame(bodies)
+    assert read_bodies(log, step) == bodies
+    start = data.draw(st.integers(0, (len(log) - 1) // PAGE)) * PAGE
+    near_an_end = st.sampled_from(ends).flatmap(lambda end: st.integers(end - START - 9, end - START + 17))
+    cut = min(len(log), max(start + HEAD, data.draw(near_an_end)))
+    found = BinlogFormat().find_end(Lsn(START + start), log[start:cut])
+    assert (found and found.end) == max((end for end in (START, *ends) if start <= end - START <= cut), default=None)
+
+
+def test_a_page_that_does_not_continue_the_log_is_refused():
+    log, _ = frame([bytes(3 * PAGE)])
+    with pytest.raises(LogMalformed, match="does not continue"):
+        RecordParser(START).receive_data(log[:PAGE] + log[2 * PAGE :])
+
+
+@pytest.mark.parametrize(("until_us", "count"), [(9, 0), (10, 1), (29, 2), (30, 3)])
+def test_a_time_is_found_to_the_microsecond(until_us, count):
+    log, ends = frame([transaction(1, PAGE - 40, at=10), transaction(2, at=20), transaction(3, at=30)])
+    scan = BinlogFormat().scan_commits(START, datetime.fromtimestamp(until_us / 1e6, UTC))
+    for at in range(0, len(log), 37):
+        scan.receive_data(log[at : at + 37])
+    assert (scan.end, scan.found) == ([START, *ends][count], count < 3)
+
+
+def write_binlog(folder: Path, number, *events):
+    content = b"\xfebin" + event(binlog.FORMAT_DESCRIPTION, bytes(100)) + b"".join(events)
+    (folder / f"binlog.{number:06}").write_bytes(content)
+    return len(content)
+
+
+def read_all(tail, framer):
+    while not tail.read(framer):
+        pass
+    return read_bodies(bytes(framer.out))
+
+
+def test_only_whole_transactions_are_taken_from_the_binlog_through_its_files(tmp_path, monkeypatch):
+    monkeypatch.setattr(binlog_tail, "STEP", 512)
+    wanted = [transaction(1), transaction(2, 2000), transaction(3), transaction(4)]
+    ends = [write_binlog(tmp_path, 1, *wanted[:count]) for count in (1, 2)]
+    write_binlog(tmp_path, 1, *wanted[:2], event(binlog.ROTATE, b"next"))
+    tail, framer = BinlogTail(tmp_path, 1, binlog.FIRST_EVENT), Framer(START)
+    for size in range(binlog.FIRST_EVENT, ends[1] + 1):
+        tail.extend(1, size)
+        assert read_all(tail, framer) == wanted[: sum(end <= size for end in ends)]
+    write_binlog(tmp_path, 2, event(35, bytes(2000)), event(binlog.ROTATE, b"next"))
+    tail.extend(3, write_binlog(tmp_path, 3, *wanted[2:]))
+    assert read_all(tail, framer) == wanted
+    tail.close()
+
+
+@pytest.mark.parametrize("second", [transaction(3), transaction(1), transaction(2, server=bytes(16)), event(2, b"x")])
+def test_a_binlog_that_replicas_could_not_follow_is_refused(tmp_path, second):
+    size = write_binlog(tmp_path, 1, transaction(1), second)
+    tail = BinlogTail(tmp_path, 1, binlog.FIRST_EVENT)
+    tail.extend(1, size)
+    with pytest.raises(ServerDied, match="binlog"):
+        read_all(tail, Framer(START))
+    tail.close()
+
+
+async def test_a_sync_is_answered_only_when_all_of_its_transactions_are_durable(tmp_path):
+    wanted, appended, answers = [transaction(1), transaction(2, 3 << 20)], bytearray(), []
+    more = asyncio.Event()
+    leadership = SimpleNamespace(
+        ended=asyncio.get_running_loop().create_future(), room=1 << 19,
+        append_wal=lambda lsn, data: (appended.extend(data), more.set()),
+    )  # fmt: skip
+    size = write_binlog(tmp_path, 1, *wanted)
+    gate = Gate(leadership, BinlogTail(tmp_path, 1, binlog.FIRST_EVENT), START, Latency())
+    gate.connection_made(SimpleNamespace(write=answers.append, is_closing=lambda: False, abort=lambda: None))
+    gate.data_received(REQUEST.pack(1, size))
+    log, [_, end] = frame(wanted)
+    async with asyncio.timeout(60):
+        while appended != log:
+            gate.note_durable(Lsn(START + len(appended)))
+            more.clear()
+            await more.wait()
+    gate.note_durable(Lsn(end - 1))
+    assert not answers
+    gate.note_durable(end)
+    gate.note_durable(end)
+    assert len(answers) == 1
+    leadership.ended.set_result(None)
+    gate.close()
+
+
+@pytest.mark.parametrize("size", [30, 98, 99, 100, 199, 250])
+@pytest.mark.parametrize("step", [1, 7, 1000])
+def test_events_become_packets_wherever_they_are_cut(monkeypatch, size, step):
+    monkeypatch.setattr(dump, "LONGEST_PACKET", 100)
+    source, events = (
+        dump.DumpSource("8.4.2", "secret", b"n" * dump.NONCE),
+        [event(30, bytes(size - 19)), event(16, b"x")],
+    )
+    source.data_to_send()
+    stream = b"".join(events)
+    for at in range(0, len(stream), step):
+        source.send_events(stream[at : at + step])
+    sent, messages, sequence = source.data_to_send(), [b""], 1
+    while sent:
+        length = int.from_bytes(sent[:3], "little")
+        assert sent[3] == sequence
+        messages[-1] += sent[4 : 4 + length]
+        messages += [b""] if length < 100 else []
+        sent, sequence = sent[4 + length :], sequence + 1
+    assert messages == [*(b"\0" + each for each in events), b""]
+
+
+def test_the_feed_serves_nobody_without_its_password():
+    login = bytes(32) + b"feed\0\x20" + bytes(32)
+    with pytest.raises(dump.DumpRefused, match="password"):
+        dump.DumpSource("8.4.2", "secret", b"n" * dump.NONCE).receive_data(bytes([len(login), 0, 0, 1]) + login, 0)
+
+
+def test_a_position_counts_as_applied_only_with_its_transaction(monkeypatch):
+    monkeypatch.setattr(marks, "MANY", 3)
+    progress, gtids = marks.Marks(Lsn(5)), [binlog.parse_gtid(transaction(n, at=n * 10**6)) for n in range(1, 7)]
+    uuid = str(gtids[0]).partition(":")[0]
+    progress.note_sent(Lsn(8), None)
+    assert progress.applied == 8
+    for gtid in gtids:
+        progress.note_sent(Lsn(gtid.number * 10), gtid)
+    progress.note_sent(Lsn(65), None)
+    for executed, applied in (("", 8), (f"{uuid}:1,\nf{uuid[1:]}:1-9", 10), (f"{uuid}:1-5", 20), (f"{uuid}:1-6", 65)):
+        progress.observe(executed)
+        assert progress.applied == applied
+    assert progress.committed_at == 6
