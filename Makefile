@@ -48,6 +48,7 @@ test: setup  ## check, 300 simulated schedules, real PostgreSQL, a whole cluster
 test-long: setup  ## all other tests but those on kind, and 1,000 schedules; needs micromamba (DEPTH=full repeats more)
 	tools/prepare postgres
 	tools/prepare postgresql-18
+	tools/prepare mysql
 	tools/prepare seaweedfs
 	tools/prepare vault
 	$(MAKE) --no-print-directory --jobs 2 suite background MARKS=long BACKGROUND="sim SEEDS=$(if $(filter full,$(DEPTH)),2000,1000)"

@@ -2,7 +2,7 @@
 
 `make test` runs the tests without the marker `long`, and `make test-long` those with it. `make check` also leaves out
 `slow`, `postgres` and `cluster`. A test has a marker if it says so itself, or if its id begins with an entry below.
-The tests in REPEATS run only with DEPTH=full.
+The tests in REPEATS run only with DEPTH=full, and so do most tests of agents on MySQL: see ON_MYSQL.
 """
 
 import os
@@ -127,13 +127,22 @@ REPEATS = {
         "operator/tests/operator_suite/storage/test_growth_simulation.py::test_a_volume_outgrows_its_claims"
     ),
 }
+# The tests of agents run on both engines. These do in every run; the others repeat them, the soak or PostgreSQL's run.
+ON_MYSQL = (
+    "engine/tests/agent/mysql/",
+    "engine/tests/agent/test_agent_backtrack.py::test_every_time_keeps",
+    "engine/tests/agent/test_agent_failover.py::test_a_commit_waits_for_the_volume",
+    "engine/tests/agent/test_agent_failover.py::test_a_writer_that_runs_before_its_agent",
+    "engine/tests/agent/test_agent_failover.py::test_creation_failover_under_load",
+    "engine/tests/agent/test_agent_restore.py::test_a_time_after_which",
+)
 NAMED_FROM_S = 10  # the summary leaves out files that take less
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m selects
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if not FULL:
-        repeats = [item for item in items if item.nodeid.startswith(tuple(REPEATS))]
+        repeats = [item for item in items if _is_repeat(item)]
         config.hook.pytest_deselected(items=repeats)
         items[:] = [item for item in items if item not in repeats]
     for item in items:
@@ -141,6 +150,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             item.add_marker("long")
         if item.nodeid.startswith(SLOW):
             item.add_marker("slow")
+
+
+def _is_repeat(item: pytest.Item) -> bool:
+    on_mysql = item.nodeid.startswith("engine/tests/agent/") and item.get_closest_marker("mysql") is not None
+    return item.nodeid.startswith(tuple(REPEATS)) or (on_mysql and not item.nodeid.startswith(ON_MYSQL))
 
 
 def _is_long(test: str, markers: set[str]) -> bool:

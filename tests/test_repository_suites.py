@@ -34,7 +34,7 @@ def test_only_long_tests_need_micromamba(target, needs):
 
 
 @pytest.mark.parametrize(
-    "entry", [*suites.SLOW, *suites.LONG, *suites.SHORT, *suites.REPEATS, *suites.REPEATS.values()]
+    "entry", [*suites.SLOW, *suites.LONG, *suites.SHORT, *suites.ON_MYSQL, *suites.REPEATS, *suites.REPEATS.values()]
 )
 def test_an_entry_of_the_suites_names_tests_that_exist(entry):
     path, _, test = entry.partition("::")

@@ -23,6 +23,8 @@ TAKEN = {
     "logins/service.py": (1, "the thread reports its end"),
     "logins/sts.py": (1, "it returns its errors to the logins that wait"),
     "postgres/writer_rules.py": (1, "prove_waiting awaits it"),
+    "mysql/sql/blockers.py": (1, "unblocked takes its result"),
+    "mysql/sql/checksums.py": (1, "_giving_way takes its result"),
     "agent/takeover.py": (1, "unless_ended awaits it"),
     "storage/background.py": (1, "the thread reports its end and its steps"),
     "transport/port.py": (1, "any end closes the connection, and is counted"),

@@ -155,7 +155,7 @@ class MysqlServer:
         stack.push_async_callback(stop_tasks, start_task(purging, "the purge of the binlog"))
 
     async def stop(self, grace: float = STOP_GRACE_S) -> None:
-        """Kill mysqld."""
+        """Kill mysqld, if it was started."""
         if self._running is not None:
             await self.process.stop(grace)
 

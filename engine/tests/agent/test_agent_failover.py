@@ -182,8 +182,8 @@ async def test_a_commit_waits_for_the_volume_also_after_it_was_cancelled(agents:
             commit = asyncio.create_task(client.execute("insert into t values (-1)"))
             await waits_for_the_volume(other, writer.dialect, pid)
             await other.execute(getattr(writer.dialect, how), (pid,))
-            await asyncio.wait({commit}, timeout=1)
             cut_off = how == "terminate" and writer.dialect.terminates_at_once
+            await asyncio.wait({commit}, timeout=CALM_LEASE_S / 2 if cut_off else 1)
             assert isinstance(commit.exception(), writer.dialect.connection_error) if cut_off else not commit.done()
             assert await (await other.execute("select * from t where i = -1")).fetchall() == []
         await asyncio.wait({commit}, timeout=DEADLINE_S)

@@ -33,18 +33,24 @@ FOLLOWS = """
 """
 END = FOLLOWS.replace("select pid", "select pg_terminate_backend(pid, 1000)")
 GIVEN = Settings(parameters={"work_mem": "5MB", "wrk_mem": "1MB"}, digest="given")
+# The settings of each engine, of which one is misspelt; a query for the other one, and its result
+BY_ENGINE = {
+    "postgresql": (GIVEN, "show work_mem", "5MB"),
+    "mysql": (replace(GIVEN, parameters={"wait_timeout": "555", "wit_timeout": "1"}), "select @@wait_timeout", 555),
+}
 
 
 @asynccontextmanager
 async def serving(folder: Path) -> AsyncIterator[tuple[Agent, Agent]]:
-    """Run a writer and a reader with a server certificate and the parameters GIVEN."""
+    """Run a writer and a reader with a server certificate and their engine's parameters."""
+    given = BY_ENGINE[os.environ[names.ENV_ENGINE]][0].to_json()
     async with StorageNodes(folder) as nodes:
         writer, reader = (Agent(nodes, folder, number) for number in range(2))
-        extra = {names.ENV_SERVER_TLS_DIR: str(nodes.certificates[SERVER]), names.ENV_SETTINGS: GIVEN.to_json()}
+        extra = {names.ENV_SERVER_TLS_DIR: str(nodes.certificates[SERVER]), names.ENV_SETTINGS: given}
         try:
             await asyncio.gather(writer.start(extra), reader.start(extra))
             await writer.until(lambda status: status.role is Role.STARTING)
-            assert await writer.put(names.SETTINGS, GIVEN.to_json()) == 202  # the server does not run yet
+            assert await writer.put(names.SETTINGS, given) == 202  # the server does not run yet
             assert await writer.post(names.PROMOTE) == 202
             await writer.ready(Role.WRITER)
             assert await writer.apply(SPEC) == 200
@@ -262,13 +268,13 @@ async def test_a_reader_serves_on_though_replay_ends_its_agent_s_sessions(lastin
 
 @lasts
 async def test_a_reader_whose_server_dies_is_back_in_the_same_process_each_time(
-    lasting: tuple[Agent, Agent],
+    lasting: tuple[Agent, Agent], engine: str
 ) -> None:
     """This happens more often than a kubelet restarts a container without delay.
 
     Nothing of the old server remains.
     """
-    _, reader = lasting
+    (_, reader), (_, query, value) = lasting, BY_ENGINE[engine]
     for _ in range(4):
         before = reader.server_pids()
         os.kill(reader.server_pid(), signal.SIGKILL)
@@ -276,7 +282,7 @@ async def test_a_reader_whose_server_dies_is_back_in_the_same_process_each_time(
         await reader.ready(Role.READER)
         assert not before & reader.server_pids()
         assert len(list((reader.directory / f"data-{reader.number}").iterdir())) == 1
-        assert await ask(reader, "show work_mem") == "5MB"
+        assert await ask(reader, query) == value
 
 
 @pytest.mark.engine("postgresql")

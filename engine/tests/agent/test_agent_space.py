@@ -137,6 +137,7 @@ async def test_a_statement_that_would_fill_the_disks_is_cancelled_and_writing_go
     reading.cancel()
 
 
+@pytest.mark.engine("postgresql")  # no session of MySQL can insist on writing
 async def test_log_that_does_not_fit_ends_the_leadership_and_its_successor_serves_in_the_reserve(
     small: Small, dialect: Dialect
 ) -> None:

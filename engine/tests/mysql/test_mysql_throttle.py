@@ -2,14 +2,14 @@
 
 import pytest
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.mysql.log.throttle import EVERY_S, Backlog, Throttle
+from borealis_engine.mysql.log.throttle import EVERY_S, ReaderBacklog, Throttle
 
 MB = 1_000_000
 
 
 def simulate(writes, applies, seconds=300):
     """Return the reader's seconds of work at each look, and the bytes written. Reports are one look old."""
-    backlog, throttle, work = Backlog(), Throttle(), []
+    backlog, throttle, work = ReaderBacklog(), Throttle(), []
     durable = applied = 0
     told = backlog.observe(0, Lsn(0), Lsn(0))
     for step in range(1, int(seconds / EVERY_S)):
@@ -35,5 +35,5 @@ def test_a_reader_that_no_slower_writer_would_help_slows_nobody(applies):
 
 
 def test_a_new_reader_says_nothing_until_it_has_caught_up():
-    backlog = Backlog()
+    backlog = ReaderBacklog()
     assert [backlog.observe(now, Lsn(now * MB), Lsn(4 * MB)) for now in range(4)] == [None, None, None, 1]

@@ -25,7 +25,7 @@ _CHANGE: Final = """
 """
 
 
-class Channel:
+class DumpChannel:
     """An open channel. Other processes can reach its port, so it has a password that only mysqld's memory gets."""
 
     def __init__(self, sessions: Sessions, version: str, on_lost: Callable[[], None]) -> None:

@@ -17,7 +17,7 @@ from borealis_engine.host.errors import InstanceError, ServerDied
 from borealis_engine.mysql.formats.binlog import GTID_BYTES, Gtid, parse_gtid, render_new_file
 from borealis_engine.mysql.formats.records import SKIPPABLE, Kind, LogMalformed, RecordParser, RecordPart
 from borealis_engine.mysql.log.applier import Applier
-from borealis_engine.mysql.log.channel import Channel
+from borealis_engine.mysql.log.channel import DumpChannel
 from borealis_engine.mysql.log.comparison import ReplicaComparison
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -39,7 +39,7 @@ class BinlogFeed:
         self._sessions, self._version, self._window = sessions, version, window
         self._parser = RecordParser(start)
         self._own_binlog = b""  # its beginning
-        self._channel: Channel | None = None  # None while it is closed
+        self._channel: DumpChannel | None = None  # None while it is closed
         self._pump: asyncio.Task[None] | None = None
         self._between = asyncio.Lock()  # the pump holds it from the beginning of a record to an end of one
         self._head: bytearray | None = None  # of the record at hand, until it is passed on
@@ -94,7 +94,7 @@ class BinlogFeed:
             await self.comparison.aclose()
 
     async def _connect(self) -> None:
-        self._channel, self._last = Channel(self._sessions, self._version, self._note_lost), None
+        self._channel, self._last = DumpChannel(self._sessions, self._version, self._note_lost), None
         await self._channel.open()
 
     async def _reconnect(self) -> None:
@@ -167,7 +167,7 @@ class BinlogFeed:
             channel.add(memoryview(events))
         self._unmarked = self._unmarked if part.end is None else self._last
 
-    def _begin(self, gtid: Gtid, channel: Channel) -> None:
+    def _begin(self, gtid: Gtid, channel: DumpChannel) -> None:
         """Begin a new file of the source where sequence numbers do not go on: the applier would stop otherwise."""
         last, self._last, self._head = self._last, gtid, None
         self._statements += gtid.has_statement
@@ -193,7 +193,7 @@ class BinlogFeed:
             await self.applier.await_applied(part.end)
             await self.comparison.begin(bytes(self._head), lambda: self._statements)
 
-    def _require_channel(self) -> Channel:
+    def _require_channel(self) -> DumpChannel:
         if self._channel is None:
             raise ServerDied("MySQL is not connected to its feed")
         return self._channel

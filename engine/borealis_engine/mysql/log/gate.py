@@ -19,9 +19,10 @@ from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.mysql.formats.records import Framer, Kind
-from borealis_engine.mysql.log.binlog_tail import STEP, BinlogTail
+from borealis_engine.mysql.log.binlog_tail import BinlogTail
 
 REQUEST: Final = struct.Struct("=QQ")  # number and size of the binlog's file (preload/gate.c)
+AHEAD: Final = 2 << 20  # bytes above D; more would only wait in the buffers of six connections
 AGAIN_S: Final = 0.05  # until the volume is asked again for room, unless D moves
 LONGEST_DELAY_S: Final = 1.0  # of one group of commits, while the writer is slowed
 
@@ -52,7 +53,7 @@ class Gate(asyncio.Protocol):
 
     @property
     def durable(self) -> Lsn:
-        """Return D."""
+        """Return the durable LSN."""
         return self._durable
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -111,14 +112,14 @@ class Gate(asyncio.Protocol):
             return
         while self._notes and not framer.left:
             framer.add_record(*self._notes.pop(0))
-        if self._reading and not self._paused and len(framer.out) < STEP:
+        if self._reading and not self._paused and not framer.out:
             try:
                 self._reading = not self.tail.read(framer)
             except ServerDied as error:
                 leadership.end(str(error), Cause.SERVER_DIED)
                 return
             self._awaited = None if self._reading else framer.end
-        if framer.out and (room := leadership.room) > 0:
+        if framer.out and (room := min(leadership.room, AHEAD - (self._offered - self._durable))) > 0:
             self._offer(bytes(memoryview(framer.out)[:room]))
         self._answer()
         if framer.out:
@@ -135,7 +136,7 @@ class Gate(asyncio.Protocol):
     def _go_on(self, seconds: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = self._loop.call_later(seconds, self._pass_on)
+        self._timer = self._loop.call_later(seconds, self._pass_on) if seconds else self._loop.call_soon(self._pass_on)
 
     def _answer(self) -> None:
         if self._awaited is None or self._durable < self._awaited:

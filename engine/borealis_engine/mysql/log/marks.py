@@ -10,7 +10,7 @@ MANY: Final = 4096  # marks, from which on new ones keep a distance
 APART: Final = 256 << 10  # bytes
 
 
-class Mark(NamedTuple):
+class GtidMark(NamedTuple):
     """The log up to `end` is applied once `gtid` is: a replica commits in the order of the log."""
 
     gtid: Gtid
@@ -23,7 +23,7 @@ class Marks:
     def __init__(self, start: Lsn) -> None:
         self.sent = self.applied = start  # ends of records
         self.committed_at = 0.0  # of the last applied transaction, in seconds since 1970; 0 before the first one
-        self._open: deque[Mark] = deque()
+        self._open: deque[GtidMark] = deque()
 
     def note_sent(self, end: Lsn, gtid: Gtid | None) -> None:
         """Note that the log was sent up to `end`. `gtid` is its last transaction, or None if there is no new one."""
@@ -31,9 +31,9 @@ class Marks:
         if gtid is None and not marks:
             self.applied = end
         elif gtid is None or (len(marks) >= MANY and end - marks[-2].end < APART):
-            marks[-1] = Mark(gtid or marks[-1].gtid, end)
+            marks[-1] = GtidMark(gtid or marks[-1].gtid, end)
         else:
-            marks.append(Mark(gtid, end))
+            marks.append(GtidMark(gtid, end))
 
     def observe(self, executed: str) -> None:
         """Take the replica's `gtid_executed`."""

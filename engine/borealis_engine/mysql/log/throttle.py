@@ -28,7 +28,7 @@ BUSY: Final = 32 << 10  # bytes a second below which the writer asks nobody
 SAMPLES: Final = 6  # looks over which a reader measures its rate
 
 
-class Backlog:
+class ReaderBacklog:
     """A reader's estimate of its work. Pure."""
 
     def __init__(self) -> None:
@@ -65,7 +65,7 @@ class Throttle:
 
 async def tell_backlog(volume: Volume, name: str, where: Callable[[], tuple[Lsn, Lsn] | None]) -> None:
     """Report a reader's work, until `where` returns None in place of the applied and the durable LSN."""
-    backlog, told = Backlog(), 0
+    backlog, told = ReaderBacklog(), 0
     with closing(Connections(volume)) as connections:
         while True:
             positions = where()

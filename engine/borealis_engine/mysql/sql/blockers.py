@@ -75,5 +75,4 @@ async def unblocked(sessions: Sessions, work: Coroutine[Any, Any, T], reason: st
             await end_blockers(sessions, reason)
         return running.result()
     finally:
-        if not running.done():
-            await stop_tasks(running)
+        await stop_tasks(running)

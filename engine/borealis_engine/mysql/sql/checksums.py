@@ -74,7 +74,8 @@ async def _giving_way(sessions: Sessions, session: Session, query: str) -> list[
                 return [("", None)]  # whatever it has returned may be of a part of the rows
         return [(name, checksum) for name, checksum in running.result()]
     finally:
-        if not running.done():
-            await stop_tasks(running)
+        abandoned = not running.done()
+        await stop_tasks(running)
+        if abandoned:
             with suppress(ServerDied, MysqlRefusal):  # it has ended by itself
                 await sessions.rows(f"kill {session.id}")
