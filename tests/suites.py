@@ -160,7 +160,9 @@ def _is_repeat(item: pytest.Item) -> bool:
 def _is_long(test: str, markers: set[str]) -> bool:
     if test.startswith(SHORT):
         return False
-    return not markers.isdisjoint({"cluster", "mysql"}) or (test.startswith(LONG) and not markers.isdisjoint({"slow", "postgres"}))
+    return not markers.isdisjoint({"cluster", "mysql"}) or (
+        test.startswith(LONG) and not markers.isdisjoint({"slow", "postgres"})
+    )
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -88,7 +88,7 @@ class MysqlCatalogue:
     def _read_options(self, options: Mapping[str, str]) -> str:
         """Let mysqld read these options, also those of InnoDB. Return its complaint, or an empty string."""
         try:
-            self._ask(options)
+            self._ask({**settings.DEFAULTS, **options})
         except CommandFailed as error:
             return find_complaint(str(error)).replace(f"{self._binaries.path('mysqld')}: ", "")
         return ""

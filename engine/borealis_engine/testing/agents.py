@@ -118,7 +118,8 @@ class Agent:
 
     async def put(self, path: str, body: str) -> int:
         """PUT something and return the HTTP status. New parameters are answered only after a trial start."""
-        async with self._session(DEADLINE_S) as session, session.put(self._url(path), data=body, ssl=self._tls()) as reply:
+        url = self._url(path)
+        async with self._session(DEADLINE_S) as session, session.put(url, data=body, ssl=self._tls()) as reply:
             return reply.status
 
     async def probe(self, path: str) -> tuple[int, str]:

@@ -15,7 +15,7 @@ from borealis_engine.mysql.formats import binlog
 from borealis_engine.mysql.formats.records import Framer, Kind
 from borealis_engine.mysql.settings import BINLOG
 
-STEP: Final = 255 << 10  # bytes that are read at once at most; with their heads they fit one append, which all members share
+STEP: Final = 255 << 10  # bytes that are read at once at most; framed, they fit one append, which all members share
 
 
 class BinlogTail:

@@ -26,9 +26,19 @@ async def purge_logs(sessions: Sessions, data: Path, kept: int, unread: Callable
             if first := _choose_first(data, kept, unread()):
                 await sessions.rows("purge binary logs to %s", (f"{BINLOG}.{first:06}",))
             if _measure(data / SLOW_LOG) > LONGEST_SLOW_LOG:
-                await sessions.rows("truncate table mysql.slow_log")
+                await _bound_slow_log(sessions)
         except (ServerDied, StatementFailed) as error:
             log.warning("old logs are not deleted now: %s", error)
+
+
+async def _bound_slow_log(sessions: Sessions) -> None:
+    """Empty the slow log. A reader may not, and turns it off."""
+    [(is_reader, logs)] = await sessions.rows("select @@global.super_read_only, @@global.slow_query_log")
+    if not is_reader:
+        await sessions.rows("truncate table mysql.slow_log")
+    elif logs:
+        log.warning("the slow log has %d MiB, and is off until this instance starts again", LONGEST_SLOW_LOG >> 20)
+        await sessions.rows("set global slow_query_log = off")
 
 
 def _choose_first(data: Path, kept: int, unread: int | None) -> int | None:

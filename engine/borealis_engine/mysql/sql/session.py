@@ -3,7 +3,7 @@
 Invariants:
 - Parameters for all sessions do not apply here, and nothing is logged unless the caller asks for it. A statement that
   a replica logs would take a GTID of its own.
-- Sessions stay open and are used again. mysqld keeps only one connection free for the agent, and users may take the rest.
+- Sessions stay open and are used again. mysqld keeps one connection free for the agent; users may take the rest.
 """
 
 import asyncio
@@ -26,10 +26,11 @@ LOCK_TIMEOUT: Final = 1205  # ER_LOCK_WAIT_TIMEOUT
 _CLIENT_ERRORS: Final = range(2000, 3000)  # of the driver: the connection is gone
 _ENDING: Final = (0, 1053)  # no code, and ER_SERVER_SHUTDOWN
 _OWN_WAY: Final = """
-    set session sql_log_bin = 0, sql_mode = 'STRICT_ALL_TABLES', sql_notes = 0, time_zone = '+00:00', lock_wait_timeout = 2,
-    innodb_lock_wait_timeout = 2, wait_timeout = 31536000, max_execution_time = 0, transaction_read_only = 0,
-    transaction_isolation = 'REPEATABLE-READ', sql_safe_updates = 0, sql_big_selects = 1, completion_type = 0,
-    sql_select_limit = 18446744073709551615, long_query_time = 31536000, information_schema_stats_expiry = 0
+    set session sql_log_bin = 0, sql_mode = 'STRICT_ALL_TABLES', sql_notes = 0, time_zone = '+00:00',
+    lock_wait_timeout = 2, innodb_lock_wait_timeout = 2, wait_timeout = 31536000, max_execution_time = 0,
+    transaction_read_only = 0, transaction_isolation = 'REPEATABLE-READ', sql_safe_updates = 0, sql_big_selects = 1,
+    completion_type = 0, sql_select_limit = 18446744073709551615, long_query_time = 31536000,
+    information_schema_stats_expiry = 0
 """
 Row: TypeAlias = tuple[Any, ...]
 

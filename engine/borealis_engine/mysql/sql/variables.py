@@ -84,7 +84,9 @@ class Variables:
             return False
         given = self._defaults.get(name) if value is None else value
         try:
-            if given is None:
+            if given is None and name == "collation_server":  # its own default would bring its character set
+                await self._sessions.rows("set global character_set_server = @@global.character_set_server")
+            elif given is None:
                 await self._sessions.rows(f"set global {name} = default")
             elif (number := parse_number(given)) is not None or _DECIMAL.fullmatch(given):
                 await self._sessions.rows(f"set global {name} = {given if number is None else number}")

@@ -149,15 +149,16 @@ async def test_the_master_user_manages_others_and_is_restored(pods, dialect):
 
 
 async def test_parameters_are_tried_and_a_transaction_beyond_the_limit_is_refused(pods, dialect):
-    status = await pods.tune(max_binlog_cache_size="24M", back_log="77", collation_server="latin1_bin", sync_binlog="0")
-    assert (set(status.refused), status.pending_restart) == (
-        {"collation_server", "sync_binlog", "max_conections"}, ("back_log",),
-    )  # fmt: skip
+    wrong = {"innodb_io_capacity": "much", "sync_binlog": "0"}
+    status = await pods.tune(max_binlog_cache_size="24M", back_log="77", collation_server="utf8mb4_bin", **wrong)
+    assert (set(status.refused), status.pending_restart) == ({*wrong, "max_conections"}, ("back_log",))
+    in_force = "select @@max_binlog_cache_size, @@global.collation_server"
+    assert await ask(pods.writer, SPEC, in_force) == [(24 * MIB, "utf8mb4_bin")]
     await ask(pods.writer, SPEC, f"insert into t values (1, repeat('x', {20 * MIB}))")  # more than one packet
     with pytest.raises(dialect.error, match="max_binlog_cache_size"):
-        await ask(pods.writer, SPEC, "update t set s = concat(s, 'y')")
+        await ask(pods.writer, SPEC, f"insert into t select i, repeat('x', {MIB}) from {dialect.series(2, 40)}")
     assert (await pods.tune()).pending_restart == ()
-    assert await ask(pods.writer, SPEC, "select @@max_binlog_cache_size") == [(2 << 30,)]
+    assert await ask(pods.writer, SPEC, in_force) == [(2 << 30, "utf8mb4_0900_ai_ci")]
 
 
 async def test_other_rows_are_noticed_and_a_transaction_that_fails_is_never_skipped(pods):
