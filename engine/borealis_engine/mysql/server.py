@@ -151,7 +151,7 @@ class MysqlServer:
             complaint = find_complaint("\n".join(tuple(tail)))
             raise StartFailed(f"{error}: {complaint[-400:]}", complaint) from error
         kept = settings.KEPT_BINLOG if self._purpose is Purpose.CLIENTS else 0
-        purging = purge_logs(sessions, self._data, kept, lambda: promotion.gate and promotion.gate.tail.number)
+        purging = purge_logs(sessions, self._data, kept, lambda: promotion.unread_file)
         stack.push_async_callback(stop_tasks, start_task(purging, "the purge of the binlog"))
 
     async def stop(self, grace: float = STOP_GRACE_S) -> None:

@@ -76,7 +76,8 @@ class Applier:
     async def _examine(self, now: float) -> None:
         sessions = self._sessions
         if stopped := await sessions.rows(_STOPPED):
-            await self._retry(*stopped[0], now)
+            [(number, gtid)] = stopped
+            await self._retry(number, gtid, now)
             return
         threads = await sessions.rows("show processlist")
         states = [state or "" for _, user, _, _, _, _, state, _ in threads if user == "system user"]

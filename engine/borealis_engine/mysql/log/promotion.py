@@ -33,10 +33,15 @@ class MysqlPromotion:
         self, sessions: Sessions, feed: BinlogFeed, variables: Variables, rules: MysqlRules, *, data: Path, pid: int
     ) -> None:
         self.begun = False  # replication has ended; never reset
-        self.gate: Gate | None = None  # None until `connect_writer`
+        self._gate: Gate | None = None  # None until `connect_writer`
         self._sessions, self._feed, self._variables, self._rules = sessions, feed, variables, rules
         self._data, self._pid = data, pid
         self._listener: asyncio.Server | None = None
+
+    @property
+    def unread_file(self) -> int | None:
+        """Return the number of the first file of the binlog that the gate still needs; None on a replica."""
+        return self._gate.tail.number if self._gate else None
 
     async def replay_to(self, end: Lsn) -> None:
         """Wait until all up to E is applied. The sessions of clients that are in the way are ended."""
@@ -65,7 +70,7 @@ class MysqlPromotion:
             raise WritingUnsafe("mysqld has not loaded the library with the gate: use Borealis's engine image")
         await self._end_replication(end)
         [(file, offset, *_)] = await self._sessions.rows("show binary log status")
-        gate = self.gate = Gate(leadership, BinlogTail(self._data, int(file.rpartition(".")[2]), offset), end, latency)
+        gate = self._gate = Gate(leadership, BinlogTail(self._data, int(file.rpartition(".")[2]), offset), end, latency)
         leadership.on_durable = gate.note_durable
         self._rules.gate.unlink(missing_ok=True)
         self._listener = await asyncio.get_running_loop().create_unix_server(lambda: gate, self._rules.gate)
@@ -85,8 +90,8 @@ class MysqlPromotion:
         """Close the gate's socket, after the server has ended."""
         if self._listener is not None:
             self._listener.close()
-        if self.gate is not None:
-            self.gate.close()
+        if self._gate is not None:
+            self._gate.close()
 
     async def _end_replication(self, end: Lsn) -> None:
         self.begun = True
