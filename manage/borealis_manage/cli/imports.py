@@ -80,7 +80,7 @@ def begin(
     follow: FollowOption = False,
     accept_differences: AcceptOption = False,
 ) -> None:
-    """Import a database from a running PostgreSQL, MySQL or MariaDB, or a dump of the latter two.
+    """Import a database from a running PostgreSQL or MySQL, or from a dump.
 
     The cluster is made if it is missing, and follows the source until the cut-over. Every command can be repeated.
 

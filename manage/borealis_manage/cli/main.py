@@ -30,7 +30,9 @@ class Borealis(RootCommand):
 
     late: ClassVar[Mapping[str, LateGroup]] = {
         "backup": LateGroup("borealis_manage.cli.backup", "List, verify and restore backups."),
-        "import": LateGroup("borealis_manage.cli.imports", "Import a database from a running PostgreSQL."),
+        "import": LateGroup(
+            "borealis_manage.cli.imports", "Import a database from a running PostgreSQL or MySQL, or from a dump."
+        ),
         "local": LateGroup("borealis_local.cli.main", "Run clusters on this machine, without Kubernetes."),
         "ledger": LateGroup("borealis_local.ledger.cli", "Prove that no acknowledged commit is lost."),
     }

@@ -44,15 +44,15 @@ def _compile(single: str, double: str) -> re.Pattern[str]:
         rf"""(?xs)
           (?P<SPACE> [\x00-\x20\x7f]+ | /\*! (?: \d{{5}} (?:\d(?=\s))? )? )
         | (?P<COMMENT> (?: \# | --(?=[\x00-\x20\x7f]|\Z) ) [^\n]* | /\* .*? (?:\*/|\Z) )
-        | (?P<QUOTED> '{single}'? | "{double}"? | `(?:[^`]++|``)*+`? )
+        | (?P<QUOTED> '{single}'? | "{double}"? | `(?>(?:[^`]++|``)*)`? )
         | (?P<WORD> [\w$\x80-\U0010ffff]+ )
         | (?P<SIGN> @@ | . )
         """
     )
 
 
-_ESCAPING: Final = r"(?:[^{0}\\]++|{0}{0}|\\.)*+"
-_PLAIN: Final = r"(?:[^{0}]++|{0}{0})*+"
+_ESCAPING: Final = r"(?>(?:[^{0}\\]++|{0}{0}|\\.)*)"
+_PLAIN: Final = r"(?>(?:[^{0}]++|{0}{0})*)"
 _USUAL: Final = _compile(_ESCAPING.format("'"), _ESCAPING.format('"'))
 _ANSI_QUOTES: Final = _compile(_ESCAPING.format("'"), _PLAIN.format('"'))
 _NO_ESCAPES: Final = _compile(_PLAIN.format("'"), _PLAIN.format('"'))

@@ -9,8 +9,9 @@ from typing import Final
 
 from borealis_manage.importing.mysql.servers import unquote_name
 
-STRING: Final = r"'(?:[^'\\]++|\\.|'')*+'"
-QUOTED: Final = rf"""{STRING}|"(?:[^"\\]++|\\.|"")*+"|`(?:[^`]++|``)*+`"""
+# Atomic groups, because Python before 3.11.5 gets possessive repeats of groups wrong
+STRING: Final = r"'(?>(?:[^'\\]++|\\.|'')*)'"
+QUOTED: Final = rf"""{STRING}|"(?>(?:[^"\\]++|\\.|"")*)"|`(?>(?:[^`]++|``)*)`"""
 NAME: Final = rf"(?:{QUOTED}|[\w$]+)"
 _FLAGS: Final = re.IGNORECASE | re.DOTALL
 _DEFINER: Final = re.compile(rf"\bDEFINER\s*=\s*({NAME})@({QUOTED}|[\w.%-]+)", _FLAGS)

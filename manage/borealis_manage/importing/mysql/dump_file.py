@@ -62,7 +62,7 @@ _OBJECT: Final = re.compile(
     _FLAGS,
 )
 _INSERT: Final = re.compile(
-    rf"(?:INSERT|REPLACE)\s+(?:IGNORE\s+|DELAYED\s+)*INTO\s+(?:({NAME})\.)?({NAME})\s*(\((?:{NAME}|[\s,])*+\))?\s*(?:VALUES)?",
+    rf"(?:INSERT|REPLACE)\s+(?:IGNORE\s+|DELAYED\s+)*INTO\s+(?:({NAME})\.)?({NAME})\s*(\((?>(?:{NAME}|[\s,])*)\))?\s*(?:VALUES)?",
     _FLAGS,
 )
 _EVENT_SETTINGS: Final = ("sql_mode", "time_zone", "collation_connection", "character_set_client")

@@ -11,8 +11,8 @@ from borealis_manage.importing.mysql.dialect import QUOTED
 BLOCK: Final = 1 << 20
 _LINE_COMMENT: Final = rb"(?:--(?=\s)|\#)[^\n]*+\n"
 # `/*!` begins code. MariaDB's line about its sandbox looks like code for a version that never comes.
-_COMMENT: Final = rb"/\*(?!!(?!999999))(?:[^*]++|\*(?!/))*+\*/"
-_BLANK: Final = re.compile(rb"(?:\s++|\xef\xbb\xbf|%s|%s)*+" % (_LINE_COMMENT, _COMMENT))
+_COMMENT: Final = rb"/\*(?!!(?!999999))(?>(?:[^*]++|\*(?!/))*)\*/"
+_BLANK: Final = re.compile(rb"(?>(?:\s++|\xef\xbb\xbf|%s|%s)*)" % (_LINE_COMMENT, _COMMENT))
 _DELIMITER: Final = re.compile(rb"delimiter[ \t]+(\S+)[^\n]*\n", re.IGNORECASE)
 _HEADER: Final = re.compile(rb"^-- (?:MySQL|MariaDB) dump ", re.MULTILINE)
 _SERVER: Final = re.compile(rb"^-- Server version:?\s+(\S+)", re.MULTILINE)
@@ -65,4 +65,4 @@ def _statement(delimiter: bytes) -> re.Pattern[bytes]:
     end, first = re.escape(delimiter), re.escape(delimiter[:1])
     single = rb"(?!%s|--\s|/\*(?!!))[^'\"`\#]" % end
     parts = (rb"[^'\"`\#/\-%s]++" % first, QUOTED.encode(), _LINE_COMMENT, _COMMENT, single)
-    return re.compile(rb"((?:%s)*+)%s" % (b"|".join(parts), end), re.DOTALL)
+    return re.compile(rb"((?>(?:%s)*))%s" % (b"|".join(parts), end), re.DOTALL)
