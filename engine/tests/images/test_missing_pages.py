@@ -79,13 +79,24 @@ def test_a_new_file_in_place_of_a_deleted_one_gets_no_old_pages(tmp_path: Path) 
     path = tmp_path / "1"
     path.write_bytes(bytes(4 * PAGE))
     missing = MissingPages(tmp_path, ["1"], sockets=tmp_path)
-    path.rename(tmp_path / "old")  # so that the new file has another inode
+    path.rename(tmp_path.with_suffix(".old"))  # out of the directory, so that the new file has another inode
     path.write_bytes(b"new" * PAGE)
     missing.fill("1", [(PAGE, memoryview(b"x" * PAGE))])
     assert path.read_bytes() == b"new" * PAGE
     path.unlink()
     missing.fill("1", [(PAGE, memoryview(b"x" * PAGE))])
     assert missing.left == 4
+
+
+def test_a_renamed_file_gets_its_pages_wherever_it_goes(tmp_path: Path) -> None:
+    path = tmp_path / "1"
+    path.write_bytes(bytes(2 * PAGE))
+    missing = MissingPages(tmp_path, ["1"], sockets=tmp_path)
+    for number, name in enumerate(("2", "3")):
+        path = path.rename(tmp_path / name)
+        (tmp_path / "1").write_bytes(b"new")
+        missing.fill("1", [(number * PAGE, memoryview(b"x" * PAGE))])
+    assert (path.read_bytes(), (tmp_path / "1").read_bytes(), missing.left) == (b"x" * 2 * PAGE, b"new", 0)
 
 
 def test_pages_go_only_once_nobody_needs_them(tmp_path: Path) -> None:
