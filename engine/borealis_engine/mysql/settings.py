@@ -75,8 +75,8 @@ REPLICATION: Final[Mapping[str, str]] = {
     "mysql_native_password": "ON",  # a replica must know each plugin that an account names
     "skip_name_resolve": "ON",
     "log_output": "TABLE",
-    # Warnings about what is meant here: a new UUID, no certificate, the place of the pid file, and no redo log
-    "log_error_suppression_list": "MY-010075,MY-013595,MY-010069,MY-011810,MY-013600,MY-013601",
+    # Warnings about what is meant here: a new UUID, no certificate or keys, the pid file's place, and no redo log
+    "log_error_suppression_list": "MY-010075,MY-013595,MY-010069,MY-010284,MY-011810,MY-013600,MY-013601",
     "tmpdir": TEMPORARY,
 }
 _WITHOUT_CLIENTS: Final[Mapping[str, str]] = {

@@ -1,6 +1,7 @@
 """A writer under load and a materializer beside it, as real processes over six storage nodes."""
 
 import asyncio
+import os
 import signal
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -21,6 +22,7 @@ from tests.suites import FULL
 pytestmark = pytest.mark.postgres
 SPEC = DatabaseSpec(master_username="master", master_password="s3'cret", database_name="app", digest="d1")
 ACCOUNTS = 20_000
+PADDING = {"mysql": f", padding char(60) default '{'x' * 60}'"}  # so that a row makes as much log as in PostgreSQL
 SEGMENT = 4 << 20  # bytes; the alignment of no engine's log is larger
 COMPARE = {names.ENV_COMPARE_IMAGES: "true", names.ENV_HASTY_IMAGES: "true"}  # hasty: due by log, not by the processor
 
@@ -71,10 +73,11 @@ class Bank:
         self.transactions = 0
 
     async def open(self, writer: Agent) -> None:
+        padding = PADDING.get(os.environ[names.ENV_ENGINE], "")
         async with await writer.connect(SPEC) as connection:
             await connection.execute("create table accounts(id int primary key, balance int not null, filler char(84))")
             await connection.execute(f"insert into accounts select i, 0, '' from {writer.dialect.series(1, ACCOUNTS)}")
-            await connection.execute("create table history(id int, delta int, at timestamp default now())")
+            await connection.execute(f"create table history(id int, delta int, at timestamp default now(){padding})")
 
     async def run(self, writer: Agent, seed: int) -> None:
         with suppress(writer.dialect.error):

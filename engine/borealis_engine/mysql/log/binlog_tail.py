@@ -44,9 +44,9 @@ class BinlogTail:
         data = self._read(min(size - self._offset, STEP, framer.left or STEP))
         if framer.left:
             framer.add(data)
-            self._offset += len(data)
-            return False
-        taken = self._frame(memoryview(data), size - self._offset, framer)
+            taken = len(data)
+        else:
+            taken = self._frame(memoryview(data), size - self._offset, framer)
         self._offset += taken
         if framer.left or (taken and self._offset < size):
             return False
