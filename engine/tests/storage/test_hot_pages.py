@@ -11,7 +11,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.names import ROLE_INSTANCE, ROLE_STORAGE
 from borealis_engine.core.messages import HotPages, Message, Reason
 from borealis_engine.encryption.ring import KeyRing
-from borealis_engine.postgres.sql.hot_pages import EXTENTS
+from borealis_engine.images.lazy.hot_pages import MOST_EXTENTS
 from borealis_engine.store.member import HOT_PAGES, HOT_PAGES_LIMIT
 from borealis_engine.store.testing import FakeDisk
 from borealis_engine.testing import make_certificates
@@ -84,7 +84,7 @@ async def test_the_list_of_an_encrypted_volume_needs_its_key(site, peer):
     )
     await exchange(peer, "a plain list")
     assert await recall_hot_pages(own) == ""
-    longest = ";".join([f"base/4000000000/4000000000_fsm.127 127 {'1' * 128}"] * EXTENTS)
+    longest = ";".join([f"base/4000000000/4000000000_fsm.127 127 {'1' * 128}"] * MOST_EXTENTS)
     await remember_hot_pages(own, longest)
     assert b"base/4" not in base64.b64decode((await exchange(peer)).pages, validate=True)
     assert await recall_hot_pages(own) == longest
