@@ -5,10 +5,12 @@
 #define _GNU_SOURCE
 #include <assert.h>
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <sys/wait.h>
@@ -60,6 +62,18 @@ static void writes(int fd) {
   WRITES(pwritev(fd, &part, 1, AT(page)));
   WRITES(pwritev64(fd, &part, 1, AT(page)));
   assert(copy_file_range(fd, &(off64_t){AT(30)}, fd, &(off64_t){AT(31)}, HALF, 0) == HALF && has(fd, 31, 31, 32));
+  assert(!fallocate64(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, AT(33), PAGE + HALF));
+  assert(has(fd, 33, 0, 0) && has(fd, 34, 0, 35));
+  assert(!fallocate64(fd, 0, AT(35), PAGE) && has(fd, 35, 36, 36));
+}
+
+/* The kernel would move the zeros of a missing page. */
+static void refuses(int fd) {
+  int ends[2];
+  assert(!pipe(ends));
+  assert(sendfile64(ends[1], fd, &(off64_t){AT(36)}, HALF) == -1 && errno == EINVAL);
+  assert(splice(fd, &(off64_t){AT(36)}, ends[1], NULL, HALF, 0) == -1 && errno == EINVAL);
+  assert(!close(ends[0]) && !close(ends[1]));
 }
 
 /* What was cut off or deleted does not come back. */
@@ -86,6 +100,7 @@ static void *work(void *number) {
   close(shared);
   reads(own);
   writes(own);
+  refuses(own);
   removes(own, path);
   return NULL;
 }
