@@ -194,8 +194,9 @@ class InstalledCluster(LocalCluster):
 
 
 @pytest.fixture
-def local(folder: Path) -> Iterator[InstalledCluster]:
-    """Yield the quickstart as the first release has made it."""
+def local(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[InstalledCluster]:
+    """Yield the quickstart as the first release has made it. Its operator refuses an image of MySQL: none is found."""
+    monkeypatch.setenv(names.ENV_MYSQL_BIN, str(folder))
     made = InstalledCluster(state=folder / "state", scratch=folder, installation=Installation(folder / "python"))
     made.installation.install(extract(FIRST))
     try:
