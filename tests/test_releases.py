@@ -1,5 +1,7 @@
 """Real programs of earlier releases beside those of the working tree, and what they have stored."""
 
+import json
+import os
 import re
 import shlex
 import subprocess
@@ -20,7 +22,9 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.clones import RestoredNodes
 from borealis_engine.testing.forked import Program
+from borealis_local.engines import engine_majors
 from borealis_local.local_cluster import COMMAND_S, LocalCluster
+from borealis_local.supervisor import IMAGE
 
 from tests import releases
 from tests.releases import FIRST, LAST, ROOT, Installation, extract
@@ -195,8 +199,8 @@ class InstalledCluster(LocalCluster):
 
 @pytest.fixture
 def local(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[InstalledCluster]:
-    """Yield the quickstart as the first release has made it. Its operator refuses an image of MySQL: none is found."""
-    monkeypatch.setenv(names.ENV_MYSQL_BIN, str(folder))
+    """Yield the quickstart as the first release has made it. Its operator would refuse an image of MySQL."""
+    monkeypatch.setenv("BOREALIS_ENGINE_IMAGES", json.dumps(dict.fromkeys(engine_majors(os.environ), IMAGE)))
     made = InstalledCluster(state=folder / "state", scratch=folder, installation=Installation(folder / "python"))
     made.installation.install(extract(FIRST))
     try:
