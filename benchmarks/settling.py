@@ -3,8 +3,6 @@
 import time
 from typing import Any, Final
 
-from borealis_engine.images.pace import WORTHWHILE
-
 from benchmarks.local_cluster import LocalCluster
 from benchmarks.processes import COMMAND_S
 from benchmarks.usage import beneath
@@ -32,7 +30,7 @@ def processor_s(cluster: LocalCluster[Any]) -> float:
 
 def await_image(cluster: LocalCluster[Any]) -> None:
     """Wait until an image has what was loaded."""
-    end = cluster.flushed() - WORTHWHILE
+    end = cluster.flushed() - cluster.engine.worthwhile_log
     cluster.until(lambda: cluster.imaged() >= end, "no image is made", seconds=COMMAND_S)
     await_idle(cluster)
 

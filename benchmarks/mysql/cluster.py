@@ -5,7 +5,6 @@ from typing import Final
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.status import Role
 from borealis_manage.operations.access import Login
-from borealis_operator.plan.storage.pages import DUE
 
 from benchmarks.local_cluster import LocalCluster
 from benchmarks.mysql.server import FOLLOW_S, Server
@@ -35,7 +34,7 @@ class MysqlCluster(LocalCluster[Server]):
 
     def start_materializer(self) -> None:
         """Write so much log that the operator starts a materializer, as every cluster in use has one."""
-        rows = [f"INSERT INTO filler VALUES (REPEAT('x', {FILLER}))"] * (DUE // FILLER + 1)
+        rows = [f"INSERT INTO filler VALUES (REPEAT('x', {FILLER}))"] * (MYSQL.worthwhile_log // FILLER + 1)
         self.database.ask("CREATE TABLE filler (payload longblob)", *rows, "DROP TABLE filler")
         self.await_materializer()
 

@@ -24,6 +24,7 @@ class EngineProfile:
     reserved_prefix: str  # no database and no user may begin with it
     reserved_names: frozenset[str]  # no database and no user may have one of them
     own_parameters: Mapping[str, str] = field(hash=False, repr=False)  # that Borealis sets itself, with the reasons
+    worthwhile_log: int  # bytes that take an instance some seconds to replay: an image of so much is worth its cost
 
 
 POSTGRESQL: Final = EngineProfile(
@@ -40,6 +41,7 @@ POSTGRESQL: Final = EngineProfile(
         {"postgres", "public", "none", "current_user", "session_user", "user", "template0", "template1"}
     ),
     own_parameters=OWN,
+    worthwhile_log=64 << 20,
 )
 MYSQL: Final = EngineProfile(
     name="mysql",
@@ -54,6 +56,7 @@ MYSQL: Final = EngineProfile(
     reserved_prefix="mysql.",
     reserved_names=frozenset({"mysql", "information_schema", "performance_schema", "sys"}),
     own_parameters=mysql_parameters.OWN,
+    worthwhile_log=8 << 20,  # a replica repeats the writer's work, and a small transaction has 300 bytes
 )
 DEFAULT_ENGINE: Final = POSTGRESQL  # where a spec or a pod's environment names none
 ENGINES: Final[Mapping[str, EngineProfile]] = {  # by name and by alias

@@ -9,7 +9,6 @@ READ_RATE: Final = 100 * MIB  # bytes a second: an instance gets log no faster, 
 CLAIM_SHARE: Final = 1 / 8  # of the smallest claim: so much log may wait for an image, however fast replay is
 REST_S: Final = 10.0  # seconds with hardly any log, after which the log rests
 TRICKLE: Final = MIB  # bytes of log: with less than this in REST_S, the log rests
-WORTHWHILE: Final = 64 * MIB  # log since the last image, for which another one is made once the log rests
 
 
 def most_log(config: VolumeConfig, replay_rate: float) -> float:

@@ -3,18 +3,21 @@
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.engines import DEFAULT_ENGINE, EngineProfile
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.proto.pages import CHUNK_PAGES, PAGE
 
 MIB: Final = 1 << 20
 ASSUMED: Final = 16.0 * MIB  # bytes a second until enough was measured, or a published image says more
-LEAST: Final = 4.0 * MIB  # bytes a second: one huge record looks like slow replay, and images would follow each other
+# Seconds that an engine's worthwhile log takes at most: one huge record looks like slow replay, and images would
+# follow each other
+LONGEST_S: Final = 16
 ENOUGH: Final = 4 * MIB  # bytes of log that make a measurement
-MEMORY: Final = 256 * MIB  # bytes of log after which what was measured before counts half
+MEMORY: Final = 4  # times the worthwhile log, after which what was measured before counts half
 BACKLOG: Final = 1 * MIB  # bytes; with so much log to replay, a replica does not wait for log
 FETCH_S: Final = 0.0002  # for a chunk of pages, if an instance fetches many together (decision 051)
 READS_MEMORY: Final = 8 * MIB  # bytes of log after which earlier reads count half: scattered changes write little
-LEAST_COLD: Final = 1.0 * MIB  # bytes a second; the estimate counts a fetch for each read, but neighbours share one
+COLD_SHARE: Final = 1 / 4  # of the least rate; the estimate counts a fetch for each read, but neighbours share one
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,11 +39,14 @@ class ReplayWork(ReplayEffort):
 
 
 class ReplayRate:
-    """The rate of one replica, over the last MEMORY bytes or so."""
+    """The rate of one replica, over its recent log."""
 
-    def __init__(self, assumed: float = ASSUMED, *, enough: float = ENOUGH) -> None:
+    def __init__(
+        self, assumed: float = ASSUMED, *, enough: float = ENOUGH, engine: EngineProfile = DEFAULT_ENGINE
+    ) -> None:
         """The rate is `assumed` until `enough` bytes were replayed."""
-        self._assumed, self._enough = assumed, enough
+        self.worthwhile_log = engine.worthwhile_log
+        self._assumed, self._enough, self._least = assumed, enough, engine.worthwhile_log / LONGEST_S
         self._bytes, self._seconds = 0.0, 0.0
         self._reads, self._read_for = 0.0, 0.0  # pages, and the bytes of log that needed them
         self._last: ReplayWork | None = None  # None after `interrupt`
@@ -50,7 +56,7 @@ class ReplayRate:
         """Return bytes a second."""
         if self._bytes < self._enough or self._seconds <= 0:
             return self._assumed
-        return max(self._bytes / self._seconds, LEAST)
+        return max(self._bytes / self._seconds, self._least)
 
     def without_pages(self, *, database: int, seconds: float) -> float:
         """Return the rate of a new instance in its first `seconds`. It has to fetch each page that this replica reads.
@@ -61,7 +67,7 @@ class ReplayRate:
             return self.value
         one_by_one = 1 / (1 / self.value + FETCH_S * self._reads / max(self._read_for, READS_MEMORY))
         after_all = self.value * (1 - FETCH_S * database / (CHUNK_PAGES * PAGE) / seconds)
-        return max(one_by_one, after_all, LEAST_COLD)
+        return max(one_by_one, after_all, COLD_SHARE * self._least)
 
     def interrupt(self) -> None:
         """Do not count the time until the next `observe`: replay is paused."""
@@ -83,5 +89,5 @@ class ReplayRate:
         kept = 0.5 ** ((work.replayed - last.replayed) / READS_MEMORY)
         self._reads = kept * self._reads + max(0, work.reads - last.reads)
         self._read_for = kept * self._read_for + work.replayed - last.replayed
-        if self._bytes > MEMORY:
+        if self._bytes > MEMORY * self.worthwhile_log:
             self._bytes, self._seconds = self._bytes / 2, self._seconds / 2

@@ -13,6 +13,7 @@ from borealis_engine.agent.imaging.materializer import Materializer
 from borealis_engine.backup.maker import BackupMaker
 from borealis_engine.client.members import Members
 from borealis_engine.contract import names
+from borealis_engine.contract.engines import ENGINES
 from borealis_engine.control.server import Reply
 from borealis_engine.images.replay_rate import ENOUGH, ReplayRate
 from borealis_engine.main.environment import Environment
@@ -37,10 +38,10 @@ def make(configuration: InstanceConfiguration, members: Members, on_change: Call
     if configuration.backup is not None:
         place, secret = configuration.backup
         backup = BackupMaker(place, secret, members, engine, setup, identity, on_change=on_change)
+    rate = ReplayRate(enough=math.inf if hasty else ENOUGH, engine=ENGINES[engine.name])
     return Materializer(
         engine, setup, identity, members, on_change, configuration.settings,
-        policy=EVERYTHING if always else IN_PARTS, rate=ReplayRate(enough=math.inf if hasty else ENOUGH),
-        backup=backup,
+        policy=EVERYTHING if always else IN_PARTS, rate=rate, backup=backup,
     )  # fmt: skip
 
 

@@ -3,8 +3,9 @@
 import math
 from dataclasses import replace
 
+from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.images.replay_rate import ASSUMED, LEAST, MIB, ReplayRate, ReplayWork
+from borealis_engine.images.replay_rate import ASSUMED, MIB, ReplayRate, ReplayWork
 
 START = ReplayWork(replayed=Lsn(0), backlog=0, at=0.0, running=0.0, queued=0.0)
 
@@ -60,7 +61,15 @@ def test_one_huge_record_does_not_make_a_standby_look_slow_for_long() -> None:
     behind = replace(START, backlog=700 * MIB)
     rate.observe(behind)
     rate.observe(replace(behind, replayed=Lsn(5 * MIB), at=60.0, running=1.0))
-    assert rate.value == LEAST
+    assert rate.value == 4 * MIB
+
+
+def test_a_slow_engine_is_believed() -> None:
+    """MySQL replays small transactions at about 1 MiB a second. A higher floor would let a start take far too long."""
+    rate = ReplayRate(engine=MYSQL)
+    rate.observe(START)
+    rate.observe(replace(START, replayed=Lsn(5 * MIB), at=60.0, running=5.0))
+    assert rate.value == MIB
 
 
 def test_scattered_changes_of_a_large_database_count_with_their_fetches() -> None:

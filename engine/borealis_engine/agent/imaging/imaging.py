@@ -25,7 +25,7 @@ from borealis_engine.host.errors import CaptureFailed, DirectoryDamaged, Directo
 from borealis_engine.images.capture import Capture, Captured
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.image_choice import newest_usable
-from borealis_engine.images.pace import WORTHWHILE, Rest, most_log
+from borealis_engine.images.pace import Rest, most_log
 from borealis_engine.images.replay_rate import MIB, ReplayRate
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.still_point import StillPoint
@@ -169,7 +169,7 @@ class Imaging:
         """
         most = 0 if self._early else most_log(self._config(), self._cold_rate)
         if self._rests:
-            most = min(most, WORTHWHILE)
+            most = min(most, self._rate.worthwhile_log)
         return replayed - self.redo > max(most, self._image.alignment)
 
     @property

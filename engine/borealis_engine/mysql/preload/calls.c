@@ -5,15 +5,19 @@
    2. mysqld waits for ever if the disk has no room for its binlog or relay log. It ends instead, and begins anew.
    3. The agent freezes a materializer for an image. That must not happen between a write and its note, so such calls
       are counted.
-   4. At its start mysqld reads the first page of each table through stdio, which no wrapper sees. */
+   4. At its start mysqld reads the first page of each table through stdio, which no wrapper sees.
+   5. A replica that is behind calls sched_yield in a loop until one of its workers is free. That takes a whole CPU,
+      which the workers lack. A thread that spins so sleeps instead. */
 #include "rules.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "lease.h"
@@ -83,4 +87,24 @@ FILE *fopen64(const char *path, const char *mode) {
     return NULL;
   }
   return file;
+}
+
+/* --- rule 5 */
+
+enum { SPINS = 4, SPIN_NS = 10000, NAP_NS = 100000 }; /* so many calls in a row, each so soon after the last, spin */
+
+static int64_t read_clock(void) {
+  struct timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
+int sched_yield(void) {
+  NEXT(sched_yield);
+  static __thread int64_t returned_at, spins;
+  spins = read_clock() - returned_at < SPIN_NS ? spins + 1 : 0;
+  if (spins < SPINS) next();
+  else nanosleep(&(struct timespec){.tv_nsec = NAP_NS}, NULL);
+  returned_at = read_clock();
+  return 0;
 }

@@ -8,10 +8,11 @@ from typing import Final
 
 import psycopg
 
+from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.core.messages import HeldImage
 from borealis_engine.host.errors import ServerDied
-from borealis_engine.images.pace import WORTHWHILE, Rest
+from borealis_engine.images.pace import Rest
 from borealis_engine.images.replay_rate import ASSUMED
 from borealis_engine.postgres.configuration_file import ConfigurationFile
 from borealis_engine.postgres.log.checkpoints import choose_log_limit, is_other
@@ -51,7 +52,7 @@ class CheckpointKeeper:
         if is_other(limit, self._file.current.log_limit):
             await self._file.change(lambda current: replace(current, log_limit=limit))
         covered = max(self._made, newest.redo if newest else self._made)
-        if self._rest.observe(now, durable) and durable - covered > WORTHWHILE:
+        if self._rest.observe(now, durable) and durable - covered > POSTGRESQL.worthwhile_log:
             self._made = durable
             async with session(self._sql_address) as connection:
                 await connection.execute("checkpoint")

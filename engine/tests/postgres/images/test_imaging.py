@@ -19,6 +19,7 @@ from borealis_engine.agent.imaging.image_comparison import EVERYTHING, Compariso
 from borealis_engine.agent.imaging.imaging import Imaging
 from borealis_engine.agent.replica import Replica
 from borealis_engine.client.errors import BlobsLost
+from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.volume import Epoch, Generation, Lsn, Member, MemberId, VolumeConfig, parse_lsn
 from borealis_engine.host.errors import DirectoryDamaged, DirectorySpent, ServerDied
 from borealis_engine.images import pace
@@ -62,8 +63,9 @@ class Maker:
     async def start(self) -> None:
         files = await self.replica.lay_out()
         capture = Capture(files.path, self.spool, FILES, base=files.tree, notes=self.notes)
+        self.rate = ReplayRate()
         self.imaging = Imaging(
-            files, capture, self.images, ReplayRate(), lambda: self.config, self.counters, policy=EVERYTHING,
+            files, capture, self.images, self.rate, lambda: self.config, self.counters, policy=EVERYTHING,
             history=lambda: self.replica.records.history,
         )  # fmt: skip
         await self.replica.start(print, environment=self.notes.environment)
@@ -189,8 +191,8 @@ async def test_once_the_log_rests_a_checkpoint_and_an_image_are_made_of_what_is_
     maker.config = replace(CONFIG, replay_target=1000.0)  # so no image is due while log comes
     await run(writer, WORK[0], WORK[1])
     [(end,)] = await run(writer, "select pg_current_wal_lsn()::text")
-    for module in (imaging, checkpoint_keeper):
-        monkeypatch.setattr(module, "WORTHWHILE", MIB)
+    maker.rate.worthwhile_log = MIB
+    monkeypatch.setattr(checkpoint_keeper, "POSTGRESQL", replace(POSTGRESQL, worthwhile_log=MIB))
     monkeypatch.setattr(pace, "REST_S", 0.5)
     keeper = CheckpointKeeper(
         writer.server.sql_address, Mock(current=writer.server.configuration, change=AsyncMock()),

@@ -6,14 +6,12 @@ operator reports it, and has the materializer's pod run.
 
 from collections import Counter
 from dataclasses import dataclass
-from typing import Final
 
+from borealis_engine.contract.engines import DEFAULT_ENGINE
 from borealis_engine.contract.status import ImageStatus, StorageStatus
 from borealis_engine.contract.volume import MEMBERS, WRITE_QUORUM
 
 from borealis_operator.plan.facts import Facts
-
-DUE: Final = 64 << 20  # bytes of log since the newest image for which it is worth to have a materializer
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,6 +29,7 @@ class KeptPages:
     late: tuple[str, ...] = ()  # names of the members whose log begins before that of others
     unfit: tuple[str, ...] = ()  # names of the members that keep no pages: they are of an older release
     heard_all: bool = False  # every storage node has answered
+    worthwhile: int = DEFAULT_ENGINE.worthwhile_log  # the backlog that calls for a materializer
 
     @property
     def newest(self) -> ImageStatus | None:
@@ -55,7 +54,7 @@ class KeptPages:
     @property
     def due(self) -> bool:
         """Whether there is something to do for a materializer: log, and four members that keep what it makes."""
-        return self.backlog > DUE and len(self.unfit) <= MEMBERS - WRITE_QUORUM
+        return self.backlog > self.worthwhile and len(self.unfit) <= MEMBERS - WRITE_QUORUM
 
 
 def judge_pages(facts: Facts) -> KeptPages:
@@ -80,6 +79,7 @@ def judge_pages(facts: Facts) -> KeptPages:
         late=tuple(sorted(name for name, start in starts.items() if start < max(starts.values()))),
         unfit=tuple(sorted(name for name, status in members.items() if not (status.pages_revision or status.images))),
         heard_all=bool(heard) and len(heard) == len(everyone),
+        worthwhile=facts.cluster.spec.engine.worthwhile_log,
     )
 
 

@@ -11,12 +11,13 @@ from borealis_operator.api.errors import KubeError
 from borealis_operator.api.pods.scratch import read_scratch
 from borealis_operator.kube.testing import FakeKube
 from borealis_operator.observe.objects import read_address
-from borealis_operator.plan.storage.pages import DUE, KeptPages
+from borealis_operator.plan.storage.pages import KeptPages
 from borealis_operator.reconcile.removal import Remover
 
 from ..stage import KEY, Stage, change, told
 
 START = 0x1000000
+DUE = 64 << 20
 
 
 def write(stage: Stage, size: int, *images: ImageStatus) -> None:
@@ -44,6 +45,15 @@ async def test_a_small_volume_has_none(running: Stage) -> None:
     write(running, DUE)
     await running.settle()
     assert makers(running) == []
+
+
+async def test_mysql_needs_one_sooner(stage: Stage) -> None:
+    stage.declare({"engine": "mysql"})
+    await stage.settle()
+    for size, wanted in ((8 << 20, 0), ((8 << 20) + 1, 1)):
+        write(stage, size)
+        await stage.settle()
+        assert len(makers(stage)) == wanted
 
 
 async def test_it_comes_when_images_are_due_and_stays(running: Stage) -> None:
