@@ -4,15 +4,12 @@ A test that needs a feature of one engine has the marker `engine`, which names t
 """
 
 import json
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from borealis_engine.contract.engines import ENGINES, MYSQL
+from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.names import ENV_ENGINE
-from borealis_engine.host.errors import BinariesMissing
-from borealis_engine.main.engines import open_engine
 from borealis_engine.postgres.testing import place
 from borealis_engine.testing.dialect import DIALECTS, Dialect
 from borealis_engine.testing.forked import ENV_CONSTANTS
@@ -47,12 +44,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 @pytest.fixture(scope="module")
 def engine(request: pytest.FixtureRequest) -> Iterator[str]:
     """Have every agent that a test starts run this engine; skip the test where it is not installed."""
-    try:
-        open_engine(ENGINES[request.param], os.environ)
-    except BinariesMissing as error:
-        if os.environ.get("BOREALIS_NEEDS_MYSQL"):
-            raise
-        pytest.skip(str(error))
+    request.getfixturevalue("mysql_binaries" if request.param == MYSQL.name else "binaries")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv(ENV_ENGINE, request.param)
         yield request.param

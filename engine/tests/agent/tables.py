@@ -1,8 +1,11 @@
 """Tables that the agent's tests fill and compare, in any engine's SQL."""
 
-from borealis_engine.contract.status import DatabaseSpec
+from collections.abc import Iterable
+
+from borealis_engine.contract.engines import MYSQL
+from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.testing.agents import Agent, ask
-from borealis_engine.testing.dialect import Row
+from borealis_engine.testing.dialect import DIALECTS, Row
 
 NOISE = "concat(md5(concat(i, 'a')), md5(concat(i, 'b')), md5(concat(i, 'c')), md5(concat(i, 'd')))"
 REPETITIVE = "repeat(md5(concat(i)), 20)"
@@ -21,3 +24,18 @@ async def sum_large(agent: Agent, spec: DatabaseSpec) -> list[Row]:
 async def read_numbers(agent: Agent, spec: DatabaseSpec) -> list[int]:
     """Return the numbers in the table `t`, in order."""
     return [number for (number,) in await ask(agent, spec, "select i from t order by i")]
+
+
+async def require_equal(agents: Iterable[Agent], spec: DatabaseSpec) -> None:
+    """Compare all tables of the running instances with the newest writer's. Only a logical log needs that."""
+    running = [each for each in agents if each.program == "agent" and each.process and each.process.returncode is None]
+    if len(running) < 2 or running[0].dialect is not DIALECTS[MYSQL.name]:
+        return
+    statuses = {agent: await agent.until(lambda _: True) for agent in running}
+    writer = max(running, key=lambda agent: (statuses[agent].role is Role.WRITER, statuses[agent].epoch))
+    end = await writer.ready(Role.WRITER)
+    there = "select table_name from information_schema.tables where table_schema = database()"
+    checksums = f"checksum table {', '.join(['mysql.user', *(name for (name,) in await ask(writer, spec, there))])}"
+    for reader in set(running) - {writer}:
+        await reader.until(lambda s: s.ready and s.epoch >= end.epoch and s.replay_lsn >= end.durable_lsn)
+        assert await ask(reader, spec, checksums) == await ask(writer, spec, checksums)

@@ -21,7 +21,7 @@ from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
 from borealis_engine.testing.dialect import Dialect
 
 from .sources import SPEC
-from .tables import REPETITIVE, create_large, read_numbers, sum_large
+from .tables import REPETITIVE, create_large, read_numbers, require_equal, sum_large
 
 pytestmark = pytest.mark.postgres
 PARAMETERS = {"postgresql": {"track_commit_timestamp": "on"}}
@@ -58,6 +58,7 @@ async def pods(shared_pods: list[Agent], engine: str) -> AsyncIterator[list[Agen
     await follows(reader, writer)
     yield [writer, reader, maker]
     await maker.kill()
+    await require_equal(instances, SPEC)
 
 
 async def insert(writer: Agent, number: int) -> str:

@@ -15,6 +15,8 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, signal_all
 from borealis_engine.testing.dialect import Client, Dialect
 
+from .tables import require_equal
+
 pytestmark = pytest.mark.postgres
 MIB = 1 << 20
 LEASE_S = 4.0
@@ -32,6 +34,7 @@ async def agents(folder: Path, request: pytest.FixtureRequest) -> AsyncIterator[
         try:
             await asyncio.gather(*(agent.start(variables) for agent in made))
             yield made
+            await require_equal(made, SPEC)
         finally:
             for agent in made:
                 signal_all(signal.SIGCONT, agent.server_pids())

@@ -19,6 +19,8 @@ from borealis_engine.testing.agents import DEADLINE_S, Agent, signal_all
 
 from tests.suites import FULL
 
+from .tables import require_equal
+
 pytestmark = pytest.mark.postgres
 SPEC = DatabaseSpec(master_username="master", master_password="s3'cret", database_name="app", digest="d1")
 ACCOUNTS = 20_000
@@ -45,6 +47,7 @@ async def pods(nodes: StorageNodes, folder: Path) -> AsyncIterator[list[Agent]]:
         await made[0].lead(SPEC)
         await made[1].start(COMPARE)
         yield made
+        await require_equal(made, SPEC)
     finally:
         for agent in made:
             signal_all(signal.SIGCONT, agent.server_pids())

@@ -18,7 +18,7 @@ from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock, r
 from borealis_engine.testing.clones import CloneNodes, cloning, count_bytes, revise
 
 from .sources import HASTY, NEW, SPEC, ask_to_lead, writing
-from .tables import create_large, read_numbers, sum_large
+from .tables import create_large, read_numbers, require_equal, sum_large
 
 pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried")]
 TABLE = "create table t(i int primary key)", "insert into t values (1)"
@@ -58,6 +58,7 @@ async def restored(writer: Agent, folder: Path, point: str, *, with_reader: bool
         if with_reader:
             await second.start()
             await second.ready(Role.READER)
+            await require_equal((first, second), NEW)
         assert await ask(second if with_reader else first, NEW, "select i from t where i = -1") == [(-1,)]
     assert await ask(writer, SPEC, "select i from t where i = -1") == []
     return found

@@ -22,6 +22,8 @@ from borealis_engine.testing.authority import SERVER
 from borealis_engine.testing.clones import revise
 from borealis_engine.testing.forked import ENV_CONSTANTS
 
+from ..tables import require_equal
+
 pytestmark = [pytest.mark.engine("mysql"), pytest.mark.asyncio(loop_scope="module")]
 MIB = 1 << 20
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
@@ -51,11 +53,7 @@ class Pods:
         await self.reader.until(lambda status: status.ready and status.replay_lsn >= end)
 
     async def require_equal(self):
-        await self.follows()
-        there = "select table_name from information_schema.tables where table_schema = 'app'"
-        if tables := ", ".join(name for (name,) in await ask(self.writer, SPEC, there)):
-            checksums = f"checksum table {tables}"
-            assert await ask(self.reader, SPEC, checksums) == await ask(self.writer, SPEC, checksums)
+        await require_equal((self.writer, self.reader), SPEC)
 
     async def tune(self, **parameters):
         assert await self.writer.put(names.SETTINGS, Settings(parameters=PARAMETERS | parameters).to_json()) == 200
@@ -194,6 +192,15 @@ async def test_a_client_that_blocks_replay_is_ended_and_no_other(pods, dialect, 
         await other.execute("select 1")
         with pytest.raises(dialect.connection_error):
             await blocker.execute("select 1")
+
+
+async def test_the_writer_slows_down_for_a_slow_reader_and_no_longer(pods):
+    async with await pods.writer.connect(SPEC) as client, asyncio.timeout(DEADLINE_S):
+        for delay_us, said in ((200_000, "commits are slowed down"), (0, "no longer slowed down")):
+            await as_agent(pods.reader, f"set global binlog_group_commit_sync_delay = {delay_us}")
+            while said not in pods.writer.log():
+                await client.execute("replace into t values (1, concat(uuid(), repeat('x', 4000)))")
+                await asyncio.sleep(POLL_S / 2)
 
 
 async def test_tables_that_lack_pages_are_renamed_and_all_survives_images_and_a_failover(pods, dialect):
