@@ -38,7 +38,10 @@ struct wire {
 static int bio_write(BIO *bio, const char *data, int size) {
   wire *w = BIO_get_data(bio);
   BIO_clear_retry_flags(bio);
-  if (w->sent == w->unsent) w->sent = w->unsent = 0;
+  if (w->sent && w->sent >= w->unsent - w->sent) { /* a peer that is always a little behind never lets it run empty */
+    memmove(w->out, w->out + w->sent, w->unsent - w->sent);
+    w->unsent -= w->sent, w->sent = 0;
+  }
   if (w->unsent + (size_t)size > w->out_room) {
     size_t room = 2 * w->out_room + (size_t)size;
     uint8_t *larger = realloc(w->out, room);

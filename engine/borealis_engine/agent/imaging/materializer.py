@@ -44,6 +44,7 @@ log = logging.getLogger(__name__)
 WATCH_S: Final = 1.0  # seconds between two checks of whether an image is due
 REPEATED: Final = 3  # after so many failed incarnations in a row, the status names the error
 STEADY_S: Final = 60.0  # seconds after which an incarnation that is ready resets the count of failures
+BEHIND_S: Final = 30.0  # seconds after which it makes images without having caught up: under load it may never do so
 IMAGE_S: Final = 3600.0  # seconds after which the capture of an image is reported as hanging
 
 
@@ -176,7 +177,8 @@ class Materializer:
         if state.fit and time.monotonic() - self._began > STEADY_S:
             self._failures = 0
         early = self._check_disk(imaging) is not Remedy.NONE
-        if state.fit or early or imaging.is_publishing:  # a long backlog may need images on the way
+        is_behind = time.monotonic() - self._began > BEHIND_S
+        if state.fit or early or is_behind or imaging.is_publishing:
             with expect_within(IMAGING, IMAGE_S):
                 await imaging.make_if_due(replica.server.quiesced, replayed, early=early)
 
