@@ -95,7 +95,7 @@ class _HttpServer:
             )
         except Exception as error:  # noqa: BLE001 - any error of a handshake ends only that connection
             if self.limiter.forget(accepted):
-                self.limiter.count_drop(Drop.REJECTED, str(error))
+                self.limiter.count_drop(Drop.REJECTED, str(error) or "the peer has given the handshake up")
             sock.close()
 
     def _handler(self) -> asyncio.Protocol:

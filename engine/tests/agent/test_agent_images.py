@@ -1,6 +1,7 @@
 """A writer under load and a materializer beside it, as real processes over six storage nodes."""
 
 import asyncio
+import json
 import os
 import signal
 from collections.abc import AsyncIterator
@@ -16,6 +17,7 @@ from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.contract.volume import parse_lsn
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, signal_all
+from borealis_engine.testing.forked import ENV_CONSTANTS
 
 from tests.suites import FULL
 
@@ -263,6 +265,17 @@ async def test_a_materializer_that_dies_or_freezes_at_any_step_loses_nothing(
     await reader.start()
     await same_books(bank, writer, reader)
     await compared(maker)
+
+
+async def test_a_materializer_that_is_far_behind_makes_images_on_its_way(pods: list[Agent]) -> None:
+    writer, maker, _, behind = pods
+    await maker.kill()
+    constants = {"agent.replay.following.Following.caught_up": False, "agent.imaging.materializer.BEHIND_S": 0}
+    await behind.start({**COMPARE, ENV_CONSTANTS: json.dumps(constants)})
+    bank, before = Bank(), (await writer.status()).durable_lsn
+    await bank.open(writer)
+    await bank.fill(writer, 12)
+    assert not (await behind.until(lambda status: status.image_lsn > before)).ready
 
 
 async def test_two_materializers_at_once_and_a_reader_that_slept_while_the_log_ended(pods: list[Agent]) -> None:

@@ -44,7 +44,7 @@ log = logging.getLogger(__name__)
 WATCH_S: Final = 1.0  # seconds between two checks of whether an image is due
 REPEATED: Final = 3  # after so many failed incarnations in a row, the status names the error
 STEADY_S: Final = 60.0  # seconds after which an incarnation that is ready resets the count of failures
-BEHIND_S: Final = 30.0  # seconds after which it makes images without having caught up: under load it may never do so
+BEHIND_S: Final = 30.0  # seconds after which it makes images before it has caught up, so that a restart loses little
 IMAGE_S: Final = 3600.0  # seconds after which the capture of an image is reported as hanging
 
 
