@@ -7,8 +7,8 @@ suspect. A pod that was never heard is suspect after its first failed probe.
 import asyncio
 import logging
 import ssl
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
 
 import aiohttp
 from borealis_engine.contract.names import CONTROL_PORT, EVENTS, STATUS
@@ -55,6 +55,7 @@ class Link:
         self._role_since = clock.now
         self._suspect = self._refused = False
         self._logged: dict[type[BaseException], str] = {}  # the last message of each kind of error
+        self._sending: tuple[str, asyncio.Task[None]] | None = None  # digest and request of the last settings
         self._task = asyncio.create_task(self._run(), name=f"link to {pod.name} at {pod.address}")
 
     @property
@@ -74,10 +75,25 @@ class Link:
             outdated=self.outdated,
         )
 
+    def is_sending(self, digest: str) -> bool:
+        """Return whether a request with the settings of this digest waits for its answer."""
+        return self._sending is not None and self._sending[0] == digest and not self._sending[1].done()
+
+    def send_settings(self, digest: str, request: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run a request with settings in the background, in place of an earlier one."""
+        if self._sending is not None:
+            self._sending[1].cancel()
+        task = asyncio.create_task(request, name=f"settings for {self.pod.name}")
+        task.add_done_callback(lambda done: done.cancelled() or done.exception())  # a later pass sends them again
+        self._sending = digest, task
+        return task
+
     async def close(self) -> None:
-        """Stop the task; nothing is heard of the pod after that."""
-        self._task.cancel()
-        await asyncio.gather(self._task, return_exceptions=True)
+        """Stop the tasks; nothing is heard of the pod after that."""
+        tasks = [self._task, *([self._sending[1]] if self._sending else [])]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _run(self) -> None:
         while True:

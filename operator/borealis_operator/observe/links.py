@@ -37,6 +37,8 @@ log = logging.getLogger(__name__)
 SETTLE_S: Final = 1.5
 COMMAND_S: Final = 2.0
 DATABASE_S: Final = 5.0
+SETTINGS_WAIT_S: Final = 1.0  # of a pass for an instance that takes new settings
+SETTINGS_S: Final = 30.0  # until settings that have got no answer are sent again
 
 
 @dataclass(slots=True, kw_only=True)
@@ -124,12 +126,25 @@ class AgentLinks:
         await self._command("PUT", uid, DATABASE, database.to_json(), DATABASE_S)
 
     async def set_settings(self, uid: str, settings: Settings) -> None:
-        """Send the engine's parameters to an instance; AgentOutdated if its release takes none."""
+        """Send the engine's parameters to an instance; AgentOutdated if its release takes none.
+
+        The instance answers after a trial start, which may take a minute. A failover cannot wait behind that, so the
+        request goes on in the background, and is not repeated meanwhile. The instance's status has the outcome.
+        """
+        link = self._find(uid)
+        if link is None:
+            raise AgentDown(f"{SETTINGS}: no link to pod {uid}")
+        if link.is_sending(settings.digest):
+            return
+        sending = link.send_settings(settings.digest, self._put_settings(link, uid, settings))
+        if (await asyncio.wait({sending}, timeout=SETTINGS_WAIT_S))[0] and not sending.cancelled():
+            sending.result()
+
+    async def _put_settings(self, link: Link, uid: str, settings: Settings) -> None:
         try:
-            await self._command("PUT", uid, SETTINGS, settings.to_json(), COMMAND_S)
+            await self._command("PUT", uid, SETTINGS, settings.to_json(), SETTINGS_S)
         except AgentOutdated:
-            if link := self._find(uid):
-                link.outdated = True
+            link.outdated = True
             raise
 
     async def forget(self, key: ClusterKey) -> None:

@@ -40,6 +40,7 @@ class Agent:
         self.asked: list[str] = []
         self.says: bytes = b""  # in the place of its status
         self.settings = 200  # what a change of parameters is answered with
+        self.trying = False  # commands get no answer meanwhile
         self._context = context
         self._runner: web.AppRunner | None = None
 
@@ -72,6 +73,8 @@ class Agent:
 
     async def _command(self, request: web.Request) -> web.Response:
         self.asked.append(f"{request.method} {request.path}")
+        while self.trying:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
         return web.Response(status={names.PROMOTE: 409, names.SETTINGS: self.settings}.get(request.path, 200))
 
 
@@ -214,6 +217,20 @@ async def test_an_agent_of_an_older_release_is_known_by_its_answer(
         await link.set_settings("u1", Settings(parameters={"work_mem": "8MB"}, digest="d"))
     assert link.latest("u1").outdated == outdated
     assert agent.asked == ["PUT /settings"]
+
+
+async def test_a_trial_of_parameters_holds_no_pass_up_and_is_asked_for_once(
+    agent: Agent, links: Linked, authority: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    link, _ = links
+    await link.listen(KEY, credentials(authority), {"u1": PLACE})
+    monkeypatch.setattr("borealis_operator.observe.links.SETTINGS_WAIT_S", 0.01)
+    agent.trying = True
+    for count, digest in enumerate(("first", "second"), 1):
+        for _ in range(3):
+            await link.set_settings("u1", Settings(digest=digest))
+        await until(lambda count=count: len(agent.asked) >= count)
+    assert agent.asked == ["PUT /settings"] * 2
 
 
 async def test_what_became_of_parameters_calls_for_a_pass(agent: Agent, links: Linked, authority: Pair) -> None:
