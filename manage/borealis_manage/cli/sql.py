@@ -13,7 +13,7 @@ from typing import Annotated
 import typer
 from borealis_engine.contract.engines import MYSQL
 
-from borealis_manage import programs
+from borealis_manage import programs, sql_files
 from borealis_manage.cli import output, sql_programs
 from borealis_manage.cli.options import ClusterArgument, Format, OutputOption, Target, on_kubernetes
 from borealis_manage.errors import CommandError
@@ -102,6 +102,10 @@ def run_client(
     """Run the engine's client program with the user's `arguments`, or else the built-in client."""
     for name in ("PGSERVICE", "PGHOSTADDR"):  # libpq would prefer them to the login's host, and send the password there
         os.environ.pop(name, None)
+    if script and script.is_file():  # a pipe can be read only once
+        with script.open("rb") as file:
+            if what := sql_files.explain_form(file.read(sql_files.HEAD_BYTES), login.engine):
+                raise CommandError(f"{script} {what}")
     own = programs.CLIENTS[login.engine.name]
     path = None if form else programs.find_client(own)
     if path and login.engine is MYSQL:

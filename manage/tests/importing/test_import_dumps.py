@@ -45,8 +45,9 @@ def test_a_dump_that_is_cut_off_is_refused(end: bytes) -> None:
         (gzip.compress(b"PGDMP", mtime=0), "PostgreSQL"),
         (b"PK\3\4", "unpack it"),
         (gzip.compress(b"do 1;", mtime=0)[:-3], "cannot read"),
+        (b"-- MySQL dump\rdo 1;\r", "CR alone"),
     ],
-    ids=["utf-16", "postgresql", "zip", "torn gzip"],
+    ids=["utf-16", "postgresql", "zip", "torn gzip", "cr"],
 )
 def test_a_file_of_another_form_is_named(tmp_path, content: bytes, reason: str) -> None:
     (tmp_path / "dump").write_bytes(content)

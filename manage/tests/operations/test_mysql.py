@@ -1,5 +1,6 @@
 """What the command does differently for MySQL, without a server: URIs, TLS, scripts, its client, and its log."""
 
+import gzip
 import json
 import socket
 import threading
@@ -97,6 +98,17 @@ def test_a_script_changes_its_delimiter(delimiter):
     script = f"select 0;\nDELIMITER {delimiter}\n{routine}{delimiter}\ndelimiter ;\ncall p();\ndelimiter ;"
     lines = script.encode().splitlines(keepends=True)
     assert list(read_statements(lines, ScriptSplitter().split)) == ["select 0", routine, "call p()"]
+
+
+@pytest.mark.parametrize(
+    ("content", "reason"),
+    [(b"-- a dump\rdo 1;\r", "CR alone"), ("do 1;".encode("utf-16"), "UTF-16"), (gzip.compress(b"do 1;"), "unpack")],
+    ids=["cr", "utf-16", "gzip"],
+)
+def test_a_file_that_is_no_script_is_named_before_any_client_runs(tmp_path, content, reason):
+    (tmp_path / "script").write_bytes(content)
+    with pytest.raises(CommandError, match=reason):
+        sql.run_client(LOGIN, None, [], [], script=tmp_path / "script")
 
 
 def test_a_number_that_is_filled_with_zeros_is_json():

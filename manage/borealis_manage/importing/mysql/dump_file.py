@@ -17,6 +17,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.contract.engines import MYSQL
+
+from borealis_manage import sql_files
 from borealis_manage.errors import CommandError
 from borealis_manage.importing.importer import SCHEMA, Phase
 from borealis_manage.importing.mysql import accounts, definitions, dialect
@@ -39,12 +42,6 @@ from borealis_manage.progress import Progress
 COMMIT_BYTES: Final = 4 << 20
 HEAD_BYTES: Final = 2000  # of a statement: they say what it does
 SHOW_S: Final = 5.0
-_GZIP: Final = b"\x1f\x8b"
-_OTHER_FORMS: Final = {
-    (b"PK\3\4", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"): "is compressed, but not by gzip: unpack it",
-    (b"\xff\xfe", b"\xfe\xff"): "is UTF-16, as PowerShell's > writes it: dump again with --result-file",
-    (b"PGDMP", b"--\n-- PostgreSQL"): "is a dump of PostgreSQL: load it with pg_restore or psql",
-}
 _FLAGS: Final = re.IGNORECASE | re.DOTALL
 _MARKS: Final = re.compile(r"/\*!\d*|\*/")
 # What only an administrator of the server may do, and what would make one transaction of a whole table
@@ -84,10 +81,9 @@ class DumpFile:
         """Yield the unpacked bytes, and a function that says which part of the file is read."""
         try:
             with self.path.open("rb") as raw:
-                unpacked = gzip.GzipFile(fileobj=raw) if raw.peek(2).startswith(_GZIP) else raw
-                for beginnings, what in _OTHER_FORMS.items():
-                    if unpacked.peek(20).startswith(beginnings):
-                        raise CommandError(f"{self.path} {what}")
+                unpacked = gzip.GzipFile(fileobj=raw) if raw.peek(2).startswith(sql_files.GZIP) else raw
+                if what := sql_files.explain_form(unpacked.peek(sql_files.HEAD_BYTES), MYSQL):
+                    raise CommandError(f"{self.path} {what}")
                 size = max(1, self.path.stat().st_size)
                 yield unpacked, lambda: raw.tell() / size
         except (OSError, EOFError, zlib.error) as error:
