@@ -13,7 +13,7 @@ from borealis_engine.host.errors import ServerDied
 from borealis_engine.mysql.formats import binlog, dump
 from borealis_engine.mysql.formats.binlog_format import BinlogFormat
 from borealis_engine.mysql.formats.records import HEAD, PAGE, Framer, Kind, LogMalformed, RecordParser
-from borealis_engine.mysql.log import binlog_tail, marks
+from borealis_engine.mysql.log import applier, binlog_tail, marks
 from borealis_engine.mysql.log.binlog_tail import BinlogTail
 from borealis_engine.mysql.log.gate import REQUEST, Gate
 from hypothesis import given, settings
@@ -184,3 +184,15 @@ def test_a_position_counts_as_applied_only_with_its_transaction(monkeypatch):
         progress.observe(executed)
         assert progress.applied == applied
     assert progress.committed_at == 6
+
+
+@pytest.mark.parametrize(("error", "remedy"), [(1032, "backtrack"), (1114, "spec.instance.scratch")])
+async def test_a_full_disk_is_not_blamed_on_the_transaction(monkeypatch, error, remedy):
+    async def rows(query):
+        return [("",)] if "gtid_executed" in query else [(error, "a:1")]
+
+    monkeypatch.setattr(applier, "STANDING_S", -1)
+    watched = applier.Applier(SimpleNamespace(rows=rows), Lsn(5))
+    watched.marks.note_sent(Lsn(10), binlog.parse_gtid(transaction(1)))
+    await watched.look()
+    assert remedy in watched.error

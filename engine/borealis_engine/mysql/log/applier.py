@@ -34,6 +34,8 @@ _STOPPED: Final = """
 _REMEDY: Final = (
     "see the log of its pod, and delete the pod; if a new one stops there too, backtrack or clone to a time before it"
 )
+_DISK_FULL: Final = (3, 1021, 1026, 1114)  # two errors of writing a file, ER_DISK_FULL and ER_RECORD_FILE_FULL
+_FOR_THE_DISK: Final = "the instance's disk is probably full: delete the pod, or enlarge spec.instance.scratch"
 
 
 class Applier:
@@ -92,7 +94,7 @@ class Applier:
         why = f"transaction {gtid} fails with error {number}" if number and gtid else "MySQL's applier has stopped"
         if not self.error:
             log.error("replay has stopped: %s", why)
-        self.wait, self.error = Wait.OTHER, f"{why}: {_REMEDY}"
+        self.wait, self.error = Wait.OTHER, f"{why}: {_FOR_THE_DISK if number in _DISK_FULL else _REMEDY}"
         if now - self._retried_at > RETRY_S:
             self._retried_at = now
             await self._sessions.rows("start replica sql_thread")
