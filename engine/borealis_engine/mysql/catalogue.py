@@ -9,7 +9,6 @@ import shutil
 import subprocess
 import time
 from collections.abc import Mapping
-from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -36,11 +35,12 @@ UNFIT: Final[Mapping[str, str]] = {
 }
 BOUNDS: Final[Mapping[str, tuple[int, int, str]]] = {  # lowest and highest value, and why
     COMPARE_SECONDS: (0, 365 * 86400, "seconds; 0 means never"),
-    "max_binlog_cache_size": (MIB, LARGEST_TRANSACTION, "all commits wait while the volume takes one transaction"),
+    settings.TRANSACTION_LIMIT: (MIB, LARGEST_TRANSACTION, "all commits wait while the volume takes one transaction"),
     "max_connections": (20, 100000, "the agent needs some"),
     "max_allowed_packet": (MIB, 1 << 30, "the agent reads long values"),
     "replica_parallel_workers": (1, 1024, "the agent asks the workers for their errors"),
 }
+_READY: Final = b"[MY-010931]"  # ready for connections
 _LISTED: Final = re.compile(r"(?m)^([a-z][a-z0-9_-]*)(?: |$)")
 
 
@@ -113,7 +113,7 @@ class MysqlCatalogue:
             command = render_command(self._binaries, data, setup.account, options)
             child = LAUNCHER.spawn(command, setup.account, data, variables=preload({}))
             try:
-                return _await_start(child, data, deadline)
+                return _await_start(child, deadline)
             finally:
                 child.kill()
                 child.communicate()
@@ -133,11 +133,14 @@ def _as_options(parameters: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in parameters.items() if name not in settings.NO_OPTIONS}
 
 
-def _await_start(child: "subprocess.Popen[bytes]", data: Path, deadline: float) -> str:
-    while not (data / settings.PID_FILE).exists():
-        if time.monotonic() > deadline:
-            raise CommandFailed(f"what MySQL does not start with was not found in {TRIAL_S:g} s")
-        with suppress(subprocess.TimeoutExpired):
+def _await_start(child: "subprocess.Popen[bytes]", deadline: float) -> str:
+    """Wait for the last line of a start. mysqld checks some options only after it has written its pid file."""
+    while time.monotonic() < deadline:
+        try:
             _, output = child.communicate(timeout=LOOK_S)
+        except subprocess.TimeoutExpired as running:
+            if _READY in (running.stderr or b""):
+                return ""
+        else:
             return find_complaint(output.decode(errors="replace"))[-2000:] or f"it ended with {child.returncode}"
-    return ""
+    raise CommandFailed(f"what MySQL does not start with was not found in {TRIAL_S:g} s")

@@ -30,9 +30,14 @@ def render_command(
     return [binaries.path("mysqld"), *render_options({**options, "datadir": str(data), **as_root})]
 
 
+def find_errors(text: str) -> str:
+    """Return the messages of the errors in a part of mysqld's log."""
+    return " ".join(dict.fromkeys(_ERROR.findall(text)))
+
+
 def find_complaint(text: str) -> str:
     """Return the messages of the errors in a part of mysqld's log, or all of it if it has none."""
-    return " ".join(dict.fromkeys(_ERROR.findall(text))) or text
+    return find_errors(text) or text
 
 
 def hide_passwords(text: str) -> str:

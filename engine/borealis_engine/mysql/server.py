@@ -18,6 +18,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.audit import LogEvent, RecordKind, render_time
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.account import make_private, own
+from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import ServerDied, StartFailed, StatementFailed
 from borealis_engine.host.process import STOP_GRACE_S
 from borealis_engine.images.starting_image import StartingImage
@@ -33,7 +34,7 @@ from borealis_engine.mysql.log.purge import purge_logs
 from borealis_engine.mysql.log.replay import observe_replay
 from borealis_engine.mysql.log.still import WITHOUT_REDO, quiesced
 from borealis_engine.mysql.log.throttle import tell_backlog
-from borealis_engine.mysql.mysqld import Mysqld, find_complaint, render_command
+from borealis_engine.mysql.mysqld import Mysqld, find_complaint, find_errors, render_command
 from borealis_engine.mysql.plugin.host import PluginHost
 from borealis_engine.mysql.rules import MysqlRules
 from borealis_engine.mysql.sql.activity import count_sessions
@@ -68,8 +69,10 @@ class MysqlServer:
         self._sessions = sessions = Sessions(self._folder / "sql")
         self._variables = Variables(sessions, configuration, settings.choose_defaults(setup.place))
         comparison = ReplicaComparison(sessions, lambda: self._purpose is Purpose.CLIENTS or has_room_for_all(data))
+        self._disk = DiskSpace.of(setup.data).size
         self._feed = BinlogFeed(
-            records, sessions, start=image.end, version=binaries.version, window=WINDOW[self._purpose],
+            records, sessions, start=image.end, version=binaries.version,
+            window=settings.bound_log(WINDOW[self._purpose], self._disk),
             comparison=None if self._purpose is Purpose.RECOVERY else comparison,
         )  # fmt: skip
         self._plugin = PluginHost(binaries, setup, self._folder, sessions)
@@ -148,9 +151,9 @@ class MysqlServer:
             await self._become_replica()
         except (ServerDied, StatementFailed) as error:
             await process.stop()
-            complaint = find_complaint("\n".join(tuple(tail)))
-            raise StartFailed(f"{error}: {complaint[-400:]}", complaint) from error
-        kept = settings.KEPT_BINLOG if self._purpose is Purpose.CLIENTS else 0
+            said = "\n".join(tuple(tail))
+            raise StartFailed(f"{error}: {find_complaint(said)[-400:]}", find_errors(said)) from error
+        kept = settings.bound_log(settings.KEPT_BINLOG, self._disk) if self._purpose is Purpose.CLIENTS else 0
         purging = purge_logs(sessions, self._data, kept, lambda: promotion.unread_file)
         stack.push_async_callback(stop_tasks, start_task(purging, "the purge of the binlog"))
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS, LARGEST_TRANSACTION
+from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS
 from borealis_engine.sql_engine.setup import MIB, LocalSettings, Purpose
 
 BINLOG: Final = "binlog"  # the names of files in the data directory. No database's folder has a dot or a # in its name
@@ -17,8 +17,11 @@ PID_FILE: Final = "mysqld.pid"
 TEMPORARY: Final = "#tmp"
 REDO: Final = "#innodb_redo"
 KEPT_BINLOG: Final = 256 * MIB  # bytes that an instance with clients keeps for outside replicas
+LOG_SHARE: Final = 16  # the binlog takes at most this part of the disk, and so does the relay log
 TIME_ZONE: Final = "time_zone"  # has no option of its name, and needs the database's tables: it is set after the start
-NO_OPTIONS: Final = (COMPARE_SECONDS, TIME_ZONE)
+# Only the writer has this limit. A replica must apply a transaction that was committed under a higher one
+TRANSACTION_LIMIT: Final = "max_binlog_cache_size"
+NO_OPTIONS: Final = (COMPARE_SECONDS, TIME_ZONE, TRANSACTION_LIMIT)
 
 FORMAT: Final[Mapping[str, str]] = {  # for every mysqld, also the one that creates the database
     "character_set_server": "utf8mb4",  # conda-forge's build has another default
@@ -44,7 +47,6 @@ FORMAT: Final[Mapping[str, str]] = {  # for every mysqld, also the one that crea
 DEFAULTS: Final[Mapping[str, str]] = {  # defaults that differ from MySQL's own; users may change them
     "character_set_server": "utf8mb4",
     "max_connections": "500",
-    "max_binlog_cache_size": str(LARGEST_TRANSACTION),
     "innodb_log_buffer_size": "8M",
     "innodb_log_writer_threads": "OFF",
     "innodb_max_undo_log_size": "128M",  # undo logs are extracted before the start
@@ -112,6 +114,14 @@ def choose_options(place: LocalSettings, purpose: Purpose, parameters: Mapping[s
 def measure_working_space(place: LocalSettings, purpose: Purpose) -> int:
     """Return the bytes that a server may write beside its pages: its buffers, its binlog and its relay log."""
     return place.shared_buffers + 128 * MIB + (KEPT_BINLOG if purpose is Purpose.CLIENTS else 0)
+
+
+def bound_log(wanted: int, disk: int) -> int:
+    """Return the bytes of binlog or relay log that a disk of `disk` bytes may hold.
+
+    Log cannot be evicted. If it took most of a small disk, the instance would begin anew again and again.
+    """
+    return min(wanted, disk // LOG_SHARE)
 
 
 def render_options(options: Mapping[str, str]) -> list[str]:

@@ -6,7 +6,7 @@ import pytest
 from borealis_engine.mysql.catalogue import explain_own
 from borealis_engine.mysql.image_files import FILES, INNODB_PAGE
 from borealis_engine.mysql.mysqld import hide_passwords
-from borealis_engine.mysql.settings import choose_defaults, choose_options
+from borealis_engine.mysql.settings import KEPT_BINLOG, bound_log, choose_defaults, choose_options
 from borealis_engine.sql_engine.setup import LocalSettings, Purpose
 from crc32c import crc32c
 
@@ -38,6 +38,10 @@ def test_no_parameter_replaces_a_setting_of_a_server_with_clients():
 @pytest.mark.parametrize("name", ["skip_log_bin", "replicate_ignore_db", "plugin_load", "server_id_bits", "init_file"])
 def test_other_ways_around_the_volume_are_refused(name):
     assert "Borealis's own" in explain_own(name)
+
+
+def test_logs_leave_a_small_disk_to_the_pages():
+    assert [bound_log(KEPT_BINLOG, mib << 20) >> 20 for mib in (512, 4096, 100000)] == [32, 256, 256]
 
 
 def test_the_log_shows_no_hash_of_a_password():

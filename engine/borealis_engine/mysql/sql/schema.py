@@ -10,6 +10,7 @@ from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.mysql.sql.session import AGENT_HOST
 
 AGENT_ACCOUNT: Final = f"'{SUPERUSER}'@'{AGENT_HOST}'"
+AGENT_SESSIONS: Final = 1000  # a limit of its own, so that the parameter max_user_connections does not apply to it
 TEMPLATE: Final = f"'borealis_master'@'{AGENT_HOST}'"
 STATE: Final = "mysql.borealis_state"
 EVENTS: Final = "mysql.borealis_events"  # the scheduled events that are enabled on the writer
@@ -38,7 +39,7 @@ BEGIN
   KILL {{what}} thread;
 END $$"""
 FIRST_STATEMENTS: Final = f"""
-CREATE USER {AGENT_ACCOUNT} PASSWORD EXPIRE NEVER;
+CREATE USER {AGENT_ACCOUNT} WITH MAX_USER_CONNECTIONS {AGENT_SESSIONS} PASSWORD EXPIRE NEVER;
 GRANT ALL ON *.* TO {AGENT_ACCOUNT} WITH GRANT OPTION;
 DROP USER 'root'@'localhost';
 CREATE USER {TEMPLATE} ACCOUNT LOCK;

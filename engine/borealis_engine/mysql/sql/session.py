@@ -25,8 +25,9 @@ CONNECT_S: Final = 30.0
 LOCK_TIMEOUT: Final = 1205  # ER_LOCK_WAIT_TIMEOUT
 _CLIENT_ERRORS: Final = range(2000, 3000)  # of the driver: the connection is gone
 _ENDING: Final = (0, 1053)  # no code, and ER_SERVER_SHUTDOWN
+# Under STRICT_ALL_TABLES, SET GLOBAL would refuse a number that mysqld rounds or bounds at its start
 _OWN_WAY: Final = """
-    set session sql_log_bin = 0, sql_mode = 'STRICT_ALL_TABLES', sql_notes = 0, time_zone = '+00:00',
+    set session sql_log_bin = 0, sql_mode = 'STRICT_TRANS_TABLES', sql_notes = 0, time_zone = '+00:00',
     lock_wait_timeout = 2, innodb_lock_wait_timeout = 2, wait_timeout = 31536000, max_execution_time = 0,
     transaction_read_only = 0, transaction_isolation = 'REPEATABLE-READ', sql_safe_updates = 0, sql_big_selects = 1,
     completion_type = 0, sql_select_limit = 18446744073709551615, long_query_time = 31536000,

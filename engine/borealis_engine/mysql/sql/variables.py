@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS, DEFAULT_COMPARE_S
+from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS, DEFAULT_COMPARE_S, LARGEST_TRANSACTION
 from borealis_engine.host.errors import ServerDied
-from borealis_engine.mysql.settings import NO_OPTIONS, parse_number
+from borealis_engine.mysql.settings import NO_OPTIONS, TRANSACTION_LIMIT, parse_number
 from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
 from borealis_engine.sql_engine.setup import ServerConfiguration
 from borealis_engine.sql_engine.values import ParameterReport
@@ -50,15 +50,8 @@ class Variables:
     async def apply(self, configuration: ServerConfiguration) -> None:
         """Set what differs from the configuration in force."""
         async with self._lock:
-            self.configuration, wanted = configuration, configuration.parameters
-            refused, pending = dict[str, str](), list[str]()
-            for name in sorted({*wanted, *self._in_force} - {COMPARE_SECONDS}):
-                try:
-                    if wanted.get(name) != self._in_force.get(name) and not await self._set(name, wanted.get(name)):
-                        pending.append(name)
-                except MysqlRefusal as error:
-                    refused[name] = error.reason
-            self._report = ParameterReport(refused=refused, pending=tuple(pending))
+            self.configuration = configuration
+            await self._set_parameters()
             await self._sessions.rows(
                 "set global require_secure_transport = %s", (configuration.admission.tls_required,)
             )
@@ -68,6 +61,7 @@ class Variables:
         """Let users write, unless the configuration is read-only."""
         async with self._lock:
             self._writer = True
+            await self._set_parameters()
             await self._set_read_only()
 
     async def keep_read_only(self) -> None:
@@ -77,6 +71,21 @@ class Variables:
             async with self._lock:
                 with suppress(ServerDied):  # the leadership ends for that reason
                     await self._set_read_only()
+
+    async def _set_parameters(self) -> None:
+        """Set them, and make the report. A refused one loses its earlier value, which no new instance would have."""
+        wanted = {TRANSACTION_LIMIT: str(LARGEST_TRANSACTION), **self.configuration.parameters}
+        refused, pending = dict[str, str](), list[str]()
+        for name in sorted({*wanted, *self._in_force} - {COMPARE_SECONDS}):
+            if wanted.get(name) == self._in_force.get(name) or (name == TRANSACTION_LIMIT and not self._writer):
+                continue
+            try:
+                pending += [] if await self._set(name, wanted.get(name)) else [name]
+            except MysqlRefusal as error:
+                refused[name] = error.reason
+                with suppress(MysqlRefusal):
+                    await self._set(name, None)
+        self._report = ParameterReport(refused=refused, pending=tuple(pending))
 
     async def _set(self, name: str, value: str | None) -> bool:
         """Set a variable, or take it back if `value` is None. Return False if that needs a restart."""

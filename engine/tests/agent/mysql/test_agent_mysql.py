@@ -90,9 +90,13 @@ async def pods(shared_pods):
     assert '"trace"' not in shared_pods.writer.log() + shared_pods.reader.log()
 
 
+def open_as_agent(agent):
+    return Sessions(agent.directory / f"run-{agent.number}" / "mysql" / "sql")
+
+
 async def as_agent(agent, *statements):
     """Run statements as Borealis's superuser, behind the log's back."""
-    async with aclosing(Sessions(agent.directory / f"run-{agent.number}" / "mysql" / "sql")) as sessions:
+    async with aclosing(open_as_agent(agent)) as sessions:
         return [await sessions.rows(statement) for statement in statements][-1]
 
 
@@ -159,6 +163,27 @@ async def test_parameters_are_tried_and_a_transaction_beyond_the_limit_is_refuse
         await ask(pods.writer, SPEC, f"insert into t select i, repeat('x', {MIB}) from {dialect.series(2, 40)}")
     assert (await pods.tune()).pending_restart == ()
     assert await ask(pods.writer, SPEC, in_force) == [(2 << 30, "utf8mb4_0900_ai_ci")]
+
+
+async def test_parameters_mean_the_same_on_a_running_server_and_at_a_start(pods):
+    rounded = {"max_allowed_packet": "100000000", "max_user_connections": "2"}
+    status = await pods.tune(time_zone="Mars/Olympus", **rounded, authentication_policy="none_such")
+    assert set(status.refused) == {"time_zone", "authentication_policy", "max_conections"}
+    assert "--authentication-policy" in status.refused["authentication_policy"]  # found by the trial, and not by SET
+    in_force = await as_agent(pods.writer, "select @@global.time_zone, @@global.max_allowed_packet")
+    assert in_force == [("SYSTEM", 99999744)]
+    async with aclosing(open_as_agent(pods.writer)) as sessions:
+        await sessions.reserve(3)
+    await pods.tune()
+
+
+async def test_a_reader_applies_a_transaction_above_its_own_limit(pods, dialect):
+    lower = Settings(parameters=PARAMETERS | {"max_binlog_cache_size": "1M"})
+    assert await pods.reader.put(names.SETTINGS, lower.to_json()) == 200
+    await ask(pods.writer, SPEC, f"insert into t select i, repeat('x', 100000) from {dialect.series(1, 30)}")
+    await pods.follows()
+    assert await ask(pods.reader, SPEC, "select @@max_binlog_cache_size > 1 << 40") == [(1,)]
+    assert await pods.reader.put(names.SETTINGS, Settings(parameters=PARAMETERS).to_json()) == 200
 
 
 async def test_other_rows_are_noticed_and_a_transaction_that_fails_is_never_skipped(pods):
