@@ -1,9 +1,10 @@
 """The plugin that every mysqld of Borealis loads, and its other half in the agent. `host.PluginHost` is the entry.
 
 The plugin refuses statements that would give a replica other rows, takes tokens in place of passwords, and reports what
-the audit log records. Its C only passes things on; the rules are in Python. A file imports only lower layers:
+the audit log records. Its C passes these on; the rules are in Python. It also lets dumps with GTIDs load. A file
+imports only lower layers:
 
-    C:      plugin > statements | logins > session > channel > server > mysqld
+    C:      plugin > statements | dumps | logins > session > channel > server > mysqld
     Python: host > gatekeeper | collector | tokens > refusals | records
             > definitions | commands | passwords > lexer | frames
 """

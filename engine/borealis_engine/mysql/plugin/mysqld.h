@@ -30,7 +30,7 @@ struct plugin {
   void *unused[4];
 };
 
-enum { CONNECTION_EVENTS = 1, STATEMENT_EVENTS = 9, EVENT_CLASSES = 13 };
+enum { CONNECTION_EVENTS = 1, TEXT_EVENTS = 2, STATEMENT_EVENTS = 9, EVENT_CLASSES = 13 };
 struct audit_hooks {
   int interface;
   void (*release)(struct thread *);
@@ -44,6 +44,14 @@ struct connection_event {
   unsigned long id;
   struct text user, account, external_user, proxy_user, host, address, database;
   int transport;
+};
+
+enum { BEFORE_PARSING = 1, REPLACED = 1 };
+struct text_event {
+  int step;
+  int *outcome;
+  struct text query;        /* all that the client has sent and that has not run yet */
+  struct text *replacement; /* from `mysqld_copy`; mysqld frees it */
 };
 
 enum { BEGINS = 1, BEGINS_NESTED = 2, ENDED = 4, ENDED_NESTED = 8 };
@@ -98,6 +106,7 @@ struct string_converter {
 const struct registry *mysqld_registry(void) __asm__("_Z29mysql_plugin_registry_acquirev");
 int mysqld_release_registry(const struct registry *) __asm__("_Z29mysql_plugin_registry_releasePK16s_mysql_registry");
 void mysqld_raise(unsigned error, const char *message, int flags) __asm__("_Z10my_messagejPKci");
+char *mysqld_copy(unsigned account, const char *text, int flags) __asm__("_Z9my_strdupjPKci"); /* NULL: no memory */
 struct thread *mysqld_thread(void) __asm__("_Z19thd_get_current_thdv");
 struct text mysqld_query(struct thread *) __asm__("_Z16thd_query_unsafeP3THD");
 int mysqld_transport(const struct thread *) __asm__("_ZNK3THD12get_vio_typeEv");

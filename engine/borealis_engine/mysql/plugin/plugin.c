@@ -1,4 +1,5 @@
 /* What mysqld finds in the library: two plugins, whose names host.py knows too. */
+#include "dumps.h"
 #include "logins.h"
 #include "session.h"
 #include "statements.h"
@@ -13,6 +14,7 @@ static int start(void *plugin __attribute__((unused))) {
 
 static int notify(struct thread *thread, int event_class, const void *event) {
   if (event_class == STATEMENT_EVENTS) return on_statement(thread, event);
+  if (event_class == TEXT_EVENTS) return on_text(event);
   return event_class == CONNECTION_EVENTS ? on_connection(event) : 0;
 }
 
@@ -21,6 +23,7 @@ static struct audit_hooks audit = {
     .notify = notify,
     .wanted = {
         [CONNECTION_EVENTS] = CONNECTING | CONNECTED | CHANGED_USER | DISCONNECTED,
+        [TEXT_EVENTS] = BEFORE_PARSING,
         [STATEMENT_EVENTS] = BEGINS | BEGINS_NESTED | ENDED | ENDED_NESTED,
     },
 };

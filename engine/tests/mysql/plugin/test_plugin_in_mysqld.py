@@ -265,6 +265,19 @@ async def test_a_statement_that_was_prepared_by_the_protocol_is_refused_when_it_
         await asyncio.to_thread(prepare_and_execute)
 
 
+async def test_only_the_statements_of_a_dump_do_nothing(source):
+    first, second = (f"{digit * 8}-1111-1111-1111-111111111111" for digit in "1a")
+    off, on = "SET @@SESSION.SQL_LOG_BIN= 0", "SET @@SESSION.SQL_LOG_BIN = @MYSQLDUMP_TEMP_LOG_BIN"
+    purged = [f"SET @@GLOBAL.GTID_PURGED={plus}'{first}:1-5,\n{second}:tag:7';" for plus in ("/*!80000 '+'*/ ", "")]
+    await source.run("create user loader identified by 'pw'")
+    done = await source.run(off, "show warnings", *purged, "select @@sql_log_bin, @@gtid_purged", on, user="loader")
+    assert "rewritten to 'DO 0'" in done.pop(1)[0][2]
+    assert done == [[], [], [], [(1, "")], []]
+    others = ["set sql_log_bin = 0", f"{off}, @a = 1", f"{off}; do 1", f"{purged[0]} do 1", f"{off}0"]
+    done = await source.run(*others, user="loader", client_flag=CLIENT.MULTI_STATEMENTS)
+    assert [each.args[0] for each in done] == [1227] * len(others)
+
+
 async def test_the_agent_never_reads_a_view(source, database):
     done = await source.run(
         "create function f() returns int deterministic sql security invoker "
