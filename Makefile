@@ -62,10 +62,11 @@ suite: setup
 background: setup
 	nice -n 19 $(MAKE) --no-print-directory $(BACKGROUND)
 
-# From Debian's source package, which is fetched when it runs and not kept; where it cannot be had, this says why.
-installcheck: setup  ## PostgreSQL's own regression and isolation suites against encrypted local clusters (PLAIN=1: not encrypted)
-	tools/prepare postgres
-	$(BIN)/python -m installcheck $(if $(PLAIN),--plain)
+# The suites are fetched when it runs and not kept; where they cannot be had, this says why.
+installcheck: setup  ## PostgreSQL's own suites against encrypted local clusters (PLAIN=1: not encrypted; ENGINE=mysql: clients, Django and SQLAlchemy, or only PARTS=...)
+	tools/prepare $(PROGRAMS)
+	$(if $(filter mysql,$(PROGRAMS)),tools/prepare mysqlclient)
+	$(BIN)/python -m installcheck --engine $(ENGINE) $(if $(PLAIN),--plain) $(if $(PARTS),--parts $(PARTS))
 
 docs: setup  ## the generated parts of the manual: reference, index of the decisions, layout of the source
 	$(BIN)/python -m tools.reference

@@ -1,1 +1,1 @@
-"""PostgreSQL's own regression and isolation suites against the writer endpoint of a local cluster."""
+"""Outside suites against the endpoints of local clusters: PostgreSQL's own, and those of MySQL's clients."""

@@ -5,6 +5,8 @@ Both suites run at once, each on a clone of its own, whose first writer was kill
 The suites need a superuser, a role that Borealis gives to no user. The cluster therefore runs this machine's PostgreSQL
 with an `initdb` that creates one more role; everything else is as users have it. The last line is `N passed, N failed,
 N skipped`. The exit status is 1 if a test failed, or if the writer changed or got all pages during the run.
+
+`--engine mysql` runs the package `installcheck.mysql` instead.
 """
 
 import argparse
@@ -16,18 +18,20 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import Any, Final
 
+from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, MYSQL
 from borealis_engine.host.account import Account, choose_account, own
 from borealis_engine.postgres.binaries import Binaries, find_binaries
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.soak.postgres.segment_switch import kill_after_switch
 
 from installcheck.image_start import clone_lazily, count_missing, start_source
+from installcheck.mysql.verdicts import PARTS, run_parts
+from installcheck.report import explain, free, has_same_writer, progress, say
 from installcheck.source import Suites, Unavailable, fetch, unpack
 
 PLACES: Final = ("/var/tmp", tempfile.gettempdir())  # the one with more free space is used
@@ -54,41 +58,34 @@ alter role {role} password '{password}'
 create role $admin superuser createdb createrole replication bypassrls login
 END
 """
-_BEGAN: Final = time.monotonic()
 _PASSED: Final = re.compile(r"^(?:test .*\.\.\. ok|ok \d+|     \S+ +\.\.\. ok)\b", re.MULTILINE)
 _FAILED: Final = re.compile(r"^(?:test .*\.\.\. FAILED|not ok \d+|     \S+ +\.\.\. FAILED)", re.MULTILINE)
-_WARNED: Final = re.compile(r"\bread-only: |\bthere is room: ")  # of postgres/room.py
 
 
 def main() -> None:
     """Run the suites in a new directory, which is deleted afterwards."""
     parser = argparse.ArgumentParser(prog="python -m installcheck", description=(__doc__ or "").partition("\n")[0])
     parser.add_argument("--plain", action="store_true", help="without encryption")
-    encrypted = not parser.parse_args().plain
+    parser.add_argument("--engine", choices=ENGINES, default=DEFAULT_ENGINE.name)
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS), help="of MySQL's run")
+    options = parser.parse_args()
+    encrypted, skipped = not options.plain, 0
     place = Path(tempfile.mkdtemp(prefix="borealis-installcheck-", dir=max(PLACES, key=free)))
     place.chmod(0o755)
     try:
         check_room(free(place))
-        passed, failed = _run(place, find_binaries(os.environ), encrypted=encrypted)
+        if ENGINES[options.engine] is MYSQL:
+            passed, failed, skipped = run_parts(place, options.parts, encrypted=encrypted)
+        else:
+            passed, failed = _run(place, find_binaries(os.environ), encrypted=encrypted)
     except Unavailable as reason:
-        say(f"left out: PostgreSQL's suites cannot be had here: {reason}")
+        say(f"left out: the suites cannot be had here: {reason}")
         say("0 passed, 0 failed, 2 skipped")
         return
     finally:
         shutil.rmtree(place, ignore_errors=True)
-    say(f"{passed} passed, {failed} failed")
+    say(f"{passed} passed, {failed} failed" + (f", {skipped} skipped" if skipped else ""))
     sys.exit(1 if failed else 0)
-
-
-def say(text: str) -> None:
-    """Print a line and flush it."""
-    sys.stdout.write(text + "\n")
-    sys.stdout.flush()
-
-
-def free(place: Path | str) -> int:
-    """Return the bytes that a storage node would find available at `place`."""
-    return shutil.disk_usage(place).free
 
 
 def check_room(available: int) -> None:
@@ -133,7 +130,7 @@ def _run(place: Path, binaries: Binaries, *, encrypted: bool) -> tuple[int, int]
         suites = pool.submit(unpack, Path(tarball), place, binaries) if tarball else pool.submit(fetch, place, binaries)
         try:
             start_source(source, encrypted=encrypted)
-            _progress(f"PostgreSQL {binaries.version}, {'encrypted' if encrypted else 'not encrypted'}")
+            progress(f"PostgreSQL {binaries.version}, {'encrypted' if encrypted else 'not encrypted'}")
             runs = [pool.submit(_check, name, source, binaries, suites.result(), password) for name in NAMES]
             wait(runs)
             found = [each for run in runs for each in run.result()]
@@ -145,43 +142,20 @@ def _run(place: Path, binaries: Binaries, *, encrypted: bool) -> tuple[int, int]
 def _check(name: str, source: LocalCluster, binaries: Binaries, suites: Suites, password: str) -> list[tuple[int, int]]:
     """Run one suite on a new clone. Return how many passed and failed, of its tests and of the checks afterwards."""
     local, place = clone_lazily(source, name, READERS), source.scratch
-    _progress(f"{name}: {kill_after_switch(local)}")
+    progress(f"{name}: {kill_after_switch(local)}")
     local.until(lambda: local.healthy(READERS), "the cluster is not whole after the writer's death")
     epoch = local.status()["epoch"]
-    _progress(f"{name}: begins")
+    progress(f"{name}: begins")
     found = [_suite(name, local, binaries, suites, place, password)]
     local.until(lambda: local.healthy(READERS), "the cluster is not whole after the suite")
-    _progress(f"{name}: the writer still lacks {(missing := count_missing(local))} pages")
+    progress(f"{name}: the writer still lacks {(missing := count_missing(local))} pages")
     if not missing:
         found.append((0, 1))
-    if local.status()["epoch"] != epoch:
-        say(f"the writer changed: epoch {epoch} at first, {local.status()['epoch']} at last")
-        for instance, text in _instance_logs(local):
-            say(f"--- {instance}\n{text[-20_000:]}")
+    if not has_same_writer(local, epoch):
         found.append((0, 1))
     if any(failed for _, failed in found):
-        _explain(local, place)
+        explain(local, place)
     return found
-
-
-def _progress(text: str) -> None:
-    say(f"[{time.monotonic() - _BEGAN:5.0f}s] {text}")
-
-
-def _explain(local: LocalCluster, place: Path) -> None:
-    """Print the cluster's conditions and the warnings of its instances, after the differences of the suites."""
-    for name, text in _instance_logs(local):
-        warned = [line for line in text.splitlines() if _WARNED.search(line)]
-        say("\n".join([f"--- {name} warned of", *warned[-20:]]))
-    for condition in local.status().get("conditions", ()):
-        say(f"{condition['type']}={condition['status']} {condition['reason']}: {condition['message']}")
-    say(f"{free(place) >> 20} MiB are available at {place}")
-
-
-def _instance_logs(local: LocalCluster) -> Iterator[tuple[str, str]]:
-    """Yield the name of each instance and the text of its log."""
-    for log in sorted((local.state / "logs").glob(f"*_{local.name}-instance-*/*.log")):
-        yield log.parent.name, log.read_text(errors="replace")
 
 
 def _suite(

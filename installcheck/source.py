@@ -42,10 +42,10 @@ def fetch(place: Path, binaries: Binaries) -> Suites:
     package = f"postgresql-{binaries.major}"
     installed = _said(["dpkg-query", "--show", "--showformat=${Version}", package], place)
     apt = _apt(place, package)
-    _run([*apt, "source", "--download-only", f"{package}={installed}"], place)
-    _run(["apt-get", "download", f"postgresql-server-dev-{binaries.major}={installed}"], place)
+    run([*apt, "source", "--download-only", f"{package}={installed}"], place)
+    run(["apt-get", "download", f"postgresql-server-dev-{binaries.major}={installed}"], place)
     headers = place / "headers"
-    _run(["dpkg-deb", "-x", str(_one(place, "postgresql-server-dev-*.deb")), str(headers)], place)
+    run(["dpkg-deb", "-x", str(_one(place, "postgresql-server-dev-*.deb")), str(headers)], place)
     include = headers / f"usr/include/postgresql/{binaries.major}/server"
     return unpack(_one(place, "*.orig.tar.*"), place, binaries, include)
 
@@ -102,7 +102,7 @@ def _apt(place: Path, package: str) -> Sequence[str]:
         "Dir::Cache::pkgcache": "", "Dir::Cache::srcpkgcache": "", "APT::Sandbox::User": "root",
     }  # fmt: skip
     apt = ["apt-get", "--quiet=2", *(f"--option={key}={value}" for key, value in own.items())]
-    _run([*apt, "update"], place)
+    run([*apt, "update"], place)
     return apt
 
 
@@ -123,7 +123,7 @@ def _libraries(place: Path, source: Path, include: Path, binaries: Binaries) -> 
     for name in LIBRARIES:
         (libraries / name).symlink_to(binaries.directory.parent / "lib" / name)
     compiler = ["cc", "-O2", "-shared", "-fPIC", f"-I{include}", "-o", str(libraries / "regress.so")]
-    _run([*compiler, str(source / SUITES[0] / "regress.c")], place)
+    run([*compiler, str(source / SUITES[0] / "regress.c")], place)
     return libraries
 
 
@@ -135,10 +135,11 @@ def _one(place: Path, pattern: str) -> Path:
 
 
 def _said(command: Sequence[str], place: Path) -> str:
-    return _run(command, place).strip()
+    return run(command, place).strip()
 
 
-def _run(command: Sequence[str], place: Path) -> str:
+def run(command: Sequence[str], place: Path) -> str:
+    """Run a step of fetching or building in `place`, and return its output; Unavailable if it fails."""
     try:
         done = subprocess.run(command, cwd=place, capture_output=True, text=True, timeout=COMMAND_S, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:

@@ -109,17 +109,23 @@ def stock_servers(binaries: MysqlBinaries) -> Iterator[tuple[str, str]]:
         mysqld = [binaries.path("mysqld"), *COMMON]
         subprocess.run([*mysqld, "--initialize-insecure", f"--datadir={folder}/admin"], check=True, capture_output=True)
         shutil.copytree(folder / "admin", folder / "master", ignore=shutil.ignore_patterns("auto.cnf"))
-        source = stack.enter_context(_serving(mysqld, folder / "admin", SOURCE_ACCOUNT))
-        target = stack.enter_context(_serving([*mysqld, *AS_A_CLUSTER], folder / "master", MASTER_ACCOUNT))
-        deadline = time.monotonic() + 120
-        while not (_answers(source) and _answers(target)):
-            assert time.monotonic() < deadline, [log.read_text() for log in folder.glob("*.err")]
-            time.sleep(0.1)
+        source = stack.enter_context(serving(mysqld, folder / "admin", SOURCE_ACCOUNT))
+        target = stack.enter_context(serving([*mysqld, *AS_A_CLUSTER], folder / "master", MASTER_ACCOUNT))
+        await_answers(folder, source, target)
         yield source, target
 
 
+def await_answers(folder: Path, *uris: str) -> None:
+    """Wait until the servers whose directories are in `folder` take logins."""
+    deadline = time.monotonic() + 120
+    while not all(map(_answers, uris)):
+        assert time.monotonic() < deadline, [log.read_text() for log in folder.glob("*.err")]
+        time.sleep(0.1)
+
+
 @contextmanager
-def _serving(command: list[str], data: Path, account: str) -> Iterator[str]:
+def serving(command: list[str], data: Path, account: str) -> Iterator[str]:
+    """Run a server, and yield its URI. The statements in `account` make a user that is named as the directory is."""
     data.with_suffix(".sql").write_text(account)
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]

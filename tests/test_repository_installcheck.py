@@ -1,7 +1,8 @@
-"""How PostgreSQL's own suites are found and counted; `make installcheck` runs them."""
+"""How outside suites are found and counted; `make installcheck` runs them."""
 
 import os
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,8 @@ from borealis_engine.postgres.binaries import Binaries
 
 from installcheck import __main__ as installcheck
 from installcheck import deviations
+from installcheck.mysql.suites import WHOLE, Outcomes
+from installcheck.mysql.verdicts import sort_failures
 from installcheck.source import Unavailable, fetch, source_lists
 
 PARAGRAPHS = """\
@@ -102,3 +105,22 @@ def test_from_16_on_the_rule_is_postgresqls_own(tmp_path: Path, major: int, othe
     (tmp_path / "expected" / "create_role.out").write_text("DROP ROLE regress_x;\n")
     deviations.write(tmp_path, major)
     assert sorted(path.name for path in (tmp_path / "expected").iterdir()) == others
+
+
+def test_a_failure_on_mysql_is_excused_only_by_a_stated_refusal_or_by_a_plain_server() -> None:
+    refusal = "OperationalError: (3161, 'Storage engine MyISAM is disabled (Table creation is disallowed).')"
+    errors = {"refused": [refusal], "partly": [refusal, "wrong"], "both": ["wrong"], "not run there": ["wrong"]}
+
+    def run_plain(tests: Sequence[str]) -> Outcomes:
+        assert tests == ["partly", "both", "not run there"]
+        return Outcomes(passed={"partly"}, failed={"both": ["wrong"], WHOLE: ["crashed"]})
+
+    counts = sort_failures(Outcomes(passed={"good"}, failed={**errors, WHOLE: [refusal]}), run_plain)
+    assert +counts == {"passed": 1, "refused": 1, "failed on plain too": 1, "failed": 3}
+
+
+@pytest.mark.parametrize(("passed", "status", "fails"), [({"one"}, 0, False), ({"one"}, 1, True), (set(), 0, True)])
+def test_a_suite_that_ends_badly_or_runs_nothing_has_failed(passed: set[str], status: int, fails: bool) -> None:
+    outcomes = Outcomes(passed=passed)
+    outcomes.close(status, "its output")
+    assert (WHOLE in outcomes.failed) == fails

@@ -19,6 +19,8 @@ from borealis_local.soak.mysql.workload import MysqlWorkload
 from borealis_manage import programs
 from borealis_manage.mysql_uri import parse_mysql_uri
 
+from installcheck.mysql.clients import DUMPS, Clients
+from installcheck.mysql.downloads import GUESTS
 from tests.command import borealis
 
 __all__ = ["borealis"]
@@ -126,6 +128,18 @@ def test_the_checks_of_the_soak_hold_after_every_change_and_find_their_damage(sh
         assert find_faults(url) == []
         run_script(connection, ";".join(DAMAGE.values()))
     assert [fault.partition(":")[0] for fault in find_faults(url)] == list(DAMAGE)
+
+
+@pytest.mark.parametrize("tls", [True, False])
+def test_mysql_and_pymysql_work_unchanged(shop, mysql_binaries, tls):
+    clients = Clients(binaries=mysql_binaries, writer=shop.uri())
+    clients.check_mysql(tls=tls)
+    clients.check_driver([sys.executable, str(GUESTS / "driver.py"), "pymysql"], tls=tls)
+
+
+@pytest.mark.parametrize("flags", DUMPS[:2], ids=["default", "single-transaction"])
+def test_a_dump_of_mysqldump_loads_unchanged(shop, mysql_binaries, flags):
+    Clients(binaries=mysql_binaries, writer=shop.uri()).check_mysqldump(flags)
 
 
 def test_status_logs_and_report_know_the_engine(shop, run):

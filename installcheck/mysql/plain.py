@@ -1,0 +1,32 @@
+"""A plain mysqld of the same build, on which the tests run again that have failed on Borealis."""
+
+import getpass
+import subprocess
+import zoneinfo
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from borealis_engine.mysql.binaries import MysqlBinaries
+
+from installcheck.source import run
+from tests.stock_mysql import SOURCE_ACCOUNT, await_answers, serving
+
+OPTIONS: Final = (  # MySQL's defaults, but for Oracle's character set, the cluster's parameter, and speed
+    "--character-set-server=utf8mb4", "--collation-server=utf8mb4_0900_ai_ci", "--local-infile=ON", "--mysqlx=OFF",
+    "--innodb-flush-method=nosync", "--innodb-flush-log-at-trx-commit=0", "--innodb-doublewrite=OFF", "--sync-binlog=0",
+)  # fmt: skip
+
+
+@contextmanager
+def plain_server(binaries: MysqlBinaries, place: Path) -> Iterator[str]:
+    """Yield the URI of a user with all rights on a new server, which has the time zones."""
+    mysqld = [binaries.path("mysqld"), "--no-defaults", f"--user={getpass.getuser()}", *OPTIONS]
+    data = place / "admin"
+    subprocess.run([*mysqld, "--initialize-insecure", f"--datadir={data}"], check=True, capture_output=True)
+    folder = next(each for each in zoneinfo.TZPATH if Path(each, "UTC").exists())
+    zones = run([binaries.path("mysql_tzinfo_to_sql"), folder], place)
+    with serving(mysqld, data, f"{SOURCE_ACCOUNT}\nuse mysql;\n{zones}") as uri:
+        await_answers(place, uri)
+        yield uri
