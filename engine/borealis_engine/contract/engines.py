@@ -25,6 +25,7 @@ class EngineProfile:
     reserved_names: frozenset[str]  # no database and no user may have one of them
     own_parameters: Mapping[str, str] = field(hash=False, repr=False)  # that Borealis sets itself, with the reasons
     worthwhile_log: int  # bytes that take an instance some seconds to replay: an image of so much is worth its cost
+    fetch_s: float  # for which replay waits if a chunk of pages is missing
 
 
 POSTGRESQL: Final = EngineProfile(
@@ -42,6 +43,7 @@ POSTGRESQL: Final = EngineProfile(
     ),
     own_parameters=OWN,
     worthwhile_log=64 << 20,
+    fetch_s=0.0002,  # its log names the pages, so an instance fetches many together (decision 051)
 )
 MYSQL: Final = EngineProfile(
     name="mysql",
@@ -57,6 +59,7 @@ MYSQL: Final = EngineProfile(
     reserved_names=frozenset({"mysql", "information_schema", "performance_schema", "sys"}),
     own_parameters=mysql_parameters.OWN,
     worthwhile_log=8 << 20,  # a replica repeats the writer's work, and a small transaction has 300 bytes
+    fetch_s=0.003,  # its log names rows, so each page is a request of its own
 )
 DEFAULT_ENGINE: Final = POSTGRESQL  # where a spec or a pod's environment names none
 ENGINES: Final[Mapping[str, EngineProfile]] = {  # by name and by alias

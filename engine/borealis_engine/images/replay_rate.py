@@ -15,7 +15,6 @@ LONGEST_S: Final = 16
 ENOUGH: Final = 4 * MIB  # bytes of log that make a measurement
 MEMORY: Final = 4  # times the worthwhile log, after which what was measured before counts half
 BACKLOG: Final = 1 * MIB  # bytes; with so much log to replay, a replica does not wait for log
-FETCH_S: Final = 0.0002  # for a chunk of pages, if an instance fetches many together (decision 051)
 READS_MEMORY: Final = 8 * MIB  # bytes of log after which earlier reads count half: scattered changes write little
 COLD_SHARE: Final = 1 / 4  # of the least rate; the estimate counts a fetch for each read, but neighbours share one
 
@@ -45,7 +44,7 @@ class ReplayRate:
         self, assumed: float = ASSUMED, *, enough: float = ENOUGH, engine: EngineProfile = DEFAULT_ENGINE
     ) -> None:
         """The rate is `assumed` until `enough` bytes were replayed."""
-        self.worthwhile_log = engine.worthwhile_log
+        self.worthwhile_log, self._fetch_s = engine.worthwhile_log, engine.fetch_s
         self._assumed, self._enough, self._least = assumed, enough, engine.worthwhile_log / LONGEST_S
         self._bytes, self._seconds = 0.0, 0.0
         self._reads, self._read_for = 0.0, 0.0  # pages, and the bytes of log that needed them
@@ -65,8 +64,8 @@ class ReplayRate:
         """
         if self._bytes < self._enough or not self._reads:
             return self.value
-        one_by_one = 1 / (1 / self.value + FETCH_S * self._reads / max(self._read_for, READS_MEMORY))
-        after_all = self.value * (1 - FETCH_S * database / (CHUNK_PAGES * PAGE) / seconds)
+        one_by_one = 1 / (1 / self.value + self._fetch_s * self._reads / max(self._read_for, READS_MEMORY))
+        after_all = self.value * (1 - self._fetch_s * database / (CHUNK_PAGES * PAGE) / seconds)
         return max(one_by_one, after_all, COLD_SHARE * self._least)
 
     def interrupt(self) -> None:

@@ -81,3 +81,11 @@ def test_scattered_changes_of_a_large_database_count_with_their_fetches() -> Non
     assert rate.without_pages(database=100 * MIB, seconds=5) > 90 * MIB, "all of it is fetched in a moment"
     rate.observe(replace(START, replayed=Lsn(110 * MIB), running=1.1, reads=24_500))
     assert rate.without_pages(database=100 << 30, seconds=5) > 90 * MIB, "a load that reads nothing has followed"
+
+
+def test_an_engine_that_fetches_page_by_page_needs_images_sooner() -> None:
+    rates = ReplayRate(), ReplayRate(engine=MYSQL)
+    for rate in rates:
+        rate.observe(START)
+        rate.observe(replace(START, replayed=Lsn(10 * MIB), running=2.0, reads=5000))
+    assert [round(rate.without_pages(database=4 << 30, seconds=5) / MIB, 1) for rate in rates] == [3.3, 0.6]
