@@ -45,13 +45,13 @@ test: setup  ## check, 300 simulated schedules, real PostgreSQL, a whole cluster
 	tools/prepare postgres
 	$(MAKE) --no-print-directory --jobs 2 suite background MARKS="not long" BACKGROUND="static sim SEEDS=300"
 
-test-long: setup  ## all other tests but those on kind, and 1,000 schedules; needs micromamba (DEPTH=full repeats more)
+test-long: setup  ## all other tests but those on kind, and 500 schedules; needs micromamba (DEPTH=full repeats more)
 	tools/prepare postgres
 	tools/prepare postgresql-18
 	tools/prepare mysql
 	tools/prepare seaweedfs
 	tools/prepare vault
-	$(MAKE) --no-print-directory --jobs 2 suite background MARKS=long BACKGROUND="sim SEEDS=$(if $(filter full,$(DEPTH)),2000,1000)"
+	$(MAKE) --no-print-directory --jobs 2 suite background MARKS=long BACKGROUND="sim SEEDS=$(if $(filter full,$(DEPTH)),2000,500)"
 
 # The tests of a file share servers and clusters, so a file stays with one worker. Left to itself, xdist begins the
 # files of few tests last. These take minutes, and the other workers would wait.

@@ -99,10 +99,14 @@ REPEATS = {
     "e2e/test_healing.py::test_everything_stopped": (
         "local/tests/cluster/test_whole_cluster.py::test_everything_is_stopped"
     ),
+    "e2e/test_healing.py::test_kubernetes_node_gone": (
+        "operator/tests/operator_suite/storage/test_replacement.py::test_a_kubernetes_node_that_is_gone"
+    ),
     "e2e/test_operations.py::test_upgrade": "e2e/test_upgrade.py::test_from_the_last_release",
     "e2e/test_parameters.py::test_by_reload": "local/tests/cluster/test_parameters.py::test_what_reloads",
     "e2e/test_parameters.py::test_by_restart": "local/tests/cluster/test_parameters.py::test_what_takes_a_restart",
     "e2e/test_parameters.py::test_misspelt": "local/tests/cluster/test_bad_input.py::test_a_misspelt_parameter",
+    "e2e/test_scaling.py::test_by_load": "operator/tests/operator_suite/instances/test_autoscaling.py",
     "e2e/test_statements.py::test_volume_filled": (
         "engine/tests/agent/test_agent_space.py::test_a_statement_that_would_fill"
     ),
@@ -118,6 +122,9 @@ REPEATS = {
     ),
     "e2e/test_time_travel.py::test_clone_under_load": "engine/tests/agent/test_agent_restore.py::test_clones_serve",
     "e2e/test_tls.py::test_password_changes": "local/tests/cluster/test_parameters.py::test_a_changed_password",
+    "engine/tests/agent/test_agent_final_backup.py::test_every_commit_arrives": (
+        "e2e/test_backup.py::test_restore_from_nothing"
+    ),
     "local/tests/cluster/test_snapshots.py::test_the_deleted_cluster_comes_back": (
         "e2e/test_backup.py::test_restore_from_nothing"
     ),
