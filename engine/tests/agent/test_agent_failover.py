@@ -191,6 +191,8 @@ async def test_a_commit_waits_for_the_volume_also_after_it_was_cancelled(agents:
             assert await (await other.execute("select * from t where i = -1")).fetchall() == []
         await asyncio.wait({commit}, timeout=DEADLINE_S)
         assert (commit.exception() is None) is (how == "cancel")
+        if cut_off:  # the client has not waited for its commit, and a lock does
+            await other.execute("select * from t where i = -1 for update")
         assert await (await other.execute("select * from t where i = -1")).fetchall() == [(-1,)]
 
 
