@@ -4,6 +4,7 @@ import asyncio
 import json
 import signal
 from contextlib import closing, nullcontext
+from itertools import dropwhile
 
 import psycopg
 import pytest
@@ -68,7 +69,8 @@ class Audited:
             for statement in statements:
                 with pytest.raises(psycopg.Error) if fails else nullcontext():
                     await client.execute(statement if isinstance(statement, bytes) else statement.encode())
-        return await self.until("logout", begin)
+        records = await self.until("logout", begin)
+        return list(dropwhile(lambda record: record["identity"] == "borealis agent", records))  # those may come late
 
     async def until(self, kind, begin):
         async with asyncio.timeout(30):
