@@ -59,7 +59,7 @@ class Sqlalchemy:
     marks: str = ""
 
     def run(self, downloads: Downloads, uri: str, compare: Compare, only: Sequence[str] = ()) -> Outcomes:
-        """See `Suite.run`."""
+        """Run pytest in SQLAlchemy's source."""
         login = parse_mysql_uri(uri)
         server = uri.replace("mysql", f"mysql+{self.driver}", 1).partition("@")[0] + f"@{login.host}:{login.port}"
         paths = sorted({test.partition("::")[0] for test in only}) or self.paths
@@ -80,7 +80,7 @@ class Django:
     apps: Sequence[str]
 
     def run(self, downloads: Downloads, uri: str, compare: Compare, only: Sequence[str] = ()) -> Outcomes:
-        """See `Suite.run`."""
+        """Run Django's own runner."""
         options = ["--settings=django_hooks", "--parallel=1", "--noinput", "--keepdb"]
         command = [downloads.python, "runtests.py", *options, *(only or self.apps)]
         variables = {**describe_login(uri), "PYTHONPATH": f"{GUESTS}:{downloads.django}"}
@@ -93,7 +93,7 @@ class GoDriver:
     """The suite of go-sql-driver. It has no hook between its tests, and drops its tables in each."""
 
     def run(self, downloads: Downloads, uri: str, compare: Compare, only: Sequence[str] = ()) -> Outcomes:
-        """See `Suite.run`."""
+        """Run `go test` in the driver's source."""
         login, outcomes, said = parse_mysql_uri(uri), Outcomes(), dict[str, str]()
         names = {"ADDR": f"{login.host}:{login.port}", "USER": login.user, "PASS": login.password, "DBNAME": "gotest"}
         variables = {**describe_login(uri), **{f"MYSQL_TEST_{name}": value for name, value in names.items()}}
