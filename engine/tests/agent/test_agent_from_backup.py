@@ -127,6 +127,7 @@ async def test_a_restored_cluster_serves_from_the_store_until_it_has_copied_the_
             await asyncio.gather(*(nodes.hold(number, 1 << 20) for number in (0, 3)))  # one zone
             for path, good in large.items():
                 path.write_bytes(good)
+            await writer.take_over()  # the error has ended a mysqld, and there is no operator
             await writer.until(lambda status: "raise spec.storage.size" in status.fetch_error)
             await asyncio.gather(*(nodes.hold(number, 1 << 30) for number in (0, 3)))
             while (await count_bytes(nodes))[1]:  # noqa: ASYNC110
