@@ -53,6 +53,7 @@ class Pods:
         await self.reader.until(lambda status: status.ready and status.replay_lsn >= end)
 
     async def require_equal(self):
+        await self.follows()  # fails if the reader has ended, which the comparison would leave out
         await require_equal((self.writer, self.reader), SPEC)
 
     async def tune(self, **parameters):
