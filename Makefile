@@ -9,7 +9,7 @@ WORKERS ?= 2
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check units static test test-long suite background installcheck sim mutants growth demo soak bench images mysql-image s3-image image-names docs manifest e2e clean
+.PHONY: help setup check units static test test-long programs suite background installcheck sim mutants growth demo soak bench images mysql-image s3-image image-names docs manifest e2e clean
 
 help:  ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## */\t/' | expand -t 14
@@ -40,18 +40,26 @@ static: setup
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-# `test` and `test-long` together run each test once. tests/suites.py says which tests are long.
+# `test` and `test-long` together run each test and each schedule once. tests/suites.py says which tests are long.
 test: setup  ## check, 300 simulated schedules, real PostgreSQL, a whole cluster with failover, backtrack and restore
 	tools/prepare postgres
 	$(MAKE) --no-print-directory --jobs 2 suite background MARKS="not long" BACKGROUND="static sim SEEDS=300"
 
-test-long: setup  ## all other tests but those on kind, and 500 schedules; needs micromamba (DEPTH=full repeats more)
+# PATIENT=only runs what has no deadline: the schedules and some tests. PATIENT=no runs the rest.
+LONG_no := long and not patient
+LONG_only := long and patient
+test-long: setup programs  ## all other tests but those on kind, and 200 more schedules; needs micromamba (DEPTH=full repeats more)
+	$(MAKE) --no-print-directory --jobs 2 suite $(if $(filter no,$(PATIENT)),,background) MARKS="$(or $(LONG_$(PATIENT)),long)" \
+		BACKGROUND="sim FIRST_SEED=300 SEEDS=$(if $(filter full,$(DEPTH)),1700,200)"
+
+programs:
 	tools/prepare postgres
 	tools/prepare postgresql-18
 	tools/prepare mysql
 	tools/prepare seaweedfs
 	tools/prepare vault
-	$(MAKE) --no-print-directory --jobs 2 suite background MARKS=long BACKGROUND="sim SEEDS=$(if $(filter full,$(DEPTH)),2000,500)"
+	tools/prepare prometheus
+	tools/prepare pgbouncer
 
 # The tests of a file share servers and clusters, so a file stays with one worker. Left to itself, xdist begins the
 # files of few tests last. These take minutes, and the other workers would wait.
@@ -73,9 +81,10 @@ docs: setup  ## the generated parts of the manual: reference, index of the decis
 	$(BIN)/python -m benchmarks --render
 
 SEEDS ?= 2000
+FIRST_SEED ?= 0
 sim: setup  ## simulated schedules of the log protocol and their oracle (SEEDS=2000; SEED=n shows one; WITHOUT=3-5,9 UNTIL=2)
 	$(BIN)/python -m borealis_engine.simulator.sim $(if $(SEED),--seed $(SEED) \
-		$(if $(WITHOUT),--without $(WITHOUT)) $(if $(UNTIL),--until $(UNTIL)),--seeds $(SEEDS))
+		$(if $(WITHOUT),--without $(WITHOUT)) $(if $(UNTIL),--until $(UNTIL)),--first $(FIRST_SEED) --seeds $(SEEDS))
 
 mutants: setup  ## one known bug at a time in the core, and which schedules and scripts catch it (SEEDS=300)
 	$(BIN)/python -m borealis_engine.simulator.mutation --seeds $(if $(filter command line,$(origin SEEDS)),$(SEEDS),300)

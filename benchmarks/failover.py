@@ -1,4 +1,4 @@
-"""Failover and new readers under load: the seconds that a client notices.
+"""Failover, switchover and new readers under load: the seconds that a client notices.
 
 A kill is SIGKILL to the writer's server. The time of a failover is the time without an acknowledged commit, as
 recorded by the ledger's clients, which connect to the writer endpoint like any application.
@@ -7,6 +7,7 @@ recorded by the ledger's clients, which connect to the writer endpoint like any 
 import asyncio
 import statistics
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
@@ -29,7 +30,7 @@ LIMIT_S: Final = 90.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kills:
-    """What clients noticed of all kills."""
+    """What clients noticed of all kills, or of all switchovers."""
 
     gaps_s: list[float]  # without an acknowledged commit, after each kill
     lost: int  # acknowledged commits that are not in the database
@@ -37,17 +38,33 @@ class Kills:
 
 def measure_kills(cluster: LocalCluster[Any], scratch: Path, *, count: int, say: Say) -> Kills:
     """Kill the writer's server `count` times under load, and look for all acknowledged commits at the end."""
-    book, moments = scratch / "book.jsonl", list[float]()
+    return _measure(cluster, scratch, "kill", cluster.kill_writer, count=count, say=say)
+
+
+def measure_switchovers(cluster: LocalCluster[Any], scratch: Path, *, count: int, say: Say) -> dict[str, float]:
+    """Have the writer hand over `count` times under load, as `borealis failover` does, and return the figures."""
+    found = _measure(cluster, scratch, "switchover", cluster.switch_over, count=count, say=say)
+    return {
+        "switchover.gap_s": round(statistics.median(found.gaps_s), 2),
+        "switchover.max_s": round(max(found.gaps_s), 2),
+        "switchover.lost": found.lost,
+    }
+
+
+def _measure(
+    cluster: LocalCluster[Any], scratch: Path, name: str, end_writer: Callable[[], None], *, count: int, say: Say
+) -> Kills:
+    book, moments = scratch / f"{name}.jsonl", list[float]()
     load = cluster.ledger(book, scratch / "ledger.log", clients=CLIENTS)
     try:
         _await_commit(book, 0.0, scratch)
         for number in range(count):
             time.sleep(SETTLE_S)
             moments.append(time.time())
-            cluster.kill_writer()
+            end_writer()
             _await_commit(book, time.time() + 0.2, scratch)  # on a busy machine the kill itself takes longer
-            cluster.until(lambda: cluster.whole(READERS), "the cluster does not become whole after a kill")
-            say(f"kill {number + 1}/{count}: {gaps(book, moments)[-1]:.2f} s without a commit")
+            cluster.until(lambda: cluster.whole(READERS), f"the cluster does not become whole after a {name}")
+            say(f"{name} {number + 1}/{count}: {gaps(book, moments)[-1]:.2f} s without a commit")
     finally:
         end(load)
     lost = count_lost(cluster, book)

@@ -29,6 +29,8 @@ from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations import access, clusters
 from borealis_manage.operations.access import Login
 from borealis_manage.operations.backtracks import await_backtrack, begin_backtrack
+from borealis_manage.operations.failovers import await_failover
+from borealis_manage.operations.status.load import Sampling, read_load
 
 from benchmarks.members import Member
 from benchmarks.processes import COMMAND_S, BenchmarkFailed, run, start
@@ -179,6 +181,12 @@ class LocalCluster(ABC, Generic[D]):
         path = begin_backtrack(self._client(), "default", self.name, {"time": moment})
         await_backtrack(self._client(), path, lambda _: None, timeout=WAIT_S)
 
+    def switch_over(self) -> None:
+        """Ask for a switchover, and wait until a reader has taken over."""
+        request = {"epoch": self.status()["epoch"]}
+        self.change({"failover": request})
+        await_failover(self._client(), self.name, request, lambda _: None, WAIT_S)
+
     def kill_writer(self) -> None:
         """Kill the writer's database server with SIGKILL."""
         body = {"postgres": {"namespace": "default", "name": self.status().get("writer", "")}}
@@ -224,6 +232,10 @@ class LocalCluster(ABC, Generic[D]):
     def statuses(self) -> StatusReader:
         """Return what asks the pods for their own statuses."""
         return StatusReader.of(self._client(), self.name)
+
+    def sampling(self) -> set[Sampling]:
+        """Return what the instances say of the sampling of their sessions."""
+        return {each.sampling for each in read_load(self._client(), self.name).instances}
 
     def missing_pages(self) -> int:
         """Return how many pages of the database the instances do not have yet."""

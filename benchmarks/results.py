@@ -5,6 +5,7 @@ kind. A test of the repository compares them.
 """
 
 import json
+import math
 import os
 import re
 from collections.abc import Sequence
@@ -79,11 +80,18 @@ def _caveat(results: Results) -> str:
 def _render_scenarios() -> str:
     """Return the table of the scenarios on kind whose main figure is the longest time without a commit."""
     rows = (
-        (each["name"], f"{each['seconds']:.1f}", str(each["acked"]), str(each["lost"]), each["outcome"])
-        for each in json.loads(SCENARIOS.read_text())
-        if "unknown" in each and "seconds_to_restore" not in each  # only the audit of a ledger counts unknown outcomes
+        (
+            each["name"],
+            f"{each['seconds']:.1f}",
+            str(each.get("limit") or ""),
+            *map(str, (each["acked"], each["unknown"] + each["refused"], each["lost"], each["outcome"])),
+        )
+        for each in sorted(json.loads(SCENARIOS.read_text()), key=lambda each: each.get("limit") or math.inf)
+        # Only the audit of a ledger counts unknown outcomes. No client commits during a restore or a stop
+        if "unknown" in each and each.keys().isdisjoint(("seconds_to_restore", "seconds_to_stop"))
     )
-    return render_table(("scenario", "longest time without a commit, s", "commits", "lost", "outcome"), rows)
+    head = ("scenario", "longest time without a commit, s", "limit, s", "commits", "errors", "lost", "outcome")
+    return render_table(head, rows)
 
 
 def _render_machine(results: Results) -> str:

@@ -2,11 +2,12 @@
 
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final
+from typing import Final, TypeVar
 
 from benchmarks.processes import BenchmarkFailed
 
 Say = Callable[[str], None]
+T = TypeVar("T")
 BOREALIS: Final = "borealis"
 
 
@@ -29,6 +30,17 @@ def spread(key: str, ours: Sequence[float], theirs: Sequence[float]) -> dict[str
         f"{key}.min": round(min(each), 3),
         f"{key}.max": round(max(each), 3),
     }  # fmt: skip
+
+
+def compare(key: str, pair: tuple[T, T], measure: Callable[[T], float], pairs: int, say: Say) -> dict[str, float]:
+    """Return the median of the pairs' ratios under `key`, with its spread."""
+    cases = dict(zip(("with", "without"), pair, strict=True))
+    found: dict[str, list[float]] = {case: [] for case in cases}
+    for number in range(pairs):
+        for case in order(list(cases), number):
+            found[case].append(measure(cases[case]))
+        say(f"{key}, pair {number + 1}/{pairs}: {found['with'][-1]:.2f} with, {found['without'][-1]:.2f} without")
+    return spread(key, found["with"], found["without"])
 
 
 def percentile(values: Iterable[float], share: float) -> float:

@@ -7,18 +7,18 @@ other one, so a ratio compares figures that lie seconds apart.
 import os
 import statistics
 from base64 import b64encode
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias
 
 from benchmarks import attach, bulk
 from benchmarks.cluster import Cluster
 from benchmarks.pgbench import TPCB, Database, PgBench
 from benchmarks.processes import BenchmarkFailed
-from benchmarks.rounds import Say, order, spread
+from benchmarks.rounds import Say, compare
 from benchmarks.settling import await_image
 
 CLIENTS: Final = 8  # fewer than the rows of pgbench_branches, for which more would wait
@@ -31,7 +31,6 @@ BY_IDENTITY: Final[Mapping[str, object]] = {
     "iam": {"roleMappings": [{"role": "web", "serviceAccount": "web"}]},
 }
 LOGINS_PER_S: Final = 200
-T = TypeVar("T")
 Pair: TypeAlias = tuple[Cluster, Cluster]  # with the feature, and without it
 
 
@@ -56,7 +55,7 @@ def measure_encryption(
         bulk.load(cluster.database, 100)  # so much log that an image is due
     for cluster in pair:
         await_image(cluster)
-    found = _compare(
+    found = compare(
         "encrypted.reader_ratio", pair, lambda cluster: attach.measure_reader(bench, cluster).ready_s, readers, say
     )
     return found | _compare_rates("encrypted.tps_ratio", bench, pair, TPCB, pairs=pairs, seconds=seconds, say=say)
@@ -68,11 +67,11 @@ def measure_audit(bench: PgBench, pair: Pair, *, pairs: int, seconds: float, say
     for cluster in pair:
         bench.load(cluster.database, SCALE)
     (script := bench.scratch / "ddl.sql").write_text(DDL)
-    compare, few = partial(_compare_rates, bench=bench, pair=pair, seconds=seconds, say=say), max(1, pairs // 3)
+    rates, few = partial(_compare_rates, bench=bench, pair=pair, seconds=seconds, say=say), max(1, pairs // 3)
     return {
-        **compare("audit.tps_ratio", script=TPCB, pairs=pairs),
-        **compare("audit.ddl_ratio", script=(f"--file={script}",), pairs=few),
-        **compare("audit.login_ratio", script=("--builtin=select-only", "--connect"), pairs=few),
+        **rates("audit.tps_ratio", script=TPCB, pairs=pairs),
+        **rates("audit.ddl_ratio", script=(f"--file={script}",), pairs=few),
+        **rates("audit.login_ratio", script=("--builtin=select-only", "--connect"), pairs=few),
     }
 
 
@@ -96,7 +95,7 @@ def measure_logins(bench: PgBench, cluster: Cluster, *, pairs: int, seconds: flo
         return commits
 
     by_token = replace(by_password, user="web", password=cluster.make_token("web"))
-    found = _compare("logins.tps_ratio", (by_token, by_password), measure, pairs, say)
+    found = compare("logins.tps_ratio", (by_token, by_password), measure, pairs, say)
     if cluster.status()["epoch"] != epoch:
         raise BenchmarkFailed("the writer has lost its lease during the logins")
     by_token_s, by_password_s = (statistics.median(rates[each.user]) for each in (by_token, by_password))
@@ -120,15 +119,4 @@ def _compare_rates(
 
     for cluster in pair:
         measure(cluster)  # warms the caches
-    return _compare(key, pair, measure, pairs, say)
-
-
-def _compare(key: str, pair: tuple[T, T], measure: Callable[[T], float], pairs: int, say: Say) -> dict[str, float]:
-    """Return the median of the pairs' ratios under `key`, with its spread."""
-    cases = dict(zip(("with", "without"), pair, strict=True))
-    found: dict[str, list[float]] = {case: [] for case in cases}
-    for number in range(pairs):
-        for case in order(list(cases), number):
-            found[case].append(measure(cases[case]))
-        say(f"{key}, pair {number + 1}/{pairs}: {found['with'][-1]:.2f} with, {found['without'][-1]:.2f} without")
-    return spread(key, found["with"], found["without"])
+    return compare(key, pair, measure, pairs, say)

@@ -29,6 +29,9 @@ FAILOVER: Final = {
     "failover.sigkill.max_s": "slowest, s",
     "failover.kills": "kills",
     "failover.lost": "acknowledged commits that were lost",
+    "switchover.gap_s": "a switchover, without a commit: median, s",
+    "switchover.max_s": "slowest switchover, s",
+    "switchover.lost": "acknowledged commits that switchovers lost",
     "reader.ready_s": "a new reader after all these failovers, s",
 }
 SLOW_MEMBERS: Final = {
@@ -131,6 +134,15 @@ TRAVELS: Final = {
 RESTORES: Final = {
     "restore_s": "a new cluster from a backup right after the load, whose log it replays, s",
     "restore.native_s": "pg_basebackup and start of a standby, s",
+}
+FLEET: Final = {
+    "fleet.clusters": "clusters, each with eight pods",
+    "fleet.memory_mib": "the operator's memory at most, with a TLS stream to each pod, MiB",
+    "fleet.streams_cores": "CPU for the streams of idle pods, calculated, cores",
+    "fleet.pass_ms": "CPU time of an idle pass, ms",
+    "fleet.idle_requests": "its requests",
+    "fleet.idle_writes": "writes of all idle passes",
+    "fleet.failover_step_s": "from a writer's loss until a reader is asked, while others' requests hang, s",
 }
 FOOTPRINT: Final = {
     "map_mib": "the shared map, MiB",
@@ -273,6 +285,16 @@ def figures(title: str, rows: Mapping[str, str]) -> Callable[[Results], str]:
     return render
 
 
+def sampling(key: str) -> Callable[[Results], str]:
+    """Return the renderer of what the sampling of sessions costs. The keys of its figures begin with `key`."""
+    rows = {
+        f"{key}.tps_ratio": "commits a second, with it / without it",
+        f"{key}.idle_with_ms": "CPU time of an idle writer with it, ms a second",
+        f"{key}.idle_without_ms": "without it, ms a second",
+    }
+    return figures("sampling of sessions", rows)
+
+
 def stages(results: Results) -> str:
     """Return the table of the stages of a commit."""
     rows = [(key.partition(".")[2], f"{value:g}") for key, value in results.items() if key.startswith("stages.")]
@@ -325,9 +347,12 @@ BLOCKS: Final[Blocks] = {
     "encryption": ("encrypted", (figures("encrypted / plain", ENCRYPTION_COST),)),
     "audit": ("audit", (figures("with an audit log of DDL and logins / without one", AUDIT_COST),)),
     "logins": ("logins", (figures("200 logins a second are asked for", LOGINS),)),
+    "insights": ("insights", (sampling("insights"),)),
+    "proxy": ("proxy", (figures("the proxy", {"proxy.tps_ratio": "commits a second, through it / without it"}),)),
     "image cost": ("pages", (figures("what images cost", IMAGE_COST),)),
     "capture": ("capture", (figures("one image", CAPTURE),)),
     "history": ("history", (figures("a long history through claims of 2 GiB", HISTORY),)),
     "slow members": ("gray", (figures("slow members", SLOW_MEMBERS),)),
     "repair": ("repair", (figures("a member that returns", REPAIR),)),
+    "fleet": ("fleet", (figures("one operator", FLEET),)),
 }

@@ -84,7 +84,7 @@ spec:
               properties:
                 status:
                   description: >-
-                    creating, available, failing-over, not-responding, inaccessible-encryption-credentials-recoverable, or
+                    creating, available, failing-over, not-responding, inaccessible-encryption-credentials-recoverable, stopped, or
                     waiting for what condition Ready names.
                   type: string
                 role:

@@ -204,6 +204,8 @@ spec:
               message: "metadata.name: must start with a letter and have lower case letters, digits and '-' only, because it becomes the name of a Service; use another name"
             - rule: "!has(self.spec.engineVersion) || !has(self.status) || !has(self.status.engineVersion) || self.spec.engineVersion == self.status.engineVersion"
               message: "spec.engineVersion: cannot change from what status.engineVersion says the cluster runs; set it to that, or leave it out"
+            - rule: "!has(self.spec.customEndpoints) || self.spec.customEndpoints.all(each, size(self.metadata.name) + size(each.name) <= 55)"
+              message: "spec.customEndpoints: a name and that of the DBCluster may have 55 characters together, because they make the name of a Service; use a shorter name"
           properties:
             apiVersion:
               description: Version of this schema.
@@ -244,6 +246,8 @@ spec:
                   message: "spec.engineVersion: is no version of MySQL; use '8.4', or leave it out"
                 - rule: "!has(self.extensions) || !self.engine.endsWith('mysql')"
                   message: "spec.extensions: MySQL has no extensions; leave it out"
+                - rule: "!has(self.proxy) || !has(self.proxy.enabled) || !self.proxy.enabled || !self.engine.endsWith('mysql')"
+                  message: "spec.proxy.enabled: there is no proxy for MySQL; leave it out, and have the application's pool connect to the writer endpoint and retry"
                 - rule: "has(self.databaseName) && self.engine.endsWith('postgresql') ? !self.databaseName.startsWith('pg_') && !(self.databaseName in ['postgres', 'template0', 'template1']) : true"
                   message: "spec.databaseName: is reserved by PostgreSQL; choose another name, or leave it out to use postgres"
                 - rule: "has(self.databaseName) && self.engine.endsWith('mysql') ? !(self.databaseName in ['information_schema', 'mysql', 'performance_schema', 'sys']) : true"
@@ -398,6 +402,15 @@ spec:
                       minimum: 1
                       maximum: 100
                       default: 60
+                    targetConnections:
+                      description: >-
+                        Connections of each reader to aim at, on average, idle ones included. Of this and the CPU, the
+                        one that calls for more readers counts. It needs Prometheus, and an adapter that serves
+                        borealis_instance_connections at custom.metrics.k8s.io. Left out, only the CPU counts.
+                      type: integer
+                      format: int32
+                      minimum: 1
+                      maximum: 100000
                     scaleOutStabilizationSeconds:
                       description: How long the load must need more readers before readers are added.
                       type: integer
@@ -782,6 +795,12 @@ spec:
                       type: string
                       maxLength: 24
                       x-kubernetes-validations: *lifetime
+                enablePerformanceInsights:
+                  description: >-
+                    Unless it is false, each instance samples its active sessions once a second, for borealis top and the
+                    metrics of the load. These name users, databases and statements without their literals, to all who
+                    reach port 7402. A change restarts nothing.
+                  type: boolean
                 enableIAMDatabaseAuthentication:
                   description: >-
                     Lets the identities of spec.iam.roleMappings log in, with a token as their password. A change restarts
@@ -1058,6 +1077,47 @@ spec:
                   x-kubernetes-validations:
                     - rule: "self.all(n, n.matches('^[a-z_][a-z0-9_]{0,62}([.][a-z_][a-z0-9_]{0,62})?$'))"
                       message: "spec.parameters: has a name that no parameter can have; write it in lower case, with digits, underscores and at most one dot, such as work_mem or time_zone"
+                failover:
+                  description: >-
+                    Asks the writer of one epoch to hand over to a reader, once that has caught up and is warm. No epoch
+                    comes again, so the field may stay, and applying it again does nothing. Condition SwitchoverReady
+                    says what it waits for. Remove the field to withdraw the request.
+                  type: object
+                  required: [epoch]
+                  properties:
+                    epoch:
+                      description: The epoch that is to end, which is status.epoch.
+                      type: integer
+                      format: int64
+                      minimum: 1
+                    to:
+                      description: Name of the DBInstance that is to take over. Left out, the promotion tiers decide.
+                      type: string
+                      maxLength: 253
+                autoMinorVersionUpgrade:
+                  description: >-
+                    Whether running pods take a new engine image of the chart by themselves, within the maintenance window if
+                    there is one: storage nodes, the materializer, the readers, then the writer. Without it they wait for
+                    `borealis maintenance apply`. A pod that is made for another reason gets the new image in any case.
+                  type: boolean
+                preferredMaintenanceWindow:
+                  description: >-
+                    The time of each week, in UTC, in which pods restart for a new engine image or a change of the spec, such as
+                    sun:03:00-sun:04:00; 30 minutes at least. Left out: at any time. Repairs and failovers never wait for it.
+                  type: string
+                  maxLength: 32
+                  x-kubernetes-validations:
+                    # A day's name is three letters after the last one, and a day has 3 * 480 minutes
+                    - rule: >-
+                        self.matches('^(?i:mon|tue|wed|thu|fri|sat|sun):([01][0-9]|2[0-3]):[0-5][0-9]-(?i:mon|tue|wed|thu|fri|sat|sun):([01][0-9]|2[0-3]):[0-5][0-9]$') &&
+                        (10080 + 'montuewedthufrisatsun'.indexOf(self.substring(10, 13).lowerAscii()) * 480 + int(self.substring(14, 16)) * 60 + int(self.substring(17, 19))
+                        - ('montuewedthufrisatsun'.indexOf(self.substring(0, 3).lowerAscii()) * 480 + int(self.substring(4, 6)) * 60 + int(self.substring(7, 9)))) % 10080 >= 30
+                      message: "must name 30 minutes or more of a week in UTC, such as sun:03:00-sun:04:00"
+                stopped:
+                  description: >-
+                    While true, the cluster has no pods, and its disks, Snapshots, Secrets and Services stay. A backup gets every
+                    commit first. Storage nodes go on for as long as a clone reads them. Condition Stopped says how far it is.
+                  type: boolean
                 deletionProtection:
                   description: >-
                     While true, the DBCluster cannot be deleted, provided that the chart's policy for it is installed. Set
@@ -1436,7 +1496,7 @@ spec:
                       message: "does not name three different zones; use a form such as [eu-west-1a, eu-west-1b, eu-west-1c]"
                   items: *label
                 services:
-                  description: The Services of the two endpoints. A change restarts nothing.
+                  description: The Services of the writer and reader endpoints. A change restarts nothing.
                   type: object
                   properties:
                     writer:
@@ -1457,12 +1517,98 @@ spec:
                       description: The Service that leads to the readers.
                       type: object
                       properties: *service
+                maxReaderLag:
+                  description: >-
+                    The reader endpoint leaves out a reader that lags more than this, such as 5s or 1m, until it has
+                    lagged half as much or less for 30 seconds. Open connections stay. Left out, no lag is too much.
+                  type: string
+                  maxLength: 24
+                  x-kubernetes-validations: *span
+                proxy:
+                  description: >-
+                    A pool of connections before the writer, for PostgreSQL. Its clients stay connected while the writer
+                    changes. Its two pods are placed as spec.instance says, and each has the limits below.
+                  type: object
+                  properties:
+                    enabled:
+                      description: Run the proxy. Its Service is named after the DBCluster, as in shop-proxy.
+                      type: boolean
+                    poolSize:
+                      description: >-
+                        Most connections of one pod to the writer, for each pair of role and database; 40 if left out.
+                        A change restarts nothing.
+                      type: integer
+                      minimum: 1
+                      maximum: 5000
+                    maxClients:
+                      description: Most clients of one pod; 5000 if left out. A change restarts nothing.
+                      type: integer
+                      minimum: 1
+                      maximum: 100000
+                    connectionBorrowTimeout:
+                      description: >-
+                        For how long a client waits for a connection to the writer, also during a failover, such as
+                        30s; 2m if left out. A change restarts nothing.
+                      type: string
+                      maxLength: 24
+                      x-kubernetes-validations: *span
+                    resources:
+                      description: >-
+                        CPU and memory of each pod. Without cpu 100m are reserved; without memory 128Mi are reserved and
+                        there is no limit. A change makes new pods, and the old ones serve their clients for an hour at most.
+                      type: object
+                      properties: *resources
+                customEndpoints:
+                  description: >-
+                    Further endpoints, each of which leads to some of the instances. A change restarts nothing.
+                  type: array
+                  maxItems: 5
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [name]
+                  items:
+                    description: One custom endpoint. Without a list of members, it has all instances of its type.
+                    type: object
+                    required: [name]
+                    x-kubernetes-validations:
+                      - rule: "!has(self.staticMembers) || !has(self.excludedMembers) || size(self.staticMembers) == 0 || size(self.excludedMembers) == 0"
+                        message: "has both staticMembers and excludedMembers; leave out one of them"
+                    properties:
+                      name:
+                        description: Its Service is named after the DBCluster and this, as in shop-custom-reports.
+                        type: string
+                        maxLength: 54
+                        x-kubernetes-validations:
+                          - rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                            message: "is no part of a Service's name; use lower case letters, digits and '-', such as reports"
+                      endpointType:
+                        description: READER leaves out the member that is the writer; ANY does not.
+                        type: string
+                        enum: [READER, ANY]
+                        default: READER
+                      staticMembers:
+                        description: Only these instances are members.
+                        type: array
+                        maxItems: 16
+                        x-kubernetes-list-type: atomic
+                        items: &member
+                          description: Name of a DBInstance.
+                          type: string
+                          maxLength: 57
+                          x-kubernetes-validations: *name
+                      excludedMembers:
+                        description: All instances but these are members, also those that come later.
+                        type: array
+                        maxItems: 16
+                        x-kubernetes-list-type: atomic
+                        items: *member
             status:
               description: What the cluster is, as the operator last saw it.
               type: object
               properties:
                 status:
-                  description: creating, available, failing-over, backtracking, inaccessible-encryption-credentials-recoverable or deleting.
+                  description: >-
+                    creating, available, failing-over, backtracking, inaccessible-encryption-credentials-recoverable, stopping,
+                    stopped, starting or deleting.
                   type: string
                 observedGeneration:
                   description: Generation of the spec that this status describes.
@@ -1471,6 +1617,35 @@ spec:
                 engineVersion:
                   description: Major version that the cluster runs.
                   type: string
+                engineImage:
+                  description: Engine image with which all storage nodes and instances served last; the one to go back to.
+                  type: string
+                pendingMaintenance:
+                  description: The restarts that wait or are under way, by their cause.
+                  type: array
+                  items:
+                    description: The restarts of one cause.
+                    type: object
+                    properties:
+                      action:
+                        description: upgrade for a new engine image, restart for a change of the spec.
+                        type: string
+                      description:
+                        description: The cause, in words for people.
+                        type: string
+                      pods:
+                        description: Names of the pods that have yet to restart.
+                        type: array
+                        items:
+                          description: Name of a pod.
+                          type: string
+                      state:
+                        description: available until somebody asks for it, scheduled until the window opens, or applying.
+                        type: string
+                      applyTime:
+                        description: When the window opens for which it is scheduled.
+                        type: string
+                        format: date-time
                 architecture:
                   description: CPU architecture of the nodes to which instances and the materializer are bound, such as amd64.
                   type: string
@@ -1480,12 +1655,88 @@ spec:
                 readerEndpoint:
                   description: Host name of the reader endpoint; it leads to the writer when there is no reader.
                   type: string
+                proxyEndpoint:
+                  description: Host name of the proxy, while spec.proxy.enabled is true.
+                  type: string
+                proxies:
+                  description: The pods of the proxy, also those that only serve their last clients.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: Name of a pod.
+                    type: string
+                laggingReaders:
+                  description: Readers that the reader endpoint leaves out because of spec.maxReaderLag.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: One such reader.
+                    type: object
+                    required: [pod, since]
+                    properties:
+                      pod:
+                        description: Name of its pod.
+                        type: string
+                      since:
+                        description: When it was left out.
+                        type: string
+                        format: date-time
+                      caughtUpSince:
+                        description: Since when it lags half of the bound or less. It returns 30 seconds later.
+                        type: string
+                        format: date-time
+                customEndpoints:
+                  description: The custom endpoints that are in force.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: One custom endpoint.
+                    type: object
+                    required: [name]
+                    properties:
+                      name:
+                        description: As in the spec.
+                        type: string
+                      endpointType:
+                        description: As in the spec.
+                        type: string
+                      staticMembers: &members-asked
+                        description: As in the spec.
+                        type: array
+                        x-kubernetes-list-type: atomic
+                        items: &member-found
+                          description: Name of a DBInstance.
+                          type: string
+                      excludedMembers: *members-asked
+                      endpoint:
+                        description: Its host name.
+                        type: string
+                      members:
+                        description: The instances to which it leads now.
+                        type: array
+                        x-kubernetes-list-type: atomic
+                        items: *member-found
+                instanceEndpoints:
+                  description: The host name of each instance. It stays through failovers and new pods.
+                  type: array
+                  x-kubernetes-list-type: atomic
+                  items:
+                    description: The endpoint of one instance.
+                    type: object
+                    required: [name]
+                    properties:
+                      name:
+                        description: Name of the DBInstance.
+                        type: string
+                      endpoint:
+                        description: Its host name.
+                        type: string
                 port:
-                  description: Port of both endpoints.
+                  description: Port of all endpoints.
                   type: integer
                   format: int32
                 masterUserSecret:
-                  description: Where applications find host, port, username, password, dbname and uri.
+                  description: Where applications find host, port, username, password, dbname, uri, and the hosts of all instances.
                   type: object
                   properties:
                     name:
@@ -1501,6 +1752,72 @@ spec:
                   description: Number of the present writer's leadership, which is also its timeline in PostgreSQL.
                   type: integer
                   format: int64
+                lastFailover:
+                  description: The last change of the writer, planned or not. Absent before the first one.
+                  type: object
+                  properties:
+                    reason:
+                      description: writer-lost; or for a switchover requested, rollout or pod-deleted.
+                      type: string
+                    message:
+                      description: What the operator saw, or the reader that took over without it.
+                      type: string
+                    status:
+                      description: in-progress, completed, or cancelled if the old writer writes on.
+                      type: string
+                    startTime:
+                      description: When that was seen. Absent if the operator has missed a change that it had asked for.
+                      type: string
+                      format: date-time
+                    completionTime:
+                      description: When the operator saw a writer again, or the writer that the readers chose first committed.
+                      type: string
+                      format: date-time
+                    oldWriter:
+                      description: Name of the pod that wrote before.
+                      type: string
+                    oldEpoch:
+                      description: Its epoch.
+                      type: integer
+                      format: int64
+                    candidate:
+                      description: Name of the pod that the operator asked last to become the writer.
+                      type: string
+                    choice:
+                      description: Why the operator chose that pod, or why it was the new writer's turn.
+                      type: string
+                    chosenBy:
+                      description: readers, if the new writer has campaigned without the operator. Absent otherwise.
+                      type: string
+                    newWriter:
+                      description: Name of the pod that the storage nodes elected.
+                      type: string
+                    newEpoch:
+                      description: Its epoch.
+                      type: integer
+                      format: int64
+                    seconds:
+                      description: How long each step took. A step that nobody has measured is absent.
+                      type: object
+                      properties:
+                        detection:
+                          description: From the last status of a silent writer, or the last commit that the readers saw, to startTime.
+                          type: number
+                        choice:
+                          description: From startTime until the candidate was asked, or its turn came.
+                          type: number
+                        election:
+                          description: Until the new writer had its epoch, with the wait for the old writer's end or its lease.
+                          type: number
+                        replay:
+                          description: Until it had replayed the old writer's log.
+                          type: number
+                        promotion:
+                          description: Until its first commit.
+                          type: number
+                        total:
+                          description: From startTime to completionTime. What the steps leave of it is the operator's own work.
+                          type: number
                 readers:
                   description: Number of readers that take connections.
                   type: integer
@@ -1697,7 +2014,7 @@ spec:
                         description: True for one that keeps pages and no log. It is none of the six that commits need.
                         type: boolean
                       state:
-                        description: empty, catching-up, current, disk-lost, disk-in-use, failed, retired, not-responding or missing.
+                        description: empty, catching-up, current, disk-lost, disk-in-use, failed, retired, not-responding, missing or stopped.
                         type: string
                       since:
                         description: Since when it is current, or since when it is not.
@@ -1720,9 +2037,12 @@ spec:
                     spec.readerAutoscaling; LoginsReady with spec.enableIAMDatabaseAuthentication or spec.tls.required;
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;
                     LogsExported with spec.serverLogExport;
-                    ReplayRunning and CopiesEqual with MySQL;
+                    ReplayRunning and CopiesEqual with MySQL; SwitchoverReady while a switchover waits;
+                    ProxyReady with spec.proxy.enabled;
+                    ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
                     CertificatesReady; CertificateAuthority while the CA is lost;
+                    Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
                     storage node is being replaced; SnapshotsExist, ClonesExist and BackupIncomplete while a deletion waits
                     for Snapshots, clones or the backup.
@@ -1847,7 +2167,7 @@ spec:
               properties:
                 status:
                   description: >-
-                    creating, available, failing-over, not-responding, inaccessible-encryption-credentials-recoverable, or
+                    creating, available, failing-over, not-responding, inaccessible-encryption-credentials-recoverable, stopped, or
                     waiting for what condition Ready names.
                   type: string
                 role:
@@ -2179,10 +2499,10 @@ rules:
     verbs: [create, delete, list, patch]
   - apiGroups: [""]
     resources: [services]
-    verbs: [create, list, patch, watch]
+    verbs: [create, delete, list, patch, watch]
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [create, get, list, patch, update]
+    verbs: [create, delete, get, list, patch, update]
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [create, get, list, patch, update]
@@ -2191,7 +2511,7 @@ rules:
     verbs: [create]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
-    verbs: [create, list, patch, update, watch]
+    verbs: [create, delete, list, patch, update, watch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices/restricted]   # OpenShift's admission requires it for addresses of pods
     verbs: [create]

@@ -38,6 +38,7 @@ THEMES = (
     "parameters",
     "scaling",
     "bad_input",
+    "unnoticed",
     "operations",
     "command",
     "drain",  # before `healing`, which leaves two storage pods on one worker

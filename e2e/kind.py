@@ -15,13 +15,20 @@ from e2e.process import OUT, ROOT, CommandFailed, run
 
 NAME = os.environ.get("KIND_CLUSTER", "borealis-e2e")
 RESTRICTED = "pod-security.kubernetes.io/enforce=restricted"  # label of a namespace
-# No scenario harms the control plane, so it needs neither elections nor a durable disk. Autoscalers look more often.
+# No scenario kills the control plane, so it needs neither elections nor a durable disk. Autoscalers look more often.
 LIGHT_CONTROL_PLANE = """
 apiVersion: kubeadm.k8s.io/v1beta3
 kind: ClusterConfiguration
 etcd: {local: {extraArgs: {unsafe-no-fsync: "true"}}}
 scheduler: {extraArgs: {leader-elect: "false"}}
 controllerManager: {extraArgs: {leader-elect: "false", horizontal-pod-autoscaler-sync-period: 5s}}
+"""
+# Arguments: a pod, a command. Runs the command in the namespaces of the pod's process 1.
+ENTER = """
+first=$(grep -lsxz "HOSTNAME=$1" /proc/[0-9]*/environ | cut -d/ -f3 | while read -r pid; do
+  grep -qs "^NSpid:.*[[:space:]]1$" "/proc/$pid/status" && echo "$pid"; done | head -n 1)
+shift
+exec nsenter --target "$first" --mount --pid "$@"
 """
 
 
@@ -34,7 +41,7 @@ class Kind:
 
     @property
     def control_plane(self) -> str:
-        """Name of the node that runs Kubernetes itself; no scenario harms it."""
+        """Name of the node that runs Kubernetes itself; no scenario kills it."""
         return f"{self.name}-control-plane"
 
     def kubectl(self, *arguments: str, timeout: float = 60, stdin: str | None = None, check: bool = True) -> str:
@@ -64,9 +71,22 @@ class Kind:
             said = self.expect_refusal("delete", "dbcluster", name, "-n", namespace, *options)
             assert "--cascade=background" in said, said
 
-    def pause(self, node: str) -> None:
-        """Freeze a Kubernetes node with all its processes."""
-        run("docker", "pause", node)
+    def pause(self, *nodes: str) -> None:
+        """Freeze Kubernetes nodes with all their processes."""
+        run("docker", "pause", *nodes)
+
+    @contextmanager
+    def api_paused(self) -> Iterator[None]:
+        """Freeze the API server during a block."""
+        self.run_on(self.control_plane, "pkill -STOP -x kube-apiserver")
+        try:
+            yield
+        finally:
+            self.run_on(self.control_plane, "pkill -CONT -x kube-apiserver")
+
+    def exec_directly(self, node: str, pod: str, *command: str, timeout: float = 60, check: bool = True) -> str:
+        """Run a command in a pod on a Kubernetes node, without the API server, and return its output."""
+        return run("docker", "exec", node, "sh", "-ec", ENTER, "sh", pod, *command, timeout=timeout, check=check)
 
     def resume(self, node: str) -> None:
         """Resume a frozen node; nothing happens if it is not frozen."""

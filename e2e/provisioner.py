@@ -36,7 +36,8 @@ def watched(kind: Kind) -> Iterator[None]:
 def _watch(kind: Kind, ended: threading.Event) -> None:
     before: set[str] = set()
     while not ended.wait(LOOK_S):
-        lines = kind.kubectl("get", "pvc", "--all-namespaces", "-o", f"jsonpath={WAITING}").splitlines()
+        look = ("get", "pvc", "--all-namespaces", "-o", f"jsonpath={WAITING}")
+        lines = kind.kubectl(*look, check=False).splitlines()  # a scenario may have paused the API server
         waiting = {line for line in lines if len(line.split()) == 2}
         if stuck := waiting & before:
             sys.stderr.write(f"\nrestarting the provisioner: claims wait for it: {sorted(stuck)}\n")

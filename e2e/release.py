@@ -1,5 +1,7 @@
 """The operator, installed by Helm as users install it."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -41,6 +43,18 @@ class Release:
         """Uninstall the chart and wait until the operator is gone."""
         words = ("uninstall", "borealis", "--namespace", NAMESPACE, "--wait", "--timeout", "90s")
         run("helm", "--kubeconfig", str(self.kind.kubeconfig), *words, timeout=120)
+
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        """Have no operator run during a block."""
+        scale = ("scale", "deployment", "-n", NAMESPACE, "-l", SELECTOR, "--replicas")
+        replicas = len(self.pods())
+        self.kind.kubectl(*scale, "0")
+        try:
+            wait_until("no operator is left", lambda: not self.pods(), timeout=60)
+            yield
+        finally:
+            self.kind.kubectl(*scale, str(replicas))
 
     def notes(self) -> str:
         """Return the notes that the chart prints after an installation."""

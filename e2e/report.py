@@ -13,6 +13,7 @@ class Scenario:
 
     name: str
     seconds: float = 0.0
+    limit: float | None = None  # what `seconds` should not exceed on a quiet machine
     acked: int = 0
     lost: int = 0
     outcome: str = "failed"

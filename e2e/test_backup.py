@@ -108,7 +108,7 @@ def test_plain_to_encrypted(scenario: Scenario, client: ClientPod, shop: Shop) -
     seconds = shop.create(shop.database, source={"snapshot": "kept"}, backup=backup, audit={}, **ENCRYPTED)
     shop.ledgers.append(ledger)
     shop.audit(scenario)
-    scenario.seconds = seconds
+    scenario.seconds = scenario.figures["seconds_to_restore"] = seconds
     assert shop.database.status()["source"]["state"] == "independent"
     assert client.ask(shop.database.url(), "create table audited ()", *MARK) == MARKER
     assert shop.count_marked_disks(shop.database) == 0
@@ -157,7 +157,7 @@ def test_restore_from_nothing(scenario: Scenario, shop: Shop, operator: Release,
     shop.create_namespace()
     seconds = shop.create(shop.database, source={"backup": {**STORE, "cluster": NAME}}, **ENCRYPTED)
     shop.audit(scenario)
-    scenario.seconds = seconds
+    scenario.seconds = scenario.figures["seconds_to_restore"] = seconds
     wait_until("it needs no store", lambda: shop.database.status()["source"]["state"] == "independent", timeout=120)
 
 

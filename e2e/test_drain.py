@@ -57,6 +57,7 @@ def test_all_workers_drained(
     release.wait_until_ready(90)
     quickstart.wait_until_whole(READERS, timeout=120)
     assert not before & {*quickstart.pod_uids("storage").values(), *quickstart.pod_uids("instance").values()}
+    scenario.figures["last_failover"] = quickstart.status()["lastFailover"]
     scenario.figures["evictions_refused"] = sum(log.read_text().count(REFUSED) for log in logs.values())
 
 

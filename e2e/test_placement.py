@@ -66,15 +66,17 @@ def test_restricted_namespace(scenario: Scenario, placed: Database) -> None:
     assert not [pod["metadata"]["name"] for pod in pods if _token(pod)], "a service account's token is mounted"
 
 
-def test_quota_and_taints(
-    scenario: Scenario, cluster: Kind, client: ClientPod, placed: Database, pool: set[str]
-) -> None:
-    """A namespace with a quota, and tainted nodes: the database starts, and all its pods are changed under load."""
+def test_quota_and_taints(scenario: Scenario, cluster: Kind, placed: Database, pool: set[str]) -> None:
+    """A namespace with a quota, and tainted nodes: the database starts where it was asked to."""
+    assert {pod["spec"]["nodeName"] for pod in placed.pods(component="instance")} <= pool
     assert placed.condition("ThreeZones")["status"] == "True"
     assert placed.status()["architecture"] in cluster.kubectl("get", "nodes", "-L", "kubernetes.io/arch").split()
     assert {pod["status"]["qosClass"] for pod in placed.pods()} == {"Burstable"}
     assert cluster.kubectl("get", "service", "orders-ro", "-n", NAMESPACE, "-o", "jsonpath={.spec.type}") == "NodePort"
 
+
+def test_all_pods_changed(scenario: Scenario, client: ClientPod, placed: Database, pool: set[str]) -> None:
+    """A namespace with a quota, and tainted nodes: the database starts, and all its pods are changed under load."""
     before, fewest = {pod["metadata"]["uid"] for pod in placed.pods()}, 6
     with Ledger(client=client, url=placed.url(), name="placement") as ledger:
         start = time.monotonic()

@@ -21,7 +21,7 @@ from e2e.kind import Kind
 from e2e.process import run, wait_until
 from e2e.release import Release
 from e2e.report import Scenario
-from e2e.workload import UNLIMITED, ClientPod, Ledger
+from e2e.workload import IMPATIENT_S, UNLIMITED, ClientPod, Ledger
 from tests.suites import FULL
 
 LIMIT_S = 60
@@ -64,6 +64,7 @@ def test_writer_process_killed(
     scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, repeat: str
 ) -> None:
     """The writer's PostgreSQL killed by SIGKILL under load."""
+    scenario.limit = 1.5
     old = quickstart.wait_until_whole(READERS, timeout=180)
     with Ledger(client=client, url=quickstart.url(), name=f"sigkill-{repeat}", rate=UNLIMITED) as ledger:
         cluster.kubectl("exec", "-i", old["writer"], "--", "python3", "-", stdin=scripts.KILL_POSTMASTER)
@@ -74,6 +75,7 @@ def test_writer_process_killed(
 
 def test_writer_pod_deleted(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
     """The writer's pod deleted under load."""
+    scenario.limit = 1.5
     gaps = []
     for number in range(DELETIONS):
         old = quickstart.wait_until_whole(READERS, timeout=180)
@@ -83,6 +85,7 @@ def test_writer_pod_deleted(scenario: Scenario, cluster: Kind, client: ClientPod
         ledger.audit(scenario, longest_gap=LIMIT_S)
         gaps.append(ledger.verdict["longest_gap"])
         _record_recovery(scenario, quickstart)
+    scenario.figures["last_failover"] = quickstart.status()["lastFailover"]
     scenario.figures |= {"deletions": len(gaps), "median_seconds": round(statistics.median(gaps), 3)}
 
 
@@ -113,13 +116,16 @@ def test_writer_node_frozen(
     scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, release: Release, repeat: str
 ) -> None:
     """The writer's Kubernetes node frozen, failover, node resumed: the old writer can commit nothing."""
+    scenario.limit = 5
     old = quickstart.wait_until_whole(READERS, timeout=180)
     writer = quickstart.writer()
     node, url = writer["spec"]["nodeName"], quickstart.url(writer["status"]["podIP"])
     scenario.figures["operator_moved_away_before"] = release.move_away_from(node)
     with (
         client.converse(scripts.HOLD_TRANSACTION, url) as session,
-        Ledger(client=client, url=quickstart.url(), name=f"frozen-{repeat}", rate=UNLIMITED) as ledger,
+        Ledger(
+            client=client, url=quickstart.url(), name=f"frozen-{repeat}", rate=UNLIMITED, deadline=IMPATIENT_S
+        ) as ledger,
     ):
         cluster.pause(node)
         try:

@@ -94,6 +94,9 @@ def test_verify_full(scenario: Scenario, client: ClientPod, certified: Database)
             assert answer.get("ssl") is True, f"{host}: {answer}"
             scenario.figures.setdefault("tls", answer["version"])
     scenario.figures["names"] = 8
+    instance = certified.writer()["metadata"]["labels"]["borealis.dev/instance"]
+    answer = json.loads(client.python(scripts.VERIFY_FULL, certified.url(f"{instance}.{space}.svc")))
+    assert answer.get("ssl") is True, f"{instance}: {answer}"
     address = certified.writer()["status"]["podIP"]
     answer = json.loads(client.python(scripts.VERIFY_FULL, certified.url("elsewhere.example"), address))
     assert "elsewhere.example" in answer.get("error", "does not match"), answer

@@ -1,6 +1,5 @@
 """An upgrade from the last release, by the commands of docs/guides/upgrade.md."""
 
-import os
 import time
 from collections.abc import Iterator
 from dataclasses import replace
@@ -15,13 +14,14 @@ from e2e.kind import Kind
 from e2e.process import ROOT, run, wait_until
 from e2e.release import Release
 from e2e.report import Scenario
+from e2e.user import User
 from e2e.workload import ClientPod, Ledger
 from tests.releases import LAST, extract
 from tools.doc_commands import blocks
 
 LONGEST_GAP_S = 3.0
 FAILOVER_S = 15.0  # for the one change of the writer, which on two cores depends on kube-proxy's share of them
-DEFINITIONS, PODS = "-f crds/", "borealis.dev/component=storage"  # words by which the manual's blocks are found
+DEFINITIONS, PODS = "-f crds/", "maintenance apply"  # words by which the manual's blocks are found
 
 
 @pytest.fixture
@@ -40,21 +40,21 @@ def old(cluster: Kind, published: Images, release: Release, database: Database) 
 
 
 def test_from_the_last_release(
-    old: Database, scenario: Scenario, cluster: Kind, client: ClientPod, release: Release, published: Images
+    old: Database, scenario: Scenario, user: User, client: ClientPod, release: Release, published: Images
 ) -> None:
     """The last release upgraded under load as the manual says: definitions, chart, then pod by pod."""
     pods = old.pod_uids("storage") | old.pod_uids("instance")
     members = {node["id"] for node in old.status()["storageNodes"]}
     with Ledger(client=client, url=old.url(), name="last-release") as ledger:
         start = time.monotonic()
-        _follow_manual(cluster, DEFINITIONS)
+        _follow_manual(user, DEFINITIONS)
         release.install(published)
         old.wait_for_condition("PodsCompatible", "True", "EarlierRelease", timeout=90)
         old.wait_for_condition("InstancesUpToDate", "True", timeout=30)
         ledger.wait_for_commits(50, timeout=60)
         assert old.pod_uids("storage") | old.pod_uids("instance") == pods, "the new operator has restarted a pod"
         scenario.figures["seconds_for_the_chart"] = round(time.monotonic() - start, 1)
-        _follow_manual(cluster, PODS)
+        _follow_manual(user, PODS)
         scenario.figures["seconds_to_upgrade"] = round(time.monotonic() - start, 1)
         ledger.wait_for_commits(50, timeout=60)
     ledger.audit(scenario, longest_gap=FAILOVER_S)
@@ -66,10 +66,10 @@ def test_from_the_last_release(
     assert {member["id"] for member in status["members"]} == members, "a storage node has lost its disk"
 
 
-def _follow_manual(cluster: Kind, words: str) -> None:
+def _follow_manual(user: User, words: str) -> None:
     """Run the block of the manual that has these words."""
     (block,) = (each for each in blocks(ROOT / "docs/guides/upgrade.md") if words in each.text)
-    run("bash", "-c", block.text, timeout=400, env={**os.environ, "KUBECONFIG": str(cluster.kubeconfig)})
+    run("bash", "-c", block.text, timeout=400, env=user.variables)
 
 
 def _find_images(database: Database) -> set[str]:

@@ -6,8 +6,9 @@ The ledger runs as a process of the pod, not of kubectl. It therefore survives a
 import json
 import math
 import subprocess
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from itertools import pairwise
 from types import MappingProxyType
@@ -21,6 +22,7 @@ from tests.suites import FULL
 POD = "client"
 # Commits a second. Clients without a limit take all CPU time of a small machine.
 STEADY, UNLIMITED = 80, 0
+IMPATIENT_S = 1  # a deadline for commits and logins, so that a client soon leaves a writer that is silent
 # Arguments: book, the ledger's process, commits, seconds. It polls in the pod: each `kubectl exec` costs much CPU.
 AWAIT_COMMITS = """
 acked() { cat "$1" 2>/dev/null | grep -c '"outcome": "acked"'; }
@@ -31,6 +33,8 @@ until [ "$(acked "$1")" -ge $goal ]; do
   sleep 0.2
 done
 """
+# Arguments: book, the command. Prints the ledger's process.
+START = 'book=$1; shift; rm -f "$book"; nohup "$@" >"$book.out" 2>"$book.err" & echo $!'
 # Arguments: book, the ledger's process. Prints the ledger's summary.
 STOP = 'kill -TERM "$2"; while [ -d "/proc/$2" ]; do sleep 0.1; done; cat "$1.out"'
 
@@ -57,6 +61,7 @@ class ClientPod:
 
     kind: Kind
     pod: str = POD
+    direct: bool = False  # `shell` needs no API server
 
     def start(self, image: str, **labels: str) -> None:
         """Create the pod and wait until it is ready."""
@@ -65,9 +70,10 @@ class ClientPod:
 
     def shell(self, script: str, *arguments: str, timeout: float = 60, check: bool = True) -> str:
         """Run a shell script in the pod and return its output."""
-        return self.kind.kubectl(
-            "exec", self.pod, "--", "sh", "-c", script, "sh", *arguments, timeout=timeout, check=check
-        )
+        command = ("sh", "-c", script, "sh", *arguments)
+        if self.direct:
+            return self.kind.exec_directly(self.kind.control_plane, self.pod, *command, timeout=timeout, check=check)
+        return self.kind.kubectl("exec", self.pod, "--", *command, timeout=timeout, check=check)
 
     def python(self, script: str, *arguments: str, timeout: float = 60) -> str:
         """Run a Python script in the pod, which has psycopg and SQLAlchemy, and return its output."""
@@ -104,6 +110,7 @@ class Ledger:
     name: str
     clients: int = 4
     rate: int = UNLIMITED if FULL else STEADY
+    deadline: float = 5
     verdict: dict[str, Any] = field(default_factory=dict)
     summary: dict[str, Any] = field(default_factory=dict)
     _pid: str = ""
@@ -112,18 +119,30 @@ class Ledger:
     def _book(self) -> str:
         return f"/tmp/{self.name}.jsonl"
 
+    def _command(self) -> list[str]:
+        options = {
+            "url": self.url,
+            "book": self._book,
+            "clients": self.clients,
+            "rate": self.rate,
+            "deadline": self.deadline,
+        }
+        return ["borealis", "ledger", "run", "--json", *(f"--{name}={value}" for name, value in options.items())]
+
+    def _summarise(self, output: str) -> dict[str, Any]:
+        return dict(json.loads(output))
+
     def __enter__(self) -> "Ledger":
-        self._pid = self.client.shell(
-            'rm -f "$2"; nohup borealis ledger run --url "$1" --book "$2" --clients "$3" --rate "$4" --json '
-            '>"$2.out" 2>"$2.err" & echo $!',
-            self.url, self._book, str(self.clients), str(self.rate),
-        ).strip()  # fmt: skip
-        self.wait_for_commits(20, timeout=60)
+        self._pid = self.client.shell(START, self._book, *self._command()).strip()
+        with ExitStack() as failed:
+            failed.push(self)
+            self.wait_for_commits(20, timeout=60)
+            failed.pop_all()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: object) -> None:
         if kind is None:
-            self.summary = json.loads(self.client.shell(STOP, self._book, self._pid))
+            self.summary = self._summarise(self.client.shell(STOP, self._book, self._pid))
         else:
             self.client.shell('kill -TERM "$1"', self._pid, check=False)
 
@@ -148,7 +167,9 @@ class Ledger:
         scenario.acked += self.verdict["acked"]
         scenario.lost += self.verdict["lost"]
         scenario.seconds = max(scenario.seconds, self.verdict["longest_gap"])
-        scenario.figures |= broken | {key: self.summary[key] for key in ("unknown", "refused", "errors")}
+        counts = broken | {key: self.summary[key] for key in ("unknown", "refused")}
+        scenario.figures |= {key: scenario.figures.get(key, 0) + count for key, count in counts.items()}
+        scenario.figures["errors"] = dict(Counter(scenario.figures.get("errors")) + Counter(self.summary["errors"]))
         assert not any(broken.values()), f"broken promises: {self.verdict}"
         assert scenario.lost == 0
         assert scenario.seconds < longest_gap
@@ -163,3 +184,10 @@ class Ledger:
         """Check also that no commit failed and that every outcome is known."""
         self.audit(scenario)
         assert self.summary["refused"] == self.summary["unknown"] == 0, self.summary
+
+
+@contextmanager
+def side_by_side(ledgers: Sequence[Ledger]) -> Iterator[Sequence[Ledger]]:
+    """Run several ledgers during a block."""
+    with ExitStack() as stack:
+        yield [stack.enter_context(ledger) for ledger in ledgers]

@@ -1,4 +1,4 @@
-# A client to test a cluster with: psql, psycopg, SQLAlchemy and `borealis ledger`, on top of the engine image.
+# A client to test a cluster with: psql, psycopg, asyncpg, JDBC, SQLAlchemy and `borealis ledger`, on top of the engine image.
 # Build from the root of the project: docker build -f images/client.Dockerfile --build-arg ENGINE=... .
 ARG BASE=debian:trixie-slim
 ARG ENGINE=borealis/engine:17-dev
@@ -15,7 +15,7 @@ RUN printf 'path-exclude=%s\n' '/usr/share/doc/*' '/usr/share/man/*' '/usr/share
 FROM python AS wanted
 WORKDIR /src
 COPY images/requirements.py pyproject.toml ./
-RUN (python3 requirements.py local && echo sqlalchemy) > requirements.txt
+RUN (python3 requirements.py local && printf '%s\n' sqlalchemy asyncpg) > requirements.txt
 
 FROM python AS dependencies
 ARG PIP_INDEX_URL
@@ -36,8 +36,16 @@ COPY . .
 RUN /opt/build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /wheels . \
  && /opt/build/bin/pip --python /opt/client/bin/python install --quiet --no-cache-dir --no-deps --prefix /out /wheels/*.whl
 
+# Java's files alone, so that a new engine image does not install them again. Its runtime also runs source files.
+FROM python AS java
+RUN mkdir -p /usr/share/man/man1 && apt-get update \
+ && apt-get install -y --no-install-recommends default-jre-headless libpostgresql-jdbc-java \
+ && rm -f /usr/lib/jvm/default-java/lib/server/classes_*.jsa && find -L /usr/lib/jvm -type l -delete \
+ && mkdir /java && cp -rL /usr/lib/jvm/default-java /java/runtime && cp -L /usr/share/java/postgresql.jar /java/
+
 FROM $ENGINE
+COPY --from=java /java /opt/java
 COPY --from=dependencies /opt/client /opt/client
 COPY --from=project /out /opt/client
-ENV PATH=/opt/client/bin:/usr/local/bin:/usr/bin:/bin
+ENV PATH=/opt/client/bin:/opt/java/runtime/bin:/usr/local/bin:/usr/bin:/bin
 CMD ["sleep", "infinity"]

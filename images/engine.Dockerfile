@@ -1,4 +1,4 @@
-# Storage nodes and instances: PostgreSQL's server, Python, the pinned dependencies, and the project on top.
+# Storage nodes, instances, proxy: PostgreSQL's server, PgBouncer, Python, the pinned dependencies, and the project.
 # Build from the root of the project: docker build -f images/engine.Dockerfile .
 ARG BASE=debian:trixie-slim
 
@@ -60,7 +60,7 @@ RUN mkdir -p /etc/postgresql-common \
       >> /etc/dpkg/dpkg.cfg.d/slim \
  && apt-get update \
  && apt-get install -y --no-install-recommends "postgresql-$PG_MAJOR" "postgresql-$PG_MAJOR-pgaudit" \
-    "postgresql-$PG_MAJOR-pgvector" \
+    "postgresql-$PG_MAJOR-pgvector" pgbouncer \
  && ln -s /usr/lib/postgresql/$PG_MAJOR/bin/* /usr/local/bin/ \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/share/perl /usr/lib/*/perl
 COPY --from=locales /usr/lib/locale/locale-archive /usr/lib/locale/locale-archive

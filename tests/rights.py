@@ -33,7 +33,7 @@ from borealis_operator.reconcile.reconciler import Reconciler
 from borealis_operator.reconcile.removal import Remover
 from borealis_operator.reconcile.wakeups import Wakeups
 
-from tests.repository import ROOT
+from tests.repository import load_crds
 from tests.test_repository_rbac import NO_GROUP
 
 OWN = "borealis.dev/v1alpha1"
@@ -185,8 +185,7 @@ async def served(api: MemoryApi, recorder: RequestRecorder, kubeconfig: Path) ->
 async def operating(kubeconfig: Path) -> AsyncIterator[RunningOperator]:
     """Run the operator until the block ends, after it has acquired its Lease; KUBECONFIG must name `kubeconfig`."""
     api = MemoryApi()
-    for path in sorted((ROOT / "crds").glob("*.yaml")):
-        crd = yaml.safe_load(path.read_text())
+    for crd in load_crds():
         api.make("CustomResourceDefinition", crd["metadata"]["name"], api=crd["apiVersion"], spec=crd["spec"])
     recorder = RequestRecorder(api=api)
     async with served(api, recorder, kubeconfig):

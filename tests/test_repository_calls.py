@@ -36,6 +36,8 @@ async def test_rights_are_those_of_the_requests(tmp_path: Path, monkeypatch: pyt
         await come_up(play)
         await fail_over(play)
         await scale(play)
+        await add_and_remove_an_endpoint(play)
+        await add_and_remove_the_proxy(play)
         await disturb(play)
         await snapshot(play)
         await restore(play)
@@ -87,6 +89,22 @@ async def scale(play: RunningOperator) -> None:
     play.api.make("DBInstance", "lost", api=OWN, spec={"clusterName": "nobody"})
     reported = lambda: (play.api.find("DBInstance", "lost", api=OWN) or {}).get("status")  # noqa: E731
     await play.until(reported, "nothing is said of an instance without a cluster")
+
+
+async def add_and_remove_an_endpoint(play: RunningOperator) -> None:
+    live = lambda: play.api.find("EndpointSlice", "orders-custom-a", api="discovery.k8s.io/v1")  # noqa: E731
+    play.change("DBCluster", "orders", {"spec": {"customEndpoints": [{"name": "a"}]}})
+    await play.until(live, "no custom endpoint")
+    play.change("DBCluster", "orders", {"spec": {"customEndpoints": None}})
+    await play.until(lambda: not live() and not play.api.find("Service", "orders-custom-a"), "the endpoint stays")
+
+
+async def add_and_remove_the_proxy(play: RunningOperator) -> None:
+    live = lambda: play.api.find("Secret", "orders-proxy-settings")  # noqa: E731
+    play.change("DBCluster", "orders", {"spec": {"proxy": {"enabled": True}}})
+    await play.until(lambda: live() and play.status().get("proxies"), "no proxy")
+    play.change("DBCluster", "orders", {"spec": {"proxy": None}})
+    await play.until(lambda: not live() and not play.status().get("proxies"), "the proxy stays")
 
 
 async def disturb(play: RunningOperator) -> None:

@@ -10,7 +10,7 @@ import pytest
 import yaml
 from borealis_operator.api.catalogue import parse_operator_peer
 
-from tests.repository import ROOT
+from tests.repository import ROOT, load_crds, load_yaml
 
 CHART = ROOT / "helm" / "borealis"
 needs_helm = pytest.mark.skipif(not shutil.which("helm"), reason="helm is not installed")
@@ -18,14 +18,12 @@ needs_helm = pytest.mark.skipif(not shutil.which("helm"), reason="helm is not in
 
 def crds() -> dict[str, Any]:
     """Return the definitions in `crds/` by name."""
-    documents = [yaml.safe_load(path.read_text()) for path in sorted((ROOT / "crds").glob("*.yaml"))]
-    return {document["metadata"]["name"]: document for document in documents}
+    return {document["metadata"]["name"]: document for document in load_crds()}
 
 
 def definitions(text: str) -> dict[str, Any]:
     """Return the definitions in a rendered manifest by name."""
-    documents = [document for document in yaml.safe_load_all(text) if document]
-    return {d["metadata"]["name"]: d for d in documents if d["kind"] == "CustomResourceDefinition"}
+    return {d["metadata"]["name"]: d for d in load_yaml(text) if d["kind"] == "CustomResourceDefinition"}
 
 
 def test_chart_packages_the_definitions_themselves() -> None:
@@ -68,7 +66,7 @@ def rendered(*arguments: str) -> list[dict[str, Any]]:
         *arguments,
     ]
     done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
-    return [document for document in yaml.safe_load_all(done.stdout) if document]
+    return load_yaml(done.stdout)
 
 
 def environment(documents: list[dict[str, Any]]) -> tuple[dict[str, Any], dict[str, str]]:
@@ -79,7 +77,7 @@ def environment(documents: list[dict[str, Any]]) -> tuple[dict[str, Any], dict[s
 
 
 def test_the_operator_knows_its_own_place_in_the_network() -> None:
-    documents = list(yaml.safe_load_all((ROOT / "deploy" / "borealis.yaml").read_text()))
+    documents = load_yaml((ROOT / "deploy" / "borealis.yaml").read_text())
     deployment, variables = environment(documents)
     peer = parse_operator_peer(variables["BOREALIS_OPERATOR_PEER"])
     assert peer is not None

@@ -6,11 +6,10 @@ import subprocess
 from typing import Any
 
 import pytest
-import yaml
 from borealis_operator.api.catalogue import ENV_OPENSHIFT
 from borealis_operator.api.pods.classes import ENV_INSTANCE_CLASSES, parse_classes
 
-from tests.repository import ROOT
+from tests.repository import ROOT, load_yaml
 
 CHART = ROOT / "helm" / "borealis"
 POLICY = CHART / "policies" / "deletion-protection.yaml"
@@ -28,7 +27,7 @@ def rendered(*values: str) -> dict[str, Any]:
     """Return what the chart renders, by kind; of several documents of a kind the last one."""
     done = helm(*values)
     assert done.returncode == 0, done.stderr
-    return {d["kind"]: d for d in yaml.safe_load_all(done.stdout) if d}
+    return {d["kind"]: d for d in load_yaml(done.stdout)}
 
 
 def environment(deployment: dict[str, Any]) -> dict[str, str]:
@@ -38,7 +37,7 @@ def environment(deployment: dict[str, Any]) -> dict[str, str]:
 
 
 def test_the_policy_is_what_its_file_says() -> None:
-    wanted = {d["kind"]: d for d in yaml.safe_load_all(POLICY.read_text())}
+    wanted = {d["kind"]: d for d in load_yaml(POLICY.read_text())}
     found = rendered()
     assert set(wanted) == POLICIES
     assert {kind: found[kind] for kind in wanted} == wanted

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from tests.observability import foreign_labels, samples, used
-from tests.repository import ROOT
+from tests.repository import ROOT, load_yaml
 from tools.reference.registries import NAME, read_metrics
 
 CHART = ROOT / "helm" / "borealis"
@@ -123,4 +123,4 @@ def render(*more: str) -> list[dict[str, Any]]:
     """Return the documents that the chart renders."""
     command = ["helm", "template", "borealis", str(CHART), "--kube-version", "1.34.0", *more]
     done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
-    return [d for d in yaml.safe_load_all(done.stdout) if d]
+    return load_yaml(done.stdout)

@@ -105,6 +105,7 @@ def test_the_page_shows_what_was_measured_and_names_the_parts_that_were_not() ->
         **lag.summarise("mysql.lag", [0.002, 0.004, 0.015], 498.7),
         **large.summarise(4, 4_100_000_000, [3, 9, 5], [6, 7]),
         "mysql.failover.median_s": 1.25,
+        "mysql.insights.idle_with_ms": 7.5,
     }
     shown = results.render_page(page, without | figures)
     assert not any(f"Part `{part}`, not measured." in shown for part in plan.PARTS)

@@ -9,14 +9,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-import yaml
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.kube.testing import FakeKube
 from borealis_operator.observe.testing import FakeWorld
 from borealis_operator.reconcile.reconciler import Reconciler
 
-from tests.repository import ROOT
+from tests.repository import ROOT, load_yaml
 
 VOLUMES = {"configMap", "csi", "downwardAPI", "emptyDir", "ephemeral", "persistentVolumeClaim", "projected", "secret"}
 KEY = ClusterKey(namespace="shop", name="orders")
@@ -69,8 +68,8 @@ async def database_pods() -> list[Spec]:
 
 def operator_spec() -> Spec:
     """Return the spec of the operator's pod in the plain manifest, which the chart renders."""
-    documents = yaml.safe_load_all((ROOT / "deploy" / "borealis.yaml").read_text())
-    deployment = next(d for d in documents if d and d["kind"] == "Deployment")
+    documents = load_yaml((ROOT / "deploy" / "borealis.yaml").read_text())
+    deployment = next(d for d in documents if d["kind"] == "Deployment")
     return dict(deployment["spec"]["template"]["spec"])
 
 

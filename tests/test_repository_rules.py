@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from tests.repository import ROOT, texts, tracked
+from tests.repository import ROOT, definitions, texts, tracked
 
 # The words are split, so that this file does not break its own rule.
 MACHINE = [f"/{'work'}/main", f"/{'work'}/shared", f"/{'work'}/.", f"/{'root'}/", f"/opt/{'wheels'}"]
@@ -37,10 +37,10 @@ def test_only_ci_names_the_machine_that_lends_a_kind() -> None:
 
 def test_no_function_of_the_packages_is_longer_than_it_should_be() -> None:
     found = {}
-    for path, text in texts(".py").items():
+    for path, nodes in definitions().items():
         if "borealis_" not in str(path):
             continue
-        for node in ast.walk(ast.parse(text)):
+        for _, node in nodes:
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
                 length = (node.end_lineno or 0) - node.lineno + 1
                 if length > MAX_FUNCTION:
@@ -66,8 +66,10 @@ def test_only_the_package_postgres_knows_the_files_and_the_sql_of_postgresql() -
 
 
 def test_every_module_says_why_it_exists() -> None:
-    modules = {path: text for path, text in texts(".py").items() if "tests" not in path.parts and text.strip()}
-    assert [str(path) for path, text in modules.items() if not ast.get_docstring(ast.parse(text))] == []
+    modules = [
+        definitions()[path][0] for path, text in texts(".py").items() if "tests" not in path.parts and text.strip()
+    ]
+    assert [place for place, module in modules if not ast.get_docstring(module)] == []
 
 
 def test_links_between_documents_resolve() -> None:

@@ -2,20 +2,16 @@
 
 import ast
 from collections import defaultdict
-from functools import cache
-from pathlib import Path
 
 import pytest
 
-from tests.repository import texts
+from tests.repository import Documented, definitions
 
 PACKAGES = ["engine/borealis_engine", "operator/borealis_operator", "manage/borealis_manage", "local/borealis_local"]
 TESTS = ["engine/tests", "operator/tests", "manage/tests", "local/tests", "tests"]
 FOLDERS = ["benchmarks", "e2e", "images", "installcheck", "tools"]
 MAX_METHODS = 25
 MIN_WORDS = 3
-
-Documented = ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 
 
 @pytest.mark.parametrize("tree", PACKAGES)
@@ -51,21 +47,8 @@ def _fail_for(offenders: list[str]) -> None:
         pytest.fail(f"{len(offenders)} found:\n" + "\n".join(offenders), pytrace=False)
 
 
-@cache
-def _documented_by_file() -> dict[Path, list[tuple[str, Documented]]]:
-    """Return every module, class and function with its place; each file is parsed once for all rules."""
-    return {
-        path: [
-            (f"{path}:{getattr(node, 'lineno', 1)}", node)
-            for node in ast.walk(ast.parse(text))
-            if isinstance(node, Documented)
-        ]
-        for path, text in texts(".py").items()
-    }
-
-
 def _documented(tree: str) -> list[tuple[str, Documented]]:
-    return [found for path, nodes in _documented_by_file().items() if path.is_relative_to(tree) for found in nodes]
+    return [found for path, nodes in definitions().items() if path.is_relative_to(tree) for found in nodes]
 
 
 def _docstrings(tree: str) -> list[tuple[str, str]]:

@@ -15,15 +15,29 @@ from tests import suites
 from tests.repository import ROOT, tracked
 
 
-def commands(target):
+def commands(target, *variables):
     """Return what make would run for a target."""
     environment = {key: value for key, value in os.environ.items() if not key.startswith("MAKE")}
-    return subprocess.check_output(["make", "--dry-run", target], cwd=ROOT, env=environment, text=True)
+    return subprocess.check_output(["make", "--dry-run", target, *variables], cwd=ROOT, env=environment, text=True)
 
 
 def test_test_and_test_long_divide_all_tests_between_them():
     selections = [re.findall(r'bin/pytest .*-m "([^"]*)"', commands(target)) for target in ("test", "test-long")]
     assert selections == [["not long"], ["long"]]
+
+
+def test_the_two_parts_that_ci_runs_divide_test_long_between_them():
+    parts = [commands("test-long", f"PATIENT={part}") for part in ("no", "only")]
+    assert [re.findall(r'bin/pytest .*-m "([^"]*)"', part) for part in parts] == [
+        ["long and not patient"],
+        ["long and patient"],
+    ]
+    assert ["simulator.sim" in part for part in parts] == [False, True]
+
+
+def test_test_long_goes_on_with_the_schedule_after_the_last_of_test():
+    seeds = [re.findall(r"--first (\d+) --seeds (\d+)", commands(target)) for target in ("test", "test-long")]
+    assert seeds == [[("0", "300")], [("300", "1700" if suites.FULL else "200")]]
 
 
 @pytest.mark.parametrize(
@@ -34,12 +48,17 @@ def test_only_long_tests_need_micromamba(target, needs):
 
 
 @pytest.mark.parametrize(
-    "entry", [*suites.SLOW, *suites.LONG, *suites.SHORT, *suites.ON_MYSQL, *suites.REPEATS, *suites.REPEATS.values()]
+    "entry",
+    sorted(
+        {*suites.SLOW, *suites.LONG, *suites.SHORT, *suites.FIRST, *suites.FIRST_CASE, *suites.ON_MYSQL}.union(
+            *suites.REPEATS.items()
+        )
+    ),
 )
 def test_an_entry_of_the_suites_names_tests_that_exist(entry):
     path, _, test = entry.partition("::")
     assert (ROOT / path).exists()
-    assert not test or f"def {test}" in (ROOT / path).read_text()
+    assert not test or re.search(f"(def|class) {test.partition('[')[0]}", (ROOT / path).read_text())
 
 
 def test_what_a_repeat_repeats_is_no_repeat():

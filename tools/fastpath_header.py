@@ -22,12 +22,14 @@ def constants() -> Mapping[str, Constant]:
     from borealis_engine.client.log import group_commit
     from borealis_engine.contract.volume import WRITE_QUORUM, Lsn
     from borealis_engine.core.leading import leader
-    from borealis_engine.postgres.formats import pgwire
-    from borealis_engine.proto import frames
+    from borealis_engine.core.messages import Feed
+    from borealis_engine.postgres.formats import pgwire, wal, walsender
+    from borealis_engine.proto import bodies, frames
     from borealis_engine.store import frames as journal
     from borealis_engine.store import index, records
 
     nowhere = Lsn(0)
+    feed, feed_head, _ = bodies.encode_body(Feed(lsn=nowhere, durable=nowhere, data=b"", history=None))
     return {
         # Frames of the log protocol: where their parts are.
         "FRAME_MAGIC": frames.MAGIC,
@@ -37,6 +39,8 @@ def constants() -> Mapping[str, Constant]:
         "FRAME_HEAD": frames.HEADER_SIZE,
         **_message("APPEND", frames.APPEND, frames.HEADER_SIZE),
         **_message("ACK", frames.ACK, frames.HEADER_SIZE),
+        **_message("FEED", feed, frames.HEADER_SIZE),
+        "FEED_DATA": frames.HEADER_SIZE + len(feed_head),  # without a history: the byte at FEED_HEAD is 0 then
         # Frames of the journal.
         **_places("JOURNAL", journal.FRAME, ("NONCE", "CRC", "LENGTH", "KIND", "FLAGS", "", "BATCH", "LSN")),
         "JOURNAL_HEAD": journal.FRAME.size,
@@ -60,6 +64,13 @@ def constants() -> Mapping[str, Constant]:
         "KEEPALIVE_SIZE": len(pgwire.render_keepalive(nowhere, 0, reply=False)),
         "STATUS_SIZE": len(pgwire.render_status(nowhere, nowhere, nowhere, 0)),
         "POSTGRES_EPOCH_S": pgwire.POSTGRES_EPOCH_S,
+        # PostgreSQL's WAL, as a replica gets it: postgres/fastpath/replica_postgres.c.
+        **{f"WAL_{name}": getattr(wal, name) for name in ("PAGE", "SHORT_HEADER", "LONG_HEADER", "RECORD_HEADER")},
+        **{
+            f"WAL_{name}": getattr(wal, name) for name in ("FIRST_IS_CONTRECORD", "RM_XLOG", "XLOG_SWITCH", "INFO_MASK")
+        },
+        **_places("WAL_PAGE", wal._PAGE_HEADER, ("", "INFO", "", "ADDRESS", "REMAINING")),
+        "WAL_MAX_SEND": walsender.MAX_SEND,
     }
 
 

@@ -15,18 +15,18 @@ from borealis_engine.contract.engines import MYSQL
 from borealis_engine.host.account import choose_account
 from borealis_engine.mysql.binaries import MysqlBinaries, find_mysql
 
-from benchmarks import failover
+from benchmarks import failover, insights
 from benchmarks.attach import choose_sizes
 from benchmarks.mysql import lag, large, tables
 from benchmarks.mysql.cluster import MysqlCluster
 from benchmarks.mysql.stock import StockMysql, ask_alike
-from benchmarks.mysql.sysbench import Sysbench
+from benchmarks.mysql.sysbench import WRITE_ONLY, Sysbench
 from benchmarks.mysql.throughput import Comparison
 from benchmarks.processes import BenchmarkFailed
 from benchmarks.rounds import Say
 from benchmarks.settling import have_readers
 
-_SHARING: Final = ("mysql-throughput", "mysql-lag", "mysql-failover")
+_SHARING: Final = ("mysql-insights", "mysql-throughput", "mysql-lag", "mysql-failover")
 PARTS: Final = (*_SHARING, "mysql-large")
 
 
@@ -36,8 +36,10 @@ class MysqlSize:
 
     rounds: int
     seconds: float  # of one turn of sysbench
+    pairs: int  # of turns with and without the sampling of sessions
     lag_s: float  # under each load
     kills: int
+    switchovers: int
     transaction_gb: float
     database_gb: float  # with that transaction
     readers: int
@@ -45,11 +47,13 @@ class MysqlSize:
 
 
 FULL: Final = MysqlSize(
-    rounds=5, seconds=3, lag_s=20, kills=20, transaction_gb=1, database_gb=4, readers=3, backtracks=2
-)
+    rounds=5, seconds=3, pairs=20, lag_s=20, kills=20, switchovers=5, transaction_gb=1, database_gb=4, readers=3,
+    backtracks=2,
+)  # fmt: skip
 QUICK: Final = MysqlSize(
-    rounds=1, seconds=1, lag_s=2, kills=2, transaction_gb=0.03, database_gb=0.1, readers=1, backtracks=1
-)
+    rounds=1, seconds=1, pairs=2, lag_s=2, kills=2, switchovers=1, transaction_gb=0.03, database_gb=0.1, readers=1,
+    backtracks=1,
+)  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,6 +98,8 @@ class MysqlRun:
             comparison = Comparison(
                 bench=self.bench, cluster=cluster, stock=stock, rounds=size.rounds, seconds=size.seconds, say=self.say
             )
+            if "mysql-insights" in parts:
+                found |= self._insights(cluster)
             if "mysql-throughput" in parts:
                 found |= comparison.against_receivers()
             if "mysql-lag" in parts:
@@ -104,11 +110,24 @@ class MysqlRun:
                 found |= self._failover(cluster)
         return found
 
+    def _insights(self, cluster: MysqlCluster) -> dict[str, float]:
+        self.bench.load(writer := cluster.database)
+        cluster.await_materializer()
+
+        def load(seconds: float) -> float:
+            rate = self.bench.measure(writer, WRITE_ONLY, seconds=seconds).tps
+            cluster.await_materializer()
+            return rate
+
+        size = self.size
+        return insights.measure("mysql.insights", cluster, load, pairs=size.pairs, seconds=size.seconds, say=self.say)
+
     def _failover(self, cluster: MysqlCluster) -> dict[str, float]:
         (scratch := self.scratch / "mysql-failover").mkdir()
         have_readers(cluster, failover.READERS)
-        kills = failover.measure_kills(cluster, scratch, count=self.size.kills, say=self.say)
-        return {f"mysql.{key.replace('.sigkill', '')}": figure for key, figure in failover.summarise(kills).items()}
+        found = failover.measure_switchovers(cluster, scratch, count=self.size.switchovers, say=self.say)
+        found |= failover.summarise(failover.measure_kills(cluster, scratch, count=self.size.kills, say=self.say))
+        return {f"mysql.{key.replace('.sigkill', '')}": figure for key, figure in found.items()}
 
     def _large(self) -> dict[str, float]:
         size = self.size

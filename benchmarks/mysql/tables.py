@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from benchmarks.tables import FAILOVER, Blocks, Results, by_size, figures, render_cell
+from benchmarks.tables import FAILOVER, Blocks, Results, by_size, figures, render_cell, sampling
 from tools.markdown_blocks import render_table
 
 
@@ -30,6 +30,8 @@ LIMITS: Final = {
     "mysql.c16.vs_replicas": Limit(title="with two readers / stock with two replicas", least=1, aim=2),
     "mysql.failover.median_s": Limit(title="failover, median, s", most=2, aim=1),
     "mysql.failover.lost": Limit(title="acknowledged commits that failovers lost", most=0),
+    "mysql.switchover.gap_s": Limit(title="switchover, median, s", most=1),
+    "mysql.switchover.lost": Limit(title="acknowledged commits that switchovers lost", most=0),
     "mysql.lag.p99_ms": Limit(title="lag at 500 commits of one row a second, p99, ms", most=20, aim=10),
     "mysql.lag.tps": Limit(title="commits a second that were reached then", least=475),
     "mysql.reader.ready_s.4gb": Limit(title="a new reader of 4 GB, s", most=8, aim=3),
@@ -134,5 +136,6 @@ BLOCKS: Final[Blocks] = {
     ),
     "mysql failover": ("mysql-failover", (figures("failover with two readers", KILLS),)),
     "mysql lag": ("mysql-lag", (lambda results: _grid(results, "lag of one reader", LOADS, LAG),)),
+    "mysql insights": ("mysql-insights", (sampling("mysql.insights"),)),
     "mysql large": ("mysql-large", (figures("one large transaction", TRANSACTION), by_size(LARGE))),
 }

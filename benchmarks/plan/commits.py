@@ -1,15 +1,16 @@
-"""The parts on commits: beside stock PostgreSQL, with ailing members, and with each feature of security."""
+"""The parts on commits: beside stock PostgreSQL, with ailing members, and with each feature that may cost some."""
 
 from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import Final
 
-from benchmarks import bulk, gray, repair, security, settings, stages, sustained, tpcb
+from benchmarks import bulk, gray, insights, proxy, repair, security, settings, stages, sustained, tpcb
 from benchmarks.cluster import Cluster
 from benchmarks.gray import Commits
 from benchmarks.pgbench import PgBench
 from benchmarks.plan.run import Run
 from benchmarks.rounds import BOREALIS
+from benchmarks.settling import await_image
 from benchmarks.tpcb import Target
 
 _AGAINST_STOCK: Final = frozenset(("tpcb", "copy"))
@@ -121,3 +122,23 @@ def measure_logins(run: Run) -> dict[str, float]:
     run.say("commits beside logins by token, and beside logins by password")
     with run.running("logins", readers=0, fields=security.BY_IDENTITY, objects=[security.ACCOUNT]) as cluster:
         return security.measure_logins(bench, cluster, pairs=size.rounds, seconds=size.pair_s, say=run.say)
+
+
+def measure_proxy(run: Run) -> dict[str, float]:
+    run.say("commits through the proxy and without it")
+    with run.running("proxy", readers=0) as cluster:
+        run.bench.load(cluster.database, security.SCALE)
+        await_image(cluster)
+        return proxy.measure(cluster, run.bench, pairs=run.size.pairs, seconds=run.size.pair_s, say=run.say)
+
+
+def measure_insights(run: Run) -> dict[str, float]:
+    size, bench = run.size, run.bench
+    run.say("commits with and without the sampling of sessions")
+    with run.running("insights", readers=0) as cluster:
+        bench.load(writer := cluster.database, security.SCALE)
+        await_image(cluster)
+        return insights.measure(
+            "insights", cluster, lambda seconds: bench.measure(writer, clients=security.CLIENTS, seconds=seconds).tps,
+            pairs=size.pairs, seconds=size.pair_s, say=run.say,
+        )  # fmt: skip

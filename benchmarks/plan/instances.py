@@ -6,6 +6,7 @@ import shutil
 from benchmarks import (
     attach,
     failover,
+    fleet,
     footprint,
     hydrated,
     lag,
@@ -25,11 +26,13 @@ def measure_cluster(run: Run) -> dict[str, str | float]:
         cluster.until(lambda: cluster.whole(readers), "the cluster does not become whole")
         seen = lag.measure(cluster.database, cluster.instance(cluster.readers()[0]), probes=run.size.probes)
         run.say(f"lag: median {seen.p50_ms} ms, 99th percentile {seen.p99_ms} ms")
+        switchovers = failover.measure_switchovers(cluster, scratch, count=run.size.switchovers, say=run.say)
         kills = failover.measure_kills(cluster, scratch, count=run.size.kills, say=run.say)
         took = failover.add_reader(cluster, readers=readers)
         run.say(f"one reader more in {took:.2f} s")
     return {
         **failover.summarise(kills),
+        **switchovers,
         "reader.ready_s": round(took, 2),
         "lag.p50_ms": seen.p50_ms,
         "lag.p99_ms": seen.p99_ms,
@@ -96,3 +99,8 @@ def measure_hydrated(run: Run) -> dict[str, float]:
 
 def measure_footprint(run: Run) -> dict[str, float]:
     return footprint.measure(run.scratch / "footprint")
+
+
+def measure_fleet(run: Run) -> dict[str, float]:
+    run.say(f"bringing {run.size.fleet} faked clusters to rest")
+    return fleet.measure(run.scratch, run.size.fleet)

@@ -22,10 +22,13 @@ _SINGLE: Final[Mapping[str, Callable[[Run], Results]]] = {  # the parts that sha
     "encrypted": commits.measure_encrypted,
     "audit": commits.measure_audit,
     "logins": commits.measure_logins,
+    "insights": commits.measure_insights,
+    "proxy": commits.measure_proxy,
     "rpo": images.measure_rpo,
     "history": images.measure_history,
     "capture": images.measure_capture,
     "footprint": instances.measure_footprint,
+    "fleet": instances.measure_fleet,
 }
 PARTS: Final = (*sorted(commits.WRITING), *_SINGLE)
 

@@ -21,6 +21,7 @@ class Size:
     repair_mb: float
     repair_s: float  # of healthy commits before each
     kills: int
+    switchovers: int
     probes: int  # of the lag without other load
     lag_s: float  # of one measurement of the lag under load
     commits: int  # of the stages
@@ -44,22 +45,23 @@ class Size:
     pairs: int  # of turns with and without encryption, or the audit log
     pair_s: float  # of one such turn
     encrypted_gb: float
+    fleet: int  # clusters of one operator
     clients: tuple[int, ...] = (1, 4, 16, 64)
 
 
 FULL: Final = Size(
     scale=50, rounds=5, seconds=3, warm_s=10, copy_mb=1000, gray_s=4, repairs=5, repair_mb=1000, repair_s=8, kills=50,
-    probes=500, lag_s=10, commits=3000, long_scale=100, long_rounds=2, long_s=60,
+    switchovers=10, probes=500, lag_s=10, commits=3000, long_scale=100, long_rounds=2, long_s=60,
     pages_rounds=3, pages_s=100, backup_s=20, restore_gb=(0.1, 1), disasters=20,
     attach_gb=(0.1, 1, 4, 16), attach_history_gb=10, reading_gb=4, history_gb=20,
     capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8), clones=MOST_CLONES,
-    pairs=20, pair_s=2, encrypted_gb=1,
+    pairs=20, pair_s=2, encrypted_gb=1, fleet=500,
 )  # fmt: skip
 QUICK: Final = Size(
     scale=5, rounds=2, seconds=1, warm_s=2, copy_mb=100, gray_s=1, repairs=1, repair_mb=100, repair_s=1, kills=2,
-    probes=100, lag_s=3, commits=300, long_scale=5, long_rounds=2, long_s=4, clients=(1, 16, 64),
+    switchovers=2, probes=100, lag_s=3, commits=300, long_scale=5, long_rounds=2, long_s=4, clients=(1, 16, 64),
     pages_rounds=1, pages_s=10, backup_s=3, restore_gb=(0.1,), disasters=1,
     attach_gb=(0.1,), attach_history_gb=0.5, reading_gb=0.5, history_gb=1,
     capture_scale=10, capture_mb=(1, 10), capture_s=5, travel_gb=(0.1,), clones=2,
-    pairs=2, pair_s=1, encrypted_gb=0.1,
+    pairs=2, pair_s=1, encrypted_gb=0.1, fleet=20,
 )  # fmt: skip

@@ -105,20 +105,21 @@ class LocalCluster:
         return "\n".join([json.dumps(status, indent=1), *logs])
 
     @contextmanager
-    def ledger(self, *, rate: int = STEADY_RATE) -> Iterator["LedgerRun"]:
-        """Run a ledger against the writer endpoint until the block ends."""
+    def ledger(self, *, rate: int = STEADY_RATE, uri: str = "") -> Iterator["LedgerRun"]:
+        """Run a ledger against `uri`, or else the writer endpoint, until the block ends."""
         with tempfile.TemporaryDirectory(dir=self.scratch) as directory:
-            ledger = self.start_ledger(Path(directory, "book.jsonl"), rate=rate)
+            ledger = self.start_ledger(Path(directory, "book.jsonl"), rate=rate, uri=uri)
             try:
                 ledger.await_commit(since=0.0)
                 yield ledger
             finally:
                 ledger.stop()
 
-    def start_ledger(self, book: Path, *, rate: int = 0) -> "LedgerRun":
-        """Start a ledger against the writer endpoint; `book` is a new file, and a `rate` of 0 is no limit."""
+    def start_ledger(self, book: Path, *, rate: int = 0, uri: str = "") -> "LedgerRun":
+        """Start a ledger as `ledger` does; `book` is a new file, and a `rate` of 0 is no limit."""
         program = str(Path(sys.executable).with_name("borealis"))
-        words = ["ledger", "run", "--url", self.uri(), "--book", str(book), "--clients", "3", "--rate", str(rate)]
+        words = ["ledger", "run", "--url", uri or self.uri(), "--book", str(book)]
+        words += ["--clients", "3", "--rate", str(rate)]
         with (self.scratch / "ledger.log").open("ab") as log:
             process = subprocess.Popen([program, *words], stdout=log, stderr=log)
         return LedgerRun(local=self, book=book, process=process)

@@ -13,7 +13,6 @@ import logging
 import os
 import signal
 import socket
-import sys
 import time
 from collections.abc import Coroutine, Sequence
 from contextlib import AsyncExitStack, closing, suppress
@@ -182,6 +181,7 @@ class Supervisor:
         while True:
             run = await self._runtime.start(command, directory=self._state.root, log=self._state.logs / OPERATOR_LOG)
             try:
+                self._runtime.import_programs()  # while the operator does its own imports, and has made no pod
                 code = await run.wait()
             finally:
                 if not run.exit_code.done():
@@ -267,7 +267,6 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--no-operator", action="store_true")
     options = parser.parse_args(argv)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
-    gc.freeze()  # modules are no garbage
     gc.set_threshold(YOUNG_OBJECTS)
     state = State(root=options.state)
     try:
@@ -279,7 +278,3 @@ def main(argv: Sequence[str] | None = None) -> int:
         log.error("%s", error)
         return 1
     return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -15,6 +15,15 @@ conditions:
         StateBroken: An object that a failover or a new pod needs was damaged or deleted, and the operator cannot rebuild it.
         NameTaken: Another owner has an object whose name the cluster needs.
         Deleting: The instances are stopped for good, and the deletion waits for the backup.
+        Stopped: "`spec.stopped` is true."
+    Stopped:
+      means: Present with `spec.stopped`. Once the stop has begun, the conditions that rest on pods are absent.
+      true:
+        Stopped: No pod runs, but for storage nodes that clones read. The message names those clones.
+      false:
+        Waiting: The database serves until its creation, a Snapshot or a Backtrack is done.
+        BackingUp: The instances end. Storage nodes and materializer run until the backup has every commit and Snapshot.
+        EndingPods: The last pods end.
     WriterAvailable:
       means: An instance is the writer and serves clients.
       true:
@@ -128,16 +137,52 @@ conditions:
       false:
         Pending: The writer creates them.
         ExtensionRefused: The message names extension, database and cause.
+    SwitchoverReady:
+      means: Present only while a planned change of the writer waits. The writer serves meanwhile.
+      false:
+        CatchingUp: The readers that could take over lag, or still fetch the writer's hot pages.
+        NoSuccessor: No reader, or not the one of `spec.failover.to`, is ready and can be promoted.
+        OpenTransactions: Transactions through the proxy did not end within a second. The message names role and database. After 5 minutes they are cut off.
+        Waiting: Something else comes first. The message says what.
+        EpochAhead: "`spec.failover.epoch` is above `status.epoch`. Correct or remove it, or the writer of that epoch will hand over."
+    ProxyReady:
+      means: Clients can connect through the proxy. Present only with `spec.proxy.enabled`.
+      true:
+        Ready: Both pods take connections. The message names earlier pods that serve their last clients.
+        Degraded: Only one pod takes connections.
+      false:
+        Creating: Its Service or its Secret does not exist yet.
+        NoPodReady: No pod has logged in at a writer yet, or none answers.
+        LoginFailed: The writer does not let the proxy in. The message says why.
+    ReadersCurrent:
+      means: No reader lags more than `spec.maxReaderLag`. Present only with that field.
+      true:
+        Current: The reader endpoint leaves out no reader for its lag.
+      false:
+        ReadersLagging: The reader endpoint leaves out the named readers until they have caught up.
+    CustomEndpointsReady:
+      means: Each of `spec.customEndpoints` takes connections. Present only with that field.
+      true:
+        Ready: Each leads to an instance.
+      false:
+        Creating: A new endpoint waits for its Service, for the certificate with its name, or for its first member.
+        NoMembers: No member of the named endpoints serves, so they refuse connections.
+        UnknownMember: A name in `staticMembers` is no DBInstance of the cluster. The other members serve.
     CollationsCurrent:
       means: Present only while a collation is outdated.
       false:
         VersionMismatch: The engine image sorts text by other libraries than those that built the indexes, so these may miss rows.
+    UpgradeHealthy:
+      means: Present only while a pod does not come up with a new engine image.
+      false:
+        UpgradeStalled: No further pod is restarted. The message names the pod, and the image to go back to.
     InstancesUpToDate:
       means: Every instance pod is as the spec asks.
       true:
         UpToDate: No pod needs a restart.
       false:
         RollingOut: The named pods are restarted one at a time, the writer last.
+        Scheduled: The named pods wait for the maintenance window.
         Waiting: The rollout waits. The message says for what.
     StorageUpToDate:
       means: Every storage pod is as `spec.storage` asks.
@@ -145,6 +190,7 @@ conditions:
         UpToDate: No pod needs a restart.
       false:
         RollingOut: The named pods are restarted one at a time.
+        Scheduled: The named pods wait for the maintenance window.
         Waiting: The rollout waits. The message says for what.
     PodsRunning:
       means: Kubernetes runs every pod of the cluster. The message has the words of scheduler or kubelet, and a remedy.
@@ -258,6 +304,7 @@ conditions:
         Creating: The operator creates the autoscaler.
         Waiting: Kubernetes has not looked at the autoscaler yet.
         FailedGetResourceMetric: The most common reason of the autoscaler. Install metrics-server.
+        FailedGetPodsMetric: The autoscaler cannot read the connections for `targetConnections`. Install Prometheus and an adapter.
     StorageReplacement:
       means: Present only while a member is replaced.
       true:
@@ -315,6 +362,7 @@ conditions:
         ConfigInvalid: A field is wrong. The message names field and remedy.
         ClusterMissing: There is no DBCluster of that name.
         Deleting: The cluster is being deleted.
+        Stopped: The cluster has `spec.stopped`.
     NameReserved:
       means: Present only on a DBInstance of yours with a name of the form `<cluster>-instance-<n>`.
       true:
@@ -326,6 +374,7 @@ conditions:
         Available: A new cluster can begin with it.
       false:
         NoWriter: It is taken as soon as there is a writer.
+        ClusterStopped: It is taken after the start of its DBCluster.
         Unconfirmed: Fewer than three storage nodes confirm the writer.
         Pinning: Fewer than four members know its pin.
         ClusterMissing: It is taken once there is a DBCluster of that name.
@@ -361,19 +410,27 @@ events:
     KeyRotated: The data keys are wrapped under a new version of `spec.kmsKeyId`.
     FailoverCompleted: A new writer serves in a new epoch.
     FailoverCancelled: The writer that seemed lost still writes.
-    SwitchoverStarted: A rollout restarts the writer, and another instance takes over.
+    SwitchoverStarted: The writer hands over, on request, for a rollout, or because its pod is deleted.
     RolloutStarted: Instance pods differ from the spec.
     RolloutCompleted: All instance pods are as the spec asks.
     InstanceRestarting: A rollout deleted an instance's pod.
     InstanceReplaced: A lost pod of an instance is deleted, and gets a successor.
     InstanceRemoved: A pod of an instance is deleted, and gets no successor.
     StorageRestarting: A rollout deleted a storage pod.
+    MaintenanceApplied: The restarts that a user asked for are done.
+    ImageWithdrawn: A pod that does not work with an engine image is replaced, because the chart names another one now.
+    ClusterStopping: The pods begin to end for `spec.stopped`.
+    ClusterStopped: Condition `Stopped` turned True.
+    ClusterStarting: The pods of a stopped cluster are made anew.
+    ClusterStarted: A cluster that was stopped has a writer again.
     StorageWhole: Condition `StorageHealthy` turned True.
     ReplacementCompleted: A new member has taken the place of an old one.
     ClaimsEnlarged: The operator asked for larger claims.
     PageNodeAdded: A storage node for pages was added. It is a Warning if the node replaces a lost one.
     PageNodeRemoved: A storage node for pages was removed.
     MaterializerReplaced: The materializer's pod ended, was silent, or differs from the spec.
+    ProxyPodDraining: An outdated pod of the proxy has a successor. It leaves the Service, and serves its clients for an hour at most.
+    ProxyPodDeleted: A pod of the proxy has drained, ended, was silent, or does not serve and differs from the spec.
     AuthorityPublished: All pods trust a new CA. The message says from when it signs, and clients need it by then.
     AuthorityReplaced: The new CA signs all certificates.
     BacktrackStarted: The writer was asked for a backtrack.

@@ -9,7 +9,12 @@ import yaml
 from tools.markdown_blocks import join_paragraphs, quote_names, render_table
 from tools.reference.registries import Known, read_metrics
 
-_PROGRAMS: Final = {"operator": "Operator", "instance": "Instances and the materializer", "storage": "Storage nodes"}
+_PROGRAMS: Final = {
+    "operator": "Operator",
+    "instance": "Instances and the materializer",
+    "storage": "Storage nodes",
+    "proxy": "Proxy",
+}
 
 
 def read_normal_values() -> Mapping[str, str]:

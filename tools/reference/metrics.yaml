@@ -20,6 +20,11 @@ borealis_instance_images_failed_total: constant
 borealis_instance_images_total: one each time that replay since the last one would take `replayTarget`
 borealis_instance_lag_seconds: below 0.1
 borealis_instance_leaderships_ended_total: constant
+borealis_instance_load: mostly below the instance's CPUs; see [load](../guides/load.md)
+borealis_instance_load_by_database: follows the applications
+borealis_instance_load_by_statement: follows the applications
+borealis_instance_load_by_user: follows the applications
+borealis_instance_load_by_wait: little of it waits for locks
 borealis_instance_log_bytes_total: rises with writes
 borealis_instance_logins_refused_total: constant; see [refusals](../guides/identity.md#refusals)
 borealis_instance_member_behind_bytes: near 0, also under load; absent while the member joins
@@ -48,7 +53,7 @@ borealis_operator_cluster_image_timestamp_seconds: moves while much is written; 
 borealis_operator_cluster_last_pass_timestamp_seconds: less than a minute ago
 borealis_operator_cluster_log_kept_bytes: below 1 GiB, or what Snapshots hold
 borealis_operator_cluster_pages_bytes: about the size of the databases
-borealis_operator_cluster_phase: '`available`; the others are `creating`, `failing-over`, `backtracking`, `inaccessible-encryption-credentials-recoverable` and `deleting`'
+borealis_operator_cluster_phase: '`available`; the others are `creating`, `failing-over`, `backtracking`, `inaccessible-encryption-credentials-recoverable`, `stopping`, `stopped`, `starting` and `deleting`'
 borealis_operator_cluster_reader_lag_seconds: below 0.1; absent without readers
 borealis_operator_cluster_readers_ready: as many as wanted
 borealis_operator_cluster_readers_wanted: '`spec.readers`, and the DBInstances of users'
@@ -62,6 +67,12 @@ borealis_operator_disbelieved_total: 'constant, except for a moment when address
 borealis_operator_leader: 1 in sum over the replicas
 borealis_operator_pass_seconds: below 0.5
 borealis_operator_passes_total: '`failed` seldom, `crashed` never; `conflict` means that another client wrote first, and the pass is repeated at once'
+borealis_proxy_busy_connections: below the size of the pools
+borealis_proxy_clients: as your applications open them
+borealis_proxy_epoch: that of the writer
+borealis_proxy_idle_connections: falls ten minutes after the load
+borealis_proxy_paused_seconds_total: rises with each change of the writer
+borealis_proxy_waiting_clients: 0, except while the writer changes
 borealis_storage_connections_dropped_total: constant; see [unauthenticated connections](../design/security.md#unauthenticated-connections)
 borealis_storage_corrupt_reads_total: '0'
 borealis_storage_damaged_files: '0'

@@ -1,4 +1,4 @@
-"""Reads the metrics of the operator, of an instance and of a storage node from their Prometheus registries."""
+"""Reads the metrics of the operator, an instance, a storage node and a proxy from their Prometheus registries."""
 
 import re
 from collections.abc import Mapping
@@ -7,14 +7,17 @@ from typing import Final
 
 from borealis_engine.agent.counters import Counters
 from borealis_engine.agent.metrics import make_registry
+from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.status import InstanceStatus, Role, StorageState, StorageStatus
+from borealis_engine.postgres.proxy.metrics import make_proxy_registry
+from borealis_engine.postgres.proxy.pgbouncer import PoolUsage
 from borealis_engine.storage.metrics import StorageMetrics
 from borealis_operator.observe import peer_identity
 from borealis_operator.reconcile import metrics
 from prometheus_client import REGISTRY
 from prometheus_client.metrics_core import Metric
 
-NAME: Final = re.compile(r"\bborealis_(?:operator|instance|storage)_\w+")
+NAME: Final = re.compile(r"\bborealis_(?:operator|instance|storage|proxy)_\w+")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,6 +38,7 @@ def read_metrics() -> Mapping[str, Known]:
     storage = StorageMetrics()
     storage.watch(lambda: StorageStatus(name="s", member="m", state=StorageState.CURRENT), lambda: 0.0)
     families = [*REGISTRY.collect(), *make_registry(lambda: status, Counters()).collect(), *storage.registry.collect()]
+    families += make_proxy_registry(lambda: (ProxyStatus(name="p"), PoolUsage(), 0.0)).collect()
     return {_name(family): _describe(family) for family in families if NAME.match(family.name)}
 
 

@@ -19,9 +19,11 @@ from borealis_engine.agent.replay.following import Following
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.role_state import RoleState
 from borealis_engine.agent.tuning import Tuning
+from borealis_engine.client.connections import Connections
 from borealis_engine.client.creation import open_image
 from borealis_engine.client.errors import BlobUnavailable, VolumeError
 from borealis_engine.client.images import ImageClient
+from borealis_engine.client.log.committed_end import knows_more
 from borealis_engine.client.log.log_source import NearestLogSource
 from borealis_engine.client.members import Members
 from borealis_engine.contract.names import PROTOCOL
@@ -73,16 +75,19 @@ class Attachment:
         self._on_change, self._created, self._has_clients = on_change, created, purpose is Purpose.CLIENTS
         self._source = NearestLogSource(members, zone=identity.zone, batched=not self._has_clients)
         self._trash = Trash()
+        self._connections = Connections(members)  # for second opinions on D
         self.state = RoleState(on_change, self._note_ready)
         self.counters = Counters()
         self.tuning = Tuning(engine, setup, settings or Settings(), purpose, self.counters.logins)
+        self.counters.load.switch(on=self.tuning.wanted.insights)
         self.images = ImageClient(members, zone=identity.zone)
         # Pins an image until the instance is ready and has all pages
         self.choice = ImageChoice(self.images, self._initial_image, lazily=is_available())
-        # `detach` resets these four
+        # `detach` resets these five
         self.replica: Replica | None = None
         self.following = Following()
         self.serving = asyncio.Event()  # set once the instance is ready
+        self._warm = False  # the hot pages are fetched
         self._companions: list[asyncio.Task[None]] = []
 
     @property
@@ -106,6 +111,7 @@ class Attachment:
             durable_lsn=durable,
             attached_lsn=replica.image.log_start if replica else 0,
             missing_pages=faults.left if faults else 0,
+            warming=bool(faults and faults.left) and self._has_clients and not self._warm,
             fetch_error=faults.error if faults else "",
             lag_seconds=None if seen.lag_seconds is None else round(seen.lag_seconds, 3),
             replay_error=seen.progress.error,
@@ -130,6 +136,7 @@ class Attachment:
     async def tune(self, settings: Settings) -> bool:
         """Apply the user's parameters. Return False if they have to wait for the server's start."""
         self.tuning.want(settings)
+        self.counters.load.switch(on=settings.insights)
         if self.replica is None or self.tuning.in_force is None:
             return False
         await self.tuning.apply(self.replica.server)
@@ -191,18 +198,27 @@ class Attachment:
                     self.state.tell_progress("replaying the log", progress.replay - start, records.durable - start)
                 yield progress
 
+    def note_warm(self) -> None:
+        """Show in the status that the replica has the writer's hot pages."""
+        self._warm = True
+        self._on_change()
+
     def accompany(self, *works: Coroutine[Any, Any, None]) -> None:
         """Run tasks beside the replica, until `detach`."""
         self._companions += [start_task(work, f"task {getattr(work, '__qualname__', work)}") for work in works]
 
-    async def pause(self, *signs: asyncio.Event, seconds: float = OBSERVE_S) -> None:
-        """Wait for `seconds`, or until one of the `signs` is set or the server ends."""
+    async def pause(
+        self, *signs: asyncio.Event, seconds: float = OBSERVE_S, again: Callable[[], bool] = lambda: False
+    ) -> None:
+        """Wait for `seconds`, and as long again while `again` says so. End if a sign is set or the server ends."""
         waiting = [asyncio.create_task(sign.wait()) for sign in signs]
         ends: set[asyncio.Future[Any]] = {*waiting}
         if self.replica is not None:
             ends.add(self.replica.server.process.died)
-        if ends:
-            await asyncio.wait(ends, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+        while ends:
+            done, _ = await asyncio.wait(ends, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+            if done or not again():
+                break
         else:
             await asyncio.sleep(seconds)
         for task in waiting:
@@ -222,7 +238,8 @@ class Attachment:
         if self.replica is not None:
             await self.replica.aclose()
             await self._trash.put(self.replica.data)
-        self.replica, self._companions, self.following = None, [], Following()
+        self._connections.close()
+        self.replica, self._companions, self.following, self._warm = None, [], Following(), False
         self.serving.clear()
         self.tuning.forget()
 
@@ -244,6 +261,7 @@ class Attachment:
             engine, setup, image, self._source, history=history, durable=durable, configuration=configuration,
             on_progress=partial(state.tell_progress, f"reading image {image.name[:12]}"),
         )  # fmt: skip
+        replica.records.knows_more = partial(knows_more, self._connections)
         try:
             await launch(replica)
         except (InstanceError, VolumeError):

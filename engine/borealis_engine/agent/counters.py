@@ -5,6 +5,7 @@ from collections import Counter
 from contextlib import suppress
 from typing import Final
 
+from borealis_engine.agent.load.history import LoadHistory
 from borealis_engine.client.errors import Cause
 from borealis_engine.client.log.latency import Latency
 from borealis_engine.host.errors import ServerDied, StatementFailed
@@ -44,6 +45,7 @@ class Counters:
         self.images = ImageCounters()
         self.logins = LoginCounters()
         self.sessions = SessionCounts()  # of the running server, as counted last; empty while there is none
+        self.load = LoadHistory()  # of the last minutes
         self.dropped: Counter[Drop] = Counter()  # connections to the agent's ports that were dropped
 
     def evict(self, pages: int) -> None:

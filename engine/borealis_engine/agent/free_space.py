@@ -24,6 +24,8 @@ from borealis_engine.sql_engine.writer import RunningWrites, Writer
 
 log = logging.getLogger(__name__)
 LOOK_S: Final = 0.1  # seconds between two checks
+REST_S: Final = 1.0  # seconds between two checks at most, while the log stands still and there is much space
+FASTEST: Final = 512 * MIB  # bytes of log a second that a server may begin to write during such a rest
 REACTION_S: Final = 1.5  # seconds from a check until a statement that it cancels has ended, on a busy machine
 HEADROOM: Final = 16 * MIB  # bytes reserved for commits, aborts and checkpoints, even if the log grows slowly
 LASTING: Final = 3  # checks in a row at which the log must have grown for that to be a rate
@@ -79,6 +81,18 @@ class Brake:
         grown = sum(step.grown for step in self._steps if now - step.at < 1.0)
         return self.stopped and now - self.stopped_at > 2 * OLD_S and grown > MIB
 
+    def choose_rest(self, horizon: Lsn | None) -> float:
+        """Return the seconds until the next check, right after `observe`.
+
+        Checks are rarer only while the log stands still, and only so far that the fastest writer is still stopped in
+        time: after the rest, LASTING checks find its rate, and REACTION_S ends it.
+        """
+        recent = [step.grown for step in islice(reversed(self._steps), LASTING)]
+        if self.stopped or horizon is None or self._last is None or len(recent) < LASTING or any(recent):
+            return LOOK_S
+        spare_s = (horizon - self._last[1] - self.need) / FASTEST - LASTING * LOOK_S - REACTION_S
+        return min(max(spare_s, LOOK_S), REST_S)
+
     def _measure(self, now: float, end: Lsn) -> None:
         (then, before), self._last, steps = self._last or (now, end), (now, end), self._steps
         if now <= then:
@@ -121,7 +135,7 @@ class SpaceKeeper:
         self._beyond: float | None = None  # since when there is log beyond the available space; None if there is none
 
     async def run(self) -> None:
-        """Check every LOOK_S seconds until cancelled, also while the server does not answer.
+        """Check as often as the brake says until cancelled, also while the server does not answer.
 
         Any other error ends the leadership, because nothing else watches the space.
         """
@@ -145,6 +159,7 @@ class SpaceKeeper:
             await self._hold(FULL if stopped else "")
             self._held = stopped
         self._end_leadership(now, stopped and horizon is not None and end > horizon)
+        await asyncio.sleep(brake.choose_rest(horizon) - LOOK_S)  # `watch_writes` waits for LOOK_S itself
 
     def _end_leadership(self, now: float, beyond: bool) -> None:
         """End the leadership if its log does not fit.

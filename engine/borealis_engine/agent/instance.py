@@ -16,10 +16,12 @@ from functools import partial
 from typing import Final
 
 from borealis_engine.agent import takeover
-from borealis_engine.agent.attachment import Attachment, InstanceIdentity
+from borealis_engine.agent.attachment import OBSERVE_S, Attachment, InstanceIdentity
 from borealis_engine.agent.free_space import SpaceKeeper
+from borealis_engine.agent.load.sampler import sample_sessions
 from borealis_engine.agent.provision import Provision
 from borealis_engine.agent.replica import Replica
+from borealis_engine.agent.succession import Succession
 from borealis_engine.agent.supervisor import Supervisor
 from borealis_engine.agent.takeover_record import record_takeover
 from borealis_engine.agent.travel.backtrack import Backtracker
@@ -32,8 +34,15 @@ from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.log.retention import RetentionKeeper
 from borealis_engine.client.members import Members
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import WRITING, BacktrackRequest, DatabaseSpec, InstanceStatus, Role
-from borealis_engine.contract.volume import Lsn, VolumeConfig, format_lsn
+from borealis_engine.contract.status import (
+    WRITING,
+    BacktrackRequest,
+    DatabaseSpec,
+    InstanceStatus,
+    PromotionTimes,
+    Role,
+)
+from borealis_engine.contract.volume import Epoch, Lsn, VolumeConfig, format_lsn
 from borealis_engine.core.effects import Elected
 from borealis_engine.core.history import branch_start
 from borealis_engine.core.journal import NOBODY
@@ -50,14 +59,18 @@ from borealis_engine.sql_engine.writer import Writer
 
 log = logging.getLogger(__name__)
 DRAIN_S: Final = 2.0  # seconds; a reader serves on after SIGTERM until endpoints no longer send clients to it
-# Seconds that a stopped writer's pod stays: it refuses connections, while a missing address would not answer at all
+# Seconds that a writer serves on after SIGTERM, for a switchover. A forced deletion leaves 2 s until SIGKILL.
+SWITCHOVER_S: Final = 1.0
+# Seconds that a writer refuses connections after a planned end, while the writer endpoint may still lead to it. A
+# missing address would not answer at all, and a new replica would take clients that cannot write.
 LINGER_S: Final = 2.0
+CATCH_UP_S: Final = 0.05  # seconds between two looks at a new replica, which is ready once it has caught up
 RESTORE_S: Final = 5.0  # seconds until the source is read again after an error
 POLITE_S: Final = 5.0  # seconds for the server to end its sessions after DRAIN_S
 
 
 class Instance:
-    """A reader that becomes the writer when it is asked to."""
+    """A reader that becomes the writer when it is asked to, or when its turn comes."""
 
     def __init__(
         self, engine: SqlEngine, setup: InstanceSetup, identity: InstanceIdentity, members: Members,
@@ -71,11 +84,17 @@ class Instance:
             created=lambda: self._leadership.creation.image if self._leadership else None,
         )  # fmt: skip
         self._state, images = self.attachment.state, self.attachment.images
-        self._provision = Provision(on_change)
+        self.succession = Succession(
+            self.attachment, members, setup, lease=identity.lease, stand=self.want_promotion, on_change=on_change
+        )
+        self._provision = Provision(on_change, lambda: self.where)
         self._backtracker = Backtracker(engine, setup, identity, members, images, on_change)
         self._borrower = Borrower(members, images, setup.data, on_change)
         self._lease: SharedLease | None = None  # of the replica's server, if the library for it is there
         self._unsafe = ""  # why this process refuses each promotion, or empty; nothing resets it
+        self._succeeds = NOBODY  # the epoch that is about to be resigned for the next candidacy, which resets it
+        self._promoted: PromotionTimes | None = None  # of the last promotion
+        self._departing = False  # see `InstanceStatus.departing`; nothing resets it
         # `end` resets these five
         self._wanted = asyncio.Event()  # this instance is to become the writer; cleared once it has, or has failed to
         self._leadership: Leadership | None = None  # the present candidacy or leadership
@@ -103,7 +122,9 @@ class Instance:
         (epoch, durable), status, keeper = self.where, self.attachment.status, self._retention
         if status.role is Role.WRITER:
             status = replace(status, receive_lsn=durable, replay_lsn=durable, lag_seconds=None)
+            status = replace(status, promoted=self._promoted, departing=self._departing)
             status = replace(status, replay_error="", differing=(), compared_at=0.0)  # its rows are the truth now
+        unable = f"is refused: {self._unsafe}" if self._unsafe else self.succession.find_ailment()
         return replace(
             status,
             epoch=epoch,
@@ -116,9 +137,10 @@ class Instance:
             collations=self._provision.collations,
             slow=slow_members(self.member_health),
             full=self._full,
-            faults={**status.faults, **({WRITING: f"is refused: {self._unsafe}"} if self._unsafe else {})},
+            faults={**status.faults, **({WRITING: unable} if unable else {})},
             fetch_error=status.fetch_error or self._borrower.trouble,
             backtrack=self._backtracker.status,
+            turn=self.succession.turn,
         )
 
     @property
@@ -126,10 +148,15 @@ class Instance:
         """Return the health of the volume's members as the writer sees it. It is empty on a reader."""
         return self._leadership.member_health if self._leadership and self._state.role is Role.WRITER else ()
 
-    def want_promotion(self) -> bool:
-        """Ask for the writer's role. Return False if the instance is about to end, or must not write."""
+    def want_promotion(self, succeeds: Epoch = NOBODY) -> bool:
+        """Ask for the writer's role. Return False if the instance is about to end, or must not write.
+
+        In a switchover, the writer of epoch `succeeds` is about to resign.
+        """
         if self._unsafe or self._state.draining or self._state.role is Role.STOPPED:
             return False
+        if self._state.role not in (Role.WRITER, Role.PROMOTING):
+            self._succeeds = succeeds
         if self._state.role is not Role.WRITER:
             self._wanted.set()
         return True
@@ -194,8 +221,12 @@ class Instance:
         self._leadership.ended.result()
 
     async def drain(self, serving: asyncio.Task[None]) -> None:
-        """Serve until no new clients come, then end the sessions. A writer stops at once: its successor waits."""
-        if self._state.role is Role.READER and (replica := self.attachment.replica) is not None:
+        """Serve until no new clients come, then end the sessions. A writer serves until it is asked to resign."""
+        if self._state.role is Role.WRITER:
+            self._departing = True
+            self._on_change()
+            await asyncio.wait({serving}, timeout=SWITCHOVER_S)
+        elif self._state.role is Role.READER and (replica := self.attachment.replica) is not None:
             self._state.begin_draining()
             await asyncio.wait({serving}, timeout=DRAIN_S)
             if not serving.done() and self._state.role is Role.READER and self.attachment.replica is replica:
@@ -216,7 +247,7 @@ class Instance:
         self._provision.end()
         self._wanted.clear()
         attachment.counters.latency.forget()
-        if wrote and cause is Cause.STOPPED:
+        if wrote and cause in (Cause.STOPPED, Cause.RESIGNED):
             await asyncio.sleep(LINGER_S)
 
     # --- as a reader ------------------------------------------------------------------------------------------
@@ -226,12 +257,17 @@ class Instance:
         replica = await attachment.attach(history, durable, self._launch)
         server, faults = replica.server, replica.faults
         attachment.accompany(attachment.counters.follow_sessions(server), *server.chores(members))
+        attachment.accompany(
+            sample_sessions(self._engine, server, attachment.counters.load), self.succession.watch_writer()
+        )
         if faults is not None:
             if faults.evicts:
                 eviction = PageEviction(faults, lambda: server.working_space, attachment.counters.evict, server.stop)
                 attachment.accompany(eviction.run())
             warming = partial(warm_up, history=lambda: replica.records.history, halt=server.stop)
-            attachment.accompany(warming(faults, attachment.choice, members, attachment.serving))
+            attachment.accompany(
+                warming(faults, attachment.choice, members, attachment.serving, on_warm=attachment.note_warm)
+            )
         return replica
 
     async def _launch(self, replica: Replica) -> None:
@@ -277,7 +313,11 @@ class Instance:
                 elif not state.fit and (state.role is Role.READER or following.caught_up):
                     kept = state.message if state.role is Role.READER and not stalled else ""  # why it was not promoted
                     state.become(Role.READER, kept, ready=True)
-                await attachment.pause(self._wanted)
+                await attachment.pause(
+                    self._wanted,
+                    seconds=OBSERVE_S if following.caught_up else CATCH_UP_S,
+                    again=lambda: following.is_at_rest(replica.records, time.monotonic()),
+                )
                 replica.require_following()
 
     async def _restore(self) -> None:
@@ -297,10 +337,11 @@ class Instance:
     async def _become_writer(self) -> bool:
         """Campaign and take over. Return False if another candidate won or the candidacy failed; the old role stays."""
         began, leadership, lease = time.monotonic(), self._new_leadership(), self._identity.lease
+        vacancy = self.succession.take_vacancy()
         self._state.become(Role.PROMOTING, "asking the storage nodes")
         try:
             elected = await takeover.campaign(leadership, lease=lease)
-            where = {"epoch": elected.epoch, "lsn": format_lsn(elected.end)}
+            won, where = time.monotonic(), {"epoch": elected.epoch, "lsn": format_lsn(elected.end)}
             log.info("elected", extra=where)
             replica = await self._attach_elected(leadership, elected)
             self._state.become(Role.PROMOTING, f"elected for epoch {elected.epoch}, replaying")
@@ -308,7 +349,7 @@ class Instance:
         except (LeadershipEnded, PromotionFailed) as error:
             await self._stand_back(leadership, error)
             return False
-        counters, preloaded = self.attachment.counters, self._share_lease(leadership)
+        replayed, counters, preloaded = time.monotonic(), self.attachment.counters, self._share_lease(leadership)
         try:
             writer = self._writer = await takeover.take_over(
                 replica.server, leadership, elected, lease=lease, latency=counters.latency, preloaded=preloaded
@@ -316,7 +357,11 @@ class Instance:
         except WritingUnsafe as error:
             self._unsafe = str(error)
             raise
-        log.info("writer after %.2f s", time.monotonic() - began, extra=where)
+        done = time.monotonic()
+        log.info("writer after %.2f s", done - began, extra=where)
+        self._promoted = PromotionTimes(
+            election_s=won - began, replay_s=replayed - won, promotion_s=done - replayed, vacancy=vacancy
+        )
         self._wanted.clear()
         self._start_keepers(replica, leadership, writer)
         counters.promotions += 1
@@ -326,6 +371,7 @@ class Instance:
 
     def _new_leadership(self) -> Leadership:
         records = self.attachment.replica and self.attachment.replica.records
+        succeeds, self._succeeds = self._succeeds, NOBODY
         self._leadership = Leadership(
             config=self._members.config,
             tls=self._identity.tls,
@@ -335,7 +381,8 @@ class Instance:
             make_image=self._image_maker.make,
             # The request for this candidacy may be older than an election of the last seconds. It is aimed at the owner
             # before that.
-            known=records.epoch_before(self._identity.lease) if records else NOBODY,
+            known=succeeds or (records.epoch_before(self._identity.lease) if records else NOBODY),
+            eager=bool(succeeds),
         )
         return self._leadership
 
@@ -357,11 +404,11 @@ class Instance:
 
     def _share_lease(self, leadership: Leadership) -> bool:
         """Let the server answer while the leadership's lease lasts. Return False if it has not loaded the library."""
-        if self._lease is None or not self._lease.heeded:
+        if (shared := self._lease) is None or not shared.heeded:
             log.warning("%s has not loaded its library: a cancelled commit may end the leadership", self._engine.title)
             return False
-        self._lease.extend(leadership.lease_until)
-        self.attachment.accompany(self._lease.follow(lambda: leadership.lease_until))
+        shared.extend(leadership.lease_until)
+        leadership.ticker.on_tick = lambda: shared.extend(leadership.lease_until)
         return True
 
     def _start_keepers(self, replica: Replica, leadership: Leadership, writer: Writer) -> None:

@@ -1,8 +1,10 @@
 """The status and counters of an instance as Prometheus metrics, rendered when they are scraped.
 
-Invariant: names are stable, and each label has a fixed set of values.
+Invariant: names are stable, and each label has a fixed set of values. Only those of the load name what is busiest now,
+and each of them has a bounded number of values.
 """
 
+import time
 from collections.abc import Callable, Iterator, Sequence
 
 from prometheus_client import CollectorRegistry
@@ -12,6 +14,7 @@ from prometheus_client.registry import Collector
 from borealis_engine.agent.counters import Counters, ImageCounters
 from borealis_engine.client.errors import Cause
 from borealis_engine.client.log.latency import BOUNDS_S, Latency
+from borealis_engine.contract.load import TOP, Load
 from borealis_engine.contract.logins import IdentityKind
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.core.leading.fault_detection import MemberHealth
@@ -48,6 +51,7 @@ class InstanceCollector(Collector):
         """Yield all metrics of the instance."""
         yield from _of_status(self._status())
         yield from _of_counters(self._counters)
+        yield from _of_load(self._counters.load.recent(time.monotonic()))
         yield from _of_members(self._member_health())
 
 
@@ -136,6 +140,24 @@ def _of_logins(logins: LoginCounters) -> Iterator[Metric]:
     for reason in Refusal:
         refused.add_metric([reason.value], logins.refused[reason])
     yield refused
+
+
+def _of_load(load: Load | None) -> Iterator[Metric]:
+    """Yield the load of the last minute. Counters would keep a series for each statement that was ever busy."""
+    text = "Database load: active sessions, on average over the last minute; absent while they are not sampled."
+    yield _gauge("load", text, None if load is None else load.total)
+    load = load or Load()
+    for label, what, parts in (
+        ("wait", "wait events", load.waits),
+        ("statement", "statements without their literals", load.statements),
+        ("user", "users", load.users),
+        ("database", "databases", load.databases),
+    ):
+        text = f"That load for the top {TOP} {what}, and the rest as `(other)`."
+        ranking = GaugeMetricFamily(f"borealis_instance_load_by_{label}", text, labels=[label])
+        for name, part in parts.items():
+            ranking.add_metric([name], part)
+        yield ranking
 
 
 def _of_members(member_health: Sequence[MemberHealth]) -> Iterator[Metric]:

@@ -4,10 +4,13 @@ Invariant: the digest in the status belongs to a specification that was applied 
 seconds a check repairs what has changed since, or describes it in `fault`. Extensions are created afterwards, so that
 nothing waits for them. Every EXTENSIONS_EVERY_S seconds `extensions` reports which ones are usable.
 `collations` reports those that are outdated.
+
+SQL changes nothing without log, so while the log stands still the check comes only every IDLE_S: a password may expire.
 """
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -18,19 +21,21 @@ from borealis_engine.transport.tasks import start_task
 
 log = logging.getLogger(__name__)
 EVERY_S: Final = 5.0
+IDLE_S: Final = 30.0
 EXTENSIONS_EVERY_S: Final = 60.0
 
 
 class Provision:
     """The specification in force on a writer. `end` resets all fields when the leadership ends."""
 
-    def __init__(self, on_change: Callable[[], None]) -> None:
+    def __init__(self, on_change: Callable[[], None], log_end: Callable[[], object] = object) -> None:
+        """`log_end` returns a value that changes whenever the durable log grows. The default always does."""
         self.digest = ""  # digest of the applied specification; empty until then
         # Why the Secret's password does not work, or a new specification cannot be applied; empty if all is well
         self.fault = ""
         self.extensions: Mapping[str, str] = {}  # extension -> why it is not usable; empty if it is
         self.collations: tuple[str, ...] = ()  # the outdated ones, each with its remedy
-        self._on_change = on_change
+        self._on_change, self._log_end = on_change, log_end
         self._applying = asyncio.Lock()  # held by whatever changes the master user
         self._watches: list[asyncio.Task[None]] = []
 
@@ -74,20 +79,32 @@ class Provision:
     async def _keep(self, provisioner: Provisioner, spec: DatabaseSpec) -> None:
         """Create extensions and restore the master user's access, until cancelled."""
         loop = asyncio.get_running_loop()
-        made_at = -EXTENSIONS_EVERY_S
+        made_at, checked_at = -EXTENSIONS_EVERY_S, loop.time()
+        # The ends of the log before the last checks. One check may miss a commit that is durable, but not yet visible
+        checked = deque[object](maxlen=2)
         while True:
             if loop.time() - made_at >= EXTENSIONS_EVERY_S:
                 made_at = loop.time()
                 await self._extend(provisioner, spec)
             await asyncio.sleep(EVERY_S)
-            try:
-                async with self._applying:
-                    await provisioner.keep_master(spec)
-                self._tell("")
-            except SpecInvalid as error:
-                self._tell(str(error))
-            except (ServerDied, StatementFailed) as error:
-                log.warning("whether the master user can log in is not known: %s", error)
+            end = self._log_end()
+            if list(checked) != [end, end] or loop.time() - checked_at >= IDLE_S:
+                checked_at = loop.time()
+                checked.append(end if await self._check_master(provisioner, spec) else None)
+
+    async def _check_master(self, provisioner: Provisioner, spec: DatabaseSpec) -> bool:
+        """Restore the master user's access, and return whether it is known to work."""
+        try:
+            async with self._applying:
+                await provisioner.keep_master(spec)
+        except SpecInvalid as error:
+            self._tell(str(error))
+            return False
+        except (ServerDied, StatementFailed) as error:
+            log.warning("whether the master user can log in is not known: %s", error)
+            return False
+        self._tell("")
+        return True
 
     async def _extend(self, provisioner: Provisioner, spec: DatabaseSpec) -> None:
         """Create the missing extensions and store the result."""

@@ -47,9 +47,10 @@ class Supervisor:
         """
         unserved = 0
         while True:
-            expected = await self._run_once(stopping)
+            expected, cause = await self._run_once(stopping)
             unserved = 0 if self._attachment.state.served else unserved + 1
-            if not stopping.is_set() and expected and unserved < VAIN:
+            # A backtrack is no failure, and clients wait for the next incarnation
+            if not stopping.is_set() and expected and unserved < VAIN and cause is not Cause.BACKTRACK:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(AGAIN_S * 2**unserved):
                         await stopping.wait()
@@ -57,8 +58,8 @@ class Supervisor:
                 await self._attachment.wait_deleted()
                 return stopping.is_set()
 
-    async def _run_once(self, stopping: asyncio.Event) -> bool:
-        """Run one incarnation. Return False if an unexpected error ended it."""
+    async def _run_once(self, stopping: asyncio.Event) -> tuple[bool, Cause]:
+        """Run one incarnation. Return whether its end was expected, and the cause."""
         self._attachment.state.begin_incarnation()
         serving, stop = asyncio.create_task(self._role.serve(), name="the agent"), asyncio.create_task(stopping.wait())
         try:
@@ -75,4 +76,4 @@ class Supervisor:
             await asyncio.gather(serving, stop, return_exceptions=True)
             cause = getattr(error, "cause", Cause.OTHER) if error else Cause.STOPPED
             await self._role.end(str(error) if error else "stopping", cause)
-        return expected
+        return expected, cause

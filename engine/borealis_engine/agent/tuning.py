@@ -39,6 +39,8 @@ def parse_settings(text: str | bytes) -> Settings:
         raise ValueError("parameters must map names to strings")
     if not isinstance(settings.read_only, bool) or not isinstance(settings.digest, str):
         raise ValueError("read_only must be true or false, digest a string")
+    if not isinstance(settings.insights, bool):
+        raise ValueError("insights must be true or false")
     if settings.logins:
         require_well_formed(settings.logins)
     return settings
@@ -68,6 +70,11 @@ class Tuning:
         self._good: Mapping[str, str] = {}  # parameters with which the server has started here
         self._lock = asyncio.Lock()  # guards the settings in force
         self._vetting = asyncio.Lock()  # admits one vetting at a time
+
+    @property
+    def wanted(self) -> Settings:
+        """Return the latest settings from the operator."""
+        return self._wanted
 
     @property
     def digest(self) -> str:

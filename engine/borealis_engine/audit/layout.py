@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from borealis_engine.contract.audit import LogEvent
 from borealis_engine.contract.encryption import WrappedRing
-from borealis_engine.contract.status import JsonValue
+from borealis_engine.contract.formats import JsonValue
 from borealis_engine.encryption.ring import KeyRing
 
 ROOT: Final = "_logs"

@@ -1,4 +1,4 @@
-"""Ends the log of a volume whose cluster is being deleted, by winning an epoch that writes nothing (decision 058).
+"""Ends the log of a cluster that is deleted or stopped, by winning an epoch that writes nothing (decision 058).
 
 A writer that is stopped right after a commit takes the last D with it, so no storage node may give that commit. The
 election recovers it, as for a failover. The leadership is kept, so that no instance which has outlived its pod's

@@ -74,7 +74,7 @@ class LogCopier:
         The last epoch has no log, but it may be the one that makes a backtrack count.
         """
         self._records.learn_durable(history, end)
-        while self.end < end:  # noqa: ASYNC110 - once in the life of a cluster
+        while self.end < end:  # noqa: ASYNC110 - only at a stop or a deletion
             await asyncio.sleep(LOOK_S)
         await self._contents.put_history(history)
         await self._contents.put_mark(Mark(end=self.end, at=max(self._stored_at, at)))

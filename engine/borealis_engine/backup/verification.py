@@ -18,8 +18,8 @@ from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.client.errors import ImageNotMade
 from borealis_engine.client.log.log_until import LogUntil
 from borealis_engine.contract.backup import BackupPlace, allow_for_verification
+from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.schedule import last_due
-from borealis_engine.contract.status import JsonValue
 from borealis_engine.core.point import Point
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.disk_space import DiskSpace

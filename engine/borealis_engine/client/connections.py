@@ -76,7 +76,7 @@ class Connections:
         return time.monotonic() - self._failed.get(member.id, -FORGIVE_S) < FORGIVE_S
 
     def close(self) -> None:
-        """Drop all idle connections."""
+        """Drop all idle connections, and those of the requests under way when these end."""
         for idle in self._idle.values():
             for conversation in idle:
                 conversation.close()
@@ -92,7 +92,7 @@ class Connections:
         return conversation
 
     def _keep(self, idle: list[Conversation], conversation: Conversation) -> None:
-        if conversation.open and len(idle) < KEPT:
+        if conversation.open and len(idle) < KEPT and any(idle is each for each in self._idle.values()):
             idle.append(conversation)
         else:
             conversation.close()

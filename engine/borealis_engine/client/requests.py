@@ -5,9 +5,9 @@ an error.
 """
 
 import hashlib
-from collections.abc import AsyncGenerator, AsyncIterable
+from collections.abc import AsyncGenerator, AsyncIterable, Callable
 from contextlib import aclosing
-from typing import TypeVar
+from typing import TypeAlias, TypeVar
 
 from borealis_engine.contract.volume import Epoch, Lsn, Member
 from borealis_engine.core import messages as m
@@ -16,6 +16,7 @@ from borealis_engine.transport.dial import Conversation, converse
 from borealis_engine.transport.errors import Disconnected
 
 M = TypeVar("M", bound=m.Message)
+OnOpen: TypeAlias = Callable[[Conversation], None]
 
 STORE_S = 60.0  # a node may take so long to make an image durable
 FEED_SILENCE_S = 3.0  # nodes send an empty Feed each second when there is nothing new
@@ -56,7 +57,7 @@ async def read_log_bytes(endpoint: Endpoint, member: Member, *, start: Lsn, upto
 
 
 async def subscribe(
-    endpoint: Endpoint, member: Member, *, start: Lsn, batched: bool = False
+    endpoint: Endpoint, member: Member, *, start: Lsn, batched: bool = False, on_open: OnOpen | None = None
 ) -> AsyncGenerator[m.Feed, None]:
     """Follow the log from `start` up to D for as long as the caller iterates.
 
@@ -64,6 +65,8 @@ async def subscribe(
     new leader's start); within a history they are contiguous. Disconnected when the node is silent or gone.
     """
     async with converse(endpoint, member) as conversation:
+        if on_open is not None:
+            on_open(conversation)
         await conversation.send(m.Subscribe(start=start, batched=batched))
         while True:
             yield expect(await conversation.receive(FEED_SILENCE_S), m.Feed)

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Final
 
-from borealis_engine.contract.status import JsonValue
+from borealis_engine.contract.formats import JsonValue
 
 CLASSES: Final = ("ddl", "role", "read", "write", "function", "misc")  # of statements
 # Recorded whatever `AuditRules.roles` says: else an audited role could create another one unseen, and go on as that

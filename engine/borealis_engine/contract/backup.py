@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from borealis_engine.contract.status import JsonValue
+from borealis_engine.contract.formats import JsonValue
 
 VERIFY_S: Final = 900.0  # seconds that the verification of an empty backup may take
 VERIFY_RATE: Final = 10 << 20  # bytes of the backup for each further second

@@ -9,7 +9,7 @@ import json
 from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, fields, is_dataclass
 from enum import EnumType
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 import cattrs
 from cattrs.gen import make_dict_structure_fn
@@ -28,6 +28,20 @@ class Extensible:
     """A value whose JSON object may have fields of a later release. `unknown` has them as JSON text, or is empty."""
 
     unknown: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JsonValue(Extensible):
+    """A frozen value with a JSON form."""
+
+    def to_json(self) -> str:
+        """Return one line of JSON whose keys are the field names."""
+        return render_json(self)
+
+    @classmethod
+    def from_json(cls, text: str | bytes) -> Self:
+        """Return the value that `to_json` rendered. Unknown keys are treated by the rule of this module."""
+        return parse_value(cls, json.loads(text))
 
 
 def find_unknown(raw: Mapping[str, Any], known: Container[str]) -> dict[str, Any]:
@@ -73,6 +87,15 @@ def render_value(value: Any) -> dict[str, Any]:
     return asdict(value, dict_factory=_render_fields)
 
 
+def render_json(value: Any) -> str:
+    """Return the result of `render_value` as one line. It copies nothing, and so takes a fraction of the time."""
+    return _ENCODER.encode(value)
+
+
+def _render_top(value: Any) -> dict[str, Any]:
+    return _render_fields((each.name, getattr(value, each.name)) for each in fields(value))
+
+
 def _render_fields(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
     raw = dict(pairs)
     return add_unknown(raw, raw.pop(_UNKNOWN, ""))
@@ -89,6 +112,7 @@ def _parse_scalar(value: Any, kind: Any) -> Any:
     return kind(value) if isinstance(kind, EnumType) else value
 
 
+_ENCODER: Final = json.JSONEncoder(separators=(",", ":"), default=_render_top)
 _VALUES: Final = cattrs.Converter(detailed_validation=False)
 _VALUES.register_structure_hook_factory(is_dataclass, _make_parser)
 for _scalar in (str, int, float, bool):

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Final
 from urllib.parse import urlsplit
 
-from borealis_engine.contract.status import JsonValue
+from borealis_engine.contract.formats import JsonValue
 
 LIFETIME_S: Final = 900  # no token lasts longer
 AUDIENCE_PREFIX: Final = "borealis.dev/"

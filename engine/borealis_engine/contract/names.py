@@ -14,14 +14,16 @@ PROBE_PORT: Final = 7402
 STATUS: Final = "/status"  # GET -> InstanceStatus | StorageStatus
 EVENTS: Final = "/events"  # GET -> NDJSON of statuses: on change, and at least every EVENTS_HEARTBEAT_S
 VOLUME: Final = "/volume"  # GET -> VolumeConfig in force; PUT VolumeConfig; 409 with a newer one if one is known
-PROMOTE: Final = "/promote"  # POST {} -> 202; progress shows in status; idempotent
+PROMOTE: Final = "/promote"  # POST PromotionRequest -> 202; progress shows in status; idempotent
 RESIGN: Final = "/resign"  # POST {} -> 202; the writer gives its epoch up and stops
 BACKTRACK: Final = "/backtrack"  # POST BacktrackRequest -> 202; the status answers; idempotent; 409 if not the writer
 DATABASE: Final = "/database"  # PUT DatabaseSpec -> 200 once true in SQL on the writer; 409 if not the writer
 SETTINGS: Final = "/settings"  # PUT Settings -> 200 once reloaded, 202 before PostgreSQL is up; instances only
+TURN: Final = "/turn"  # PUT Turn -> 200; only for instances whose status has a turn
 CLAIM: Final = "/claim"  # PUT Claim -> 200: the node uses no more bytes than that; storage nodes only
 FINISH: Final = "/finish"  # POST {} -> 202; the materializer ends the log and the backup; idempotent; 409 without one
 EVENTS_HEARTBEAT_S: Final = 0.5
+LOAD: Final = "/load"  # GET -> LoadReport. A probe path of instances; 404 from releases that sample no sessions
 
 # Environment of storage pods and instance pods.
 ENV_CLUSTER: Final = "BOREALIS_CLUSTER"  # DBCluster name
@@ -69,7 +71,7 @@ REPLICATION: Final = "borealis_replication"  # its members may use logical repli
 ROLE_STORAGE: Final = "storage"
 ROLE_INSTANCE: Final = "instance"
 ROLE_OPERATOR: Final = "operator"
-ROLE_GUEST: Final = "guest"  # an instance of a clone: it may read log and pages, and nothing else
+ROLE_GUEST: Final = "guest"  # an instance of a clone, or a proxy: it may read statuses, log and pages, and nothing else
 
 
 def role_uri(cluster_uid: str, role: str) -> str:

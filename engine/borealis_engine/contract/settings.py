@@ -10,9 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from borealis_engine.contract.formats import render_value
+from borealis_engine.contract.formats import JsonValue, render_value
 from borealis_engine.contract.logins import LoginPolicy
-from borealis_engine.contract.status import JsonValue
 
 _DURABLE: Final = "durability is the volume's: it is the same whatever is set here"
 _LIMIT: Final = "all instances must agree on it, so it is fixed for every size of instance"
@@ -94,8 +93,10 @@ class Settings(JsonValue):
     read_only: bool = False  # the volume is nearly full: new transactions may not write
     digest: str = ""  # chosen by the operator; an instance reports the digest of the settings that it runs with
     logins: LoginPolicy | None = None  # None: each role gives its password, with or without TLS
+    insights: bool = True  # the instance samples its active sessions
 
     def to_json(self) -> str:
-        """Return one line of JSON. Without a policy it is that of earlier releases, and so are pods and digests."""
-        raw = {name: value for name, value in render_value(self).items() if name != "logins" or value}
+        """Return one line of JSON. With the defaults of later fields it is that of earlier releases, as are digests."""
+        later = (("logins", None), ("insights", True))
+        raw = {name: value for name, value in render_value(self).items() if (name, value) not in later}
         return json.dumps(raw, separators=(",", ":"))

@@ -1,21 +1,19 @@
 """The statuses that agents and storage nodes report over `/status` and `/events`."""
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.contract.encryption import KeyStatus, WrappedRing
-from borealis_engine.contract.formats import Extensible, parse_value, render_value
+from borealis_engine.contract.formats import JsonValue
 
-T = TypeVar("T", bound="JsonValue")
 DISK_FULL: Final = "disk full"  # in a failed storage node's message: a new disk of the same size would fail too
 
 NO_ROOM: Final = "no room for log: nothing but the reserve is left"  # in the message of a node that refuses plain log
 
 IMAGING: Final = "the making of images"  # a key of a materializer's `faults`
-WRITING: Final = "writing"  # a key of an instance's `faults`: it refuses each promotion
+WRITING: Final = "writing"  # a key of an instance's `faults`: it refuses each promotion, or would not survive one
 
 
 class Role(StrEnum):
@@ -40,20 +38,6 @@ class StorageState(StrEnum):
     DISK_IN_USE = "disk-in-use"  # another process has locked the disk: the node takes part in nothing meanwhile
     FAILED = "failed"  # a write, fsync or checksum failed, or the disk is full: the node acks nothing
     RETIRED = "retired"  # another member has taken its place: the node takes part in nothing, its disk may be deleted
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class JsonValue(Extensible):
-    """A frozen value with a JSON form."""
-
-    def to_json(self) -> str:
-        """Return one line of JSON whose keys are the field names."""
-        return json.dumps(render_value(self), separators=(",", ":"))
-
-    @classmethod
-    def from_json(cls: type[T], text: str | bytes) -> T:
-        """Return the value that `to_json` rendered. Unknown keys are treated as `contract.formats` says."""
-        return parse_value(cls, json.loads(text))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +81,49 @@ class LogStatus(JsonValue):
     stored: bool = False  # this process has written to the object store
     trouble: str = ""  # why the last attempt to write there failed; empty after a success
     lost: Mapping[str, int] = field(default_factory=dict)  # records dropped within the last hour, by name of the log
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PromotionRequest(JsonValue):
+    """Asks an instance to become the writer."""
+
+    succeeds: int = 0  # in a switchover, the epoch of the writer that is about to resign; 0: the writer is lost
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Turn(JsonValue):
+    """Whether a reader may campaign without being asked, and after how many others."""
+
+    allowed: bool = False
+    tier: int = 0  # its promotion tier, for messages
+    place: int = 0  # from 0 on
+    last_of_tier: int = 0  # the last place of the readers that rank as this one does
+    places: int = 0  # of all instances
+
+    def __post_init__(self) -> None:
+        numbers = (self.tier, self.place, self.last_of_tier, self.places)
+        if not isinstance(self.allowed, bool) or not all(isinstance(each, int) and each >= 0 for each in numbers):
+            raise ValueError("allowed must be true or false, and tier and places whole numbers from 0 on")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Vacancy(JsonValue):
+    """What a reader saw before it campaigned without being asked."""
+
+    seen_at: float  # since when four storage nodes heard no writer, in seconds since 1970
+    silent_s: float | None = None  # from the last growth of the log until then; None if the volume was idle
+    waited_s: float  # from then until its turn
+    choice: str  # why the turn was its own
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PromotionTimes(JsonValue):
+    """The seconds that each step from reader to writer took."""
+
+    election_s: float  # up to the new epoch's entry on four members, with the wait for the old writer or its lease
+    replay_s: float  # up to the end of the old writer's log
+    promotion_s: float  # up to the first commit
+    vacancy: Vacancy | None = None  # None: the operator has asked for the promotion
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,6 +184,10 @@ class InstanceStatus(JsonValue):
     full: str = ""  # why this writer is read-only: the storage nodes have too little room; empty if it is not
     attached_lsn: int = 0  # where the log begins that its PostgreSQL had to replay: at the image it was made from
     missing_pages: int = 0  # of its image, which are not on its disk yet
+    warming: bool = False  # it has not fetched the writer's hot pages yet
+    promoted: PromotionTimes | None = None  # of a writer
+    departing: bool = False  # this writer stops in a moment, so a proxy is to begin no transaction on it
+    turn: Turn | None = None  # as the operator last set it; None: its release or program never campaigns unasked
     fetch_error: str = ""  # a file or source whose pages cannot be had, and why; empty if there is none
     image_lsn: int = 0  # where the newest image begins that this writer or materializer knows to be complete
     disk_needed: int = 0  # bytes, if its disk does not hold what this materializer needs for one image
@@ -230,3 +261,4 @@ class DatabaseSpec(JsonValue):
     database_name: str  # "" for none
     digest: str  # chosen by the operator, echoed in InstanceStatus.database
     extensions: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # names by database
+    proxy_password: str = field(default="", repr=False)  # of `proxy.PROXY_ROLE`; empty: the cluster has no proxy

@@ -60,12 +60,13 @@ class Surface:
     """What a main shows and obeys. `configure` gives the configuration in force after the call."""
 
     status: Callable[[], Status]
-    configure: Callable[[VolumeConfig], VolumeConfig]
-    configuration: Callable[[], VolumeConfig]
+    configure: Callable[[VolumeConfig], VolumeConfig] | None = None  # both are None in a pod that has no volume
+    configuration: Callable[[], VolumeConfig] | None = None
     ready: Callable[[], bool]
     healthy: Callable[[], bool] = lambda: True
     commands: Mapping[tuple[str, str], Command] = field(default_factory=dict)  # (method, path)
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
+    public: Mapping[str, Callable[[], Status]] = field(default_factory=dict)  # by path: JSON beside the metrics
     dropped: Callable[[Drop], None] = lambda reason: None  # a connection was
 
 
@@ -104,10 +105,11 @@ async def serve_control(
 ) -> AsyncIterator[None]:
     """Serve the control paths over mTLS until the block ends."""
     app = web.Application(middlewares=[_gate(tls)], client_max_size=MAX_BODY)
-    app.router.add_get(STATUS, _status(surface))
+    app.router.add_get(STATUS, _json(surface.status))
     app.router.add_get(EVENTS, _events(surface, changes))
-    app.router.add_get(VOLUME, _configuration(surface))
-    app.router.add_put(VOLUME, _volume(surface))
+    if surface.configure and surface.configuration:
+        app.router.add_get(VOLUME, _json(surface.configuration))
+        app.router.add_put(VOLUME, _volume(surface.configure))
     for (method, path), command in surface.commands.items():
         app.router.add_route(method, path, _command(command))
     async with listening(app, host, port, tls, patience_s=HANDSHAKE_S, dropped=surface.dropped):
@@ -120,11 +122,13 @@ async def serve_control(
 @asynccontextmanager
 async def serve_probes(surface: Surface, *, host: str, port: int = PROBE_PORT) -> AsyncIterator[None]:
     """Serve the probes over plain HTTP until the block ends."""
-    app = web.Application()
-    app.router.add_get("/healthz", _probe(surface.healthy))
-    app.router.add_get("/readyz", _probe(surface.ready))
+    app, probes = web.Application(), {"/healthz": surface.healthy, "/readyz": surface.ready}
+    for path, answer in probes.items():
+        app.router.add_get(path, _probe(answer))
     app.router.add_get("/metrics", _metrics(surface.metrics))
-    async with listening(app, host, port, None, patience_s=PROBE_S, dropped=surface.dropped):
+    for path, read in surface.public.items():
+        app.router.add_get(path, _json(read))
+    async with listening(app, host, port, None, patience_s=PROBE_S, dropped=surface.dropped, probes=probes):
         yield
 
 
@@ -144,9 +148,9 @@ def _gate(tls: Tls) -> Middleware:
     return gate
 
 
-def _status(surface: Surface) -> RequestHandler:
+def _json(read: Callable[[], Status]) -> RequestHandler:
     async def handler(request: web.Request) -> web.StreamResponse:
-        return web.Response(text=surface.status().to_json(), content_type="application/json")
+        return web.Response(text=read().to_json(), content_type="application/json")
 
     return handler
 
@@ -155,33 +159,29 @@ def _events(surface: Surface, changes: Changes) -> RequestHandler:
     async def handler(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
         await response.prepare(request)
+        clock = asyncio.get_running_loop().time
         with suppress(ConnectionError):
             while not changes.closing:
                 change = changes.mark()
                 await response.write(surface.status().to_json().encode() + b"\n")
-                await asyncio.sleep(MIN_EVENT_GAP_S)
-                await _wait(change, EVENTS_HEARTBEAT_S - MIN_EVENT_GAP_S)
+                earliest = clock() + MIN_EVENT_GAP_S
+                await _wait(change, EVENTS_HEARTBEAT_S)
+                if (early := earliest - clock()) > 0:
+                    await asyncio.sleep(early)
         return response
 
     return handler
 
 
-def _volume(surface: Surface) -> RequestHandler:
+def _volume(configure: Callable[[VolumeConfig], VolumeConfig]) -> RequestHandler:
     async def handler(request: web.Request) -> web.StreamResponse:
         try:
             wanted = parse((await request.read()).decode())
         except ValueError as error:
             return web.json_response({"error": str(error)}, status=400)
-        known = surface.configure(wanted)
+        known = configure(wanted)
         status = 200 if known == wanted else 409
         return web.Response(text=known.to_json(), content_type="application/json", status=status)
-
-    return handler
-
-
-def _configuration(surface: Surface) -> RequestHandler:
-    async def handler(request: web.Request) -> web.StreamResponse:
-        return web.Response(text=surface.configuration().to_json(), content_type="application/json")
 
     return handler
 

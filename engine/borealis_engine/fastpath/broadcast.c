@@ -14,12 +14,13 @@ void broadcast_append(broadcast_copy *copies, int count, uint32_t generation, co
   put64(head + APPEND_EPOCH, epoch);
   put64(head + APPEND_LSN, lsn);
   put64(head + APPEND_DURABLE, durable);
+  uint32_t of_data = borealis_crc32c(data, size, 0), factor = crc32c_factor(size); /* only the heads differ */
   for (int i = 0; i < count; i++) {
     memcpy(head + FRAME_RECIPIENT, copies[i].member, 16);
     put64(head + APPEND_STREAM, copies[i].stream);
     put64(head + APPEND_BEAT, copies[i].beat);
     uint32_t crc = borealis_crc32c(head + FRAME_HEAD, APPEND_HEAD - FRAME_HEAD, borealis_crc32c(head, FRAME_CRC, 0));
-    put32(head + FRAME_CRC, borealis_crc32c(data, size, crc));
+    put32(head + FRAME_CRC, crc32c_join(crc, of_data, factor));
     copies[i].result = wire_put(copies[i].wire, head, APPEND_HEAD, data, size);
     if (size > SMALL && copies[i].result == 1) copies[i].result = wire_flush(copies[i].wire);
   }

@@ -19,6 +19,9 @@ extern const char *const borealis_layout, *const borealis_built_from;
 
 /* --- CRC-32C (Castagnoli), as proto.frames and store.frames use it */
 uint32_t borealis_crc32c(const void *data, size_t size, uint32_t crc);
+/* The CRC of two pieces from the CRC of each. `factor` is crc32c_factor of the second one's size. */
+uint32_t crc32c_factor(size_t size);
+uint32_t crc32c_join(uint32_t first, uint32_t second, uint32_t factor);
 
 /* --- when what happened to the log that ends at `end`, for benchmarks.stages alone: stamps.c */
 #ifdef STAMPS
@@ -63,6 +66,31 @@ int node_take_back(node *n, node_progress *progress); /* 1 if there is any progr
 double node_syncing_since(node *n);                /* when the write that is out began, of CLOCK_MONOTONIC, or 0 */
 /* Serve a connection until Python is needed: NODE_..., or WIRE_... if it is over. `aligned`: a frame begins next. */
 int node_serve(node *n, wire *w, uint64_t conn, int aligned, int wait_ms, int *error);
+
+/* --- from a storage node to its readers: tail.c */
+typedef struct tail tail;
+
+tail *tail_new(uint64_t version);
+void tail_free(tail *t);
+/* Python's word, while the node is not lent. Another version drops the log and recalls the feeds. */
+void tail_publish(tail *t, uint64_t version, uint64_t readable);
+/* The lent node's word: log that is being appended, if any, and how far the log is readable. `t` may be NULL. */
+void tail_extend(tail *t, uint64_t lsn, const uint8_t *data, size_t size, uint64_t readable);
+/* D if `data` begins with an append that has nothing else and fits the terms; else 0. It has APPEND_HEAD bytes. */
+uint64_t tail_announced(const node_terms *at, const uint8_t *data, size_t have);
+/* Feed a reader until Python is needed, or nothing has come for `silence` seconds: 1, or WIRE_... if it is over. */
+int tail_follow(tail *t, wire *w, tail_feed *feed, double silence);
+
+/* --- through a reader's agent: follower.c */
+typedef struct follower follower;
+
+/* `notify_fd` gets an eventfd of the library, which is readable while Python has to take the connections back. */
+follower *follower_new(int *notify_fd);
+void follower_free(follower *f);
+/* `key` has the 32 bytes with which the log from `scanned` on is encrypted, or is NULL. 0 if it is not lent. */
+int follower_lend(follower *f, const follower_state *state, const uint8_t *key);
+void follower_look(follower *f, follower_state *state);      /* only the positions may be used */
+void follower_take_back(follower *f, follower_state *state); /* what it points to stays until it is lent again */
 
 /* --- the leader: leader.c */
 typedef struct leader leader;

@@ -6,11 +6,21 @@
 #include <stdint.h>
 #include <string.h>
 
-#include <layout.h>
+#include "fastpath.h"
 
 static inline uint32_t be32(const uint8_t *p) { uint32_t v; memcpy(&v, p, 4); return be32toh(v); }
 static inline uint64_t be64(const uint8_t *p) { uint64_t v; memcpy(&v, p, 8); return be64toh(v); }
 static inline void put32(uint8_t *p, uint32_t v) { v = htobe32(v); memcpy(p, &v, 4); }
 static inline void put64(uint8_t *p, uint64_t v) { v = htobe64(v); memcpy(p, &v, 8); }
+
+/* Size of the frame that begins at `data`, whole or not; 0 if it is not of this type, or too little is there to tell. */
+static inline size_t frame_size(const uint8_t *data, size_t have, int type) {
+  if (have < FRAME_CRC || memcmp(data, FRAME_MAGIC, 4)) return 0;
+  return data[FRAME_AT_VERSION] == FRAME_VERSION && data[FRAME_TYPE] == type ? FRAME_HEAD + (size_t)be32(data + FRAME_SIZE) : 0;
+}
+
+static inline int frame_is_intact(const uint8_t *data, size_t size) {
+  return borealis_crc32c(data + FRAME_HEAD, size - FRAME_HEAD, borealis_crc32c(data, FRAME_CRC, 0)) == be32(data + FRAME_CRC);
+}
 
 #endif

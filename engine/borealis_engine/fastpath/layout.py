@@ -34,8 +34,12 @@ BROADCAST_COPIES: Final = 8  # members that get one append, at most
 NODE_POINTS: Final = 64  # places of the log noted at once
 NODE_BUCKETS: Final = 16  # of the histogram of syncs, at most
 NODE_BYTES: Final = 1  # something else than an append came: see wire_bytes
-NODE_FEED: Final = 2  # appends were acked, and D has moved under readers that follow here
 NODE_WRITTEN: Final = 3  # the append that was unfinished when the node was taken back is written, or failed (errno)
+# From a storage node to its readers: tail.c.
+TAIL_LOG: Final = 512 << 10  # bytes of the newest log that are kept in memory while readers follow
+TAIL_PIECE: Final = 64 << 10  # bytes that a feed may lack; Python sends more than that, in larger pieces
+# Through a reader's agent: follower.c.
+FOLLOWER_LOG: Final = 128 << 10  # bytes of log that the library keeps; a longer record is Python's
 # The fast path of the leader: leader.c.
 LEADER_PEERS: Final = MEMBERS + 1  # members: one may be joining
 LEADER_LOG: Final = leader_fastpath.HEADWAY // 2  # bytes of log that the library keeps until Python takes them
@@ -63,6 +67,7 @@ class NodeTerms(ctypes.Structure):
         ("clock_read", f64),  # storage.clock: the time is base plus what has passed since it was read, at most `most`
         ("clock_base", f64),
         ("clock_most", f64),
+        ("tail", pointer),  # NULL unless readers follow here
         ("generation", u32),
         ("fd", i32),
         ("member", Identity),
@@ -92,6 +97,7 @@ class NodeProgress(ctypes.Structure):
         ("sync_counts", u64 * NODE_BUCKETS),  # by seconds
         ("sync_seconds", f64),
         ("heard_at", f64),  # when the last append came
+        ("announced", u64),  # the last D that came alone, or 0
         ("unfinished", u64),  # 1: there is one, and the rest is about it
         ("unfinished_conn", u64),
         ("unfinished_epoch", u64),
@@ -105,6 +111,43 @@ class NodeProgress(ctypes.Structure):
         ("unfinished_batch", u64),
         ("unfinished_heard_at", f64),
         ("unfinished_began_at", f64),  # of CLOCK_MONOTONIC
+    )
+
+
+class TailFeed(ctypes.Structure):
+    """`tail_feed`: a reader's feed while the library sends it."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("version", u64),  # of the tail
+        ("sent", u64),  # end of the log that has left or is leaving, and D that came with it; both move on
+        ("durable", u64),
+        ("generation", u32),
+        ("member", Identity),
+    )
+
+
+class FollowerState(ctypes.Structure):
+    """`follower_state`: a reader's feed as Python lends it, and as Python takes it back."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("wire", pointer),  # to the storage node
+        ("page", u64),  # client.log.log_format
+        ("alignment", u64),
+        ("first", u64),  # where it was lent, or the page that contains `passed` if that is higher
+        ("passed", u64),  # client.log.cutter; it is the end of a record
+        ("scanned", u64),
+        ("durable", u64),  # D
+        ("applied", u64),  # out: as the replica has said last, or 0
+        ("log", pointer),  # out: [first, scanned) of the log
+        ("unsent", pointer),  # out: the end of a message that the replica has not taken
+        ("unsent_size", u64),
+        ("rest", pointer),  # out: what the replica sent and nothing has parsed
+        ("rest_size", u64),
+        ("result", i64),  # out: 1, or the code of the end of `wire`
+        ("wire_fd", i32),
+        ("replica_fd", i32),
     )
 
 
@@ -208,6 +251,8 @@ class LeaderState(ctypes.Structure):
 STRUCTURES: Final[dict[str, type[ctypes.Structure]]] = {
     "node_terms": NodeTerms,
     "node_progress": NodeProgress,
+    "tail_feed": TailFeed,
+    "follower_state": FollowerState,
     "broadcast_copy": BroadcastCopy,
     "peer_ack": PeerAck,
     "leader_peer": LeaderPeer,
@@ -219,6 +264,8 @@ _pointer, _text = ctypes.c_void_p, ctypes.c_char_p
 SIGNATURES: Final = {
     # Result and parameters of each function, as fastpath.h declares it: a test compares them.
     "borealis_crc32c": (ctypes.c_uint32, _text, _size, ctypes.c_uint32),
+    "crc32c_factor": (ctypes.c_uint32, _size),
+    "crc32c_join": (ctypes.c_uint32, ctypes.c_uint32, ctypes.c_uint32, ctypes.c_uint32),
     "wire_context": (_pointer, _text, _text, _text, _int),
     "wire_new": (_pointer, _pointer, _int, _int),
     "wire_free": (None, _pointer),
@@ -242,6 +289,15 @@ SIGNATURES: Final = {
     "node_lend": (None, _pointer, ctypes.POINTER(NodeTerms)),
     "node_take_back": (_int, _pointer, ctypes.POINTER(NodeProgress)),
     "node_syncing_since": (_double, _pointer),
+    "tail_new": (_pointer, ctypes.c_uint64),
+    "tail_free": (None, _pointer),
+    "tail_publish": (None, _pointer, ctypes.c_uint64, ctypes.c_uint64),
+    "tail_follow": (_int, _pointer, _pointer, ctypes.POINTER(TailFeed), _double),
+    "follower_new": (_pointer, ctypes.POINTER(_int)),
+    "follower_free": (None, _pointer),
+    "follower_lend": (_int, _pointer, ctypes.POINTER(FollowerState), _text),
+    "follower_look": (None, _pointer, ctypes.POINTER(FollowerState)),
+    "follower_take_back": (None, _pointer, ctypes.POINTER(FollowerState)),
     "leader_covered": (ctypes.c_uint64, ctypes.POINTER(LeaderState)),
     "group_commit_hold": (_double, ctypes.POINTER(LeaderState), _double),
     "group_commit_left": (None, ctypes.POINTER(LeaderState), ctypes.c_uint64, _double),

@@ -18,6 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cipher.h"
 #include "fastpath.h"
 #include "frame.h"
 #include "source.h"
@@ -26,7 +27,6 @@
 #define INBOX (256 * 1024)     /* bytes of the source's stream; it must hold a whole message of log */
 #define BEAT_S 0.005           /* appends within so long share a beat: its time is that of the first of them */
 #define LONG_S 3600.0
-#define BLOCK 16               /* bytes of AES */
 
 struct leader {
   pthread_mutex_t lock;
@@ -63,15 +63,6 @@ static void check(const leader_state *at) {
   }
 }
 #endif
-
-/* --- encryption: AES-256-CTR as in encryption.log, where the counter of a byte is its LSN / BLOCK */
-static int seek_cipher(EVP_CIPHER_CTX *cipher, uint64_t lsn) {
-  uint8_t counter[BLOCK] = {0}, skipped[BLOCK] = {0};
-  int done;
-  put64(counter + BLOCK - 8, lsn / BLOCK);
-  return EVP_EncryptInit_ex(cipher, NULL, NULL, NULL, counter) == 1 &&
-         EVP_EncryptUpdate(cipher, skipped, &done, skipped, (int)(lsn % BLOCK)) == 1;
-}
 
 /* Encrypt the next `size` bytes of waiting log in place. After a failure nobody knows which of them are plain, so the
    process ends: they were neither sent nor acknowledged. */

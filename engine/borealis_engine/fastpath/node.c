@@ -70,7 +70,7 @@ void node_lend(node *n, const node_terms *terms) {
 int node_take_back(node *n, node_progress *progress) {
   pthread_mutex_lock(&n->lock);
   n->lent = 0;
-  int any = n->done.appends > 0 || n->write == WRITING;
+  int any = n->done.appends > 0 || n->done.announced || n->write == WRITING;
   if (any) {
     *progress = n->done;
     memset(&n->done, 0, sizeof n->done);
@@ -136,6 +136,7 @@ static int add(node *n, group *g, const uint8_t *data, size_t size) {
   memcpy(head + JOURNAL_HEAD, data + APPEND_HEAD, length);
   g->appends++, g->size += length, g->file_end += JOURNAL_HEAD + length;
   g->durable = durable, g->beat = be64(data + APPEND_BEAT);
+  tail_extend(at->tail, flush, data + APPEND_HEAD, length, durable < at->flush ? durable : at->flush);
   return 1;
 }
 
@@ -213,6 +214,7 @@ static void finish(node *n, double took) {
   done->appends += g->appends, done->bytes += g->size;
   done->durable = g->durable, done->beat = g->beat, done->heard_at = g->heard_at;
   done->file_end = g->file_end, done->batch = g->batch;
+  tail_extend(at->tail, 0, NULL, 0, at->durable);
   n->write = IDLE;
 }
 
@@ -232,7 +234,6 @@ static int acknowledge(wire *w, const node_terms *at, uint64_t beat, int wait_ms
 
 /* Write the group, and ack it unless the node was taken back meanwhile: 0 to go on, or what node_serve returns. */
 static int write_group(node *n, wire *w, int wait_ms, int *error) {
-  uint64_t before = n->at.durable;
   double began = n->writing_since, none = 0;
   STAMP("write", n->group.lsn + n->group.size);
   *error = write_through(n->at.fd, n->buffer, n->group.file_end - n->group.offset, n->group.offset);
@@ -251,8 +252,20 @@ static int write_group(node *n, wire *w, int wait_ms, int *error) {
   pthread_mutex_unlock(&n->lock);
   int sent = acknowledge(w, &at, beat, wait_ms);
   STAMP("acked", at.flush);
-  if (sent != 1) return sent;
-  return at.feeding && at.durable > before ? NODE_FEED : 0;
+  return sent == 1 ? 0 : sent;
+}
+
+/* Take D if it has come alone; 0 if something else has. */
+static int take_announcement(node *n, wire *w, uint64_t conn, const uint8_t *data, size_t have) {
+  pthread_mutex_lock(&n->lock);
+  uint64_t durable = n->lent && n->write == IDLE && conn == n->at.conn ? tail_announced(&n->at, data, have) : 0;
+  if (durable) {
+    n->done.announced = n->at.durable = durable;
+    tail_extend(n->at.tail, 0, NULL, 0, durable);
+    wire_take(w, APPEND_HEAD);
+  }
+  pthread_mutex_unlock(&n->lock);
+  return durable != 0;
 }
 
 int node_serve(node *n, wire *w, uint64_t conn, int aligned, int wait_ms, int *error) {
@@ -271,6 +284,7 @@ int node_serve(node *n, wire *w, uint64_t conn, int aligned, int wait_ms, int *e
         if (done) return done;
         continue;
       }
+      if (take_announcement(n, w, conn, data, have)) continue;
     }
     if (have && !more) return NODE_BYTES;
     int got = wire_receive(w);

@@ -87,6 +87,11 @@ def require_reachable(directory: Path, account: Account | None, variable: str) -
         )
 
 
+def is_reachable(path: Path, account: Account) -> bool:
+    """Return whether the account may enter every parent of `path`."""
+    return _find_closed(path, account) is None
+
+
 def _find_closed(path: Path, account: Account) -> Path | None:
     """Return the first folder on the way to `path` that the account may not enter, or None."""
     for parent in reversed(path.resolve().parents):

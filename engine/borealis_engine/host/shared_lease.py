@@ -4,9 +4,8 @@ The agent stops the server when its leadership ends. If both were frozen, the se
 the SQL engine preloads a library that reads the lease (preload/lease.c) before each answer.
 """
 
-import asyncio
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +14,6 @@ from borealis_engine.host.shared_table import create_table
 VARIABLE: Final = "BOREALIS_LEASE"  # names the table's file to the library
 MAGIC: Final = b"borealis-lease-1"
 FILE: Final = "lease"
-EXTEND_S: Final = 0.1
 # Magic, processes that have loaded the library (not by fork), the lease's end in nanoseconds; 0 if none is needed
 _TABLE: Final = struct.Struct("=16sQq")
 _USERS_AT: Final = 16
@@ -48,9 +46,3 @@ class SharedLease:
         if until > self._until:
             self._until = until
             struct.pack_into("=q", self._table, _UNTIL_AT, int(until * 1e9))
-
-    async def follow(self, until: Callable[[], float]) -> None:
-        """Extend the lease by what `until` returns, again and again."""
-        while True:
-            self.extend(until())
-            await asyncio.sleep(EXTEND_S)

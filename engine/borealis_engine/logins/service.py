@@ -7,6 +7,7 @@ to it has a deadline. A server refuses the login if the thread does not answer.
 import asyncio
 import logging
 import socket
+import ssl
 import threading
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
@@ -75,7 +76,8 @@ class LoginService:
     async def _serve(self) -> None:
         from borealis_engine.logins.checker import TokenChecker  # its libraries would slow the start of every pod
 
-        async with aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar()) as session:
+        connector = aiohttp.TCPConnector(ssl=ssl.create_default_context())  # see `service.startup`
+        async with aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar()) as session:
             self._checker = TokenChecker(session)
             self._pass_policy_on()
             async with await asyncio.start_server(self._answer, sock=self._socket, backlog=CONNECTIONS):

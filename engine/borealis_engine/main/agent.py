@@ -8,7 +8,8 @@ from borealis_engine.agent.instance import Instance
 from borealis_engine.client.members import Members
 from borealis_engine.contract import names
 from borealis_engine.contract.engines import DEFAULT_ENGINE
-from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec
+from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, PromotionRequest, Turn
+from borealis_engine.contract.volume import Epoch
 from borealis_engine.control.server import Reply
 from borealis_engine.host.errors import InstanceError, SpecInvalid
 from borealis_engine.main.instance_program import ENVIRONMENT, Commands, InstanceConfiguration, InstanceProgram, tune
@@ -40,6 +41,21 @@ def make(configuration: InstanceConfiguration, members: Members, on_change: Call
     )
 
 
+async def resign(instance: Instance, body: bytes) -> Reply:
+    """Carry out the command that ends a leadership or a candidacy."""
+    instance.want_resignation()
+    return Reply(status=202)
+
+
+async def set_turn(instance: Instance, body: bytes) -> Reply:
+    """Carry out the command that says whether and when a reader may campaign unasked."""
+    try:
+        instance.succession.set_turn(Turn.from_json(body))
+    except (TypeError, ValueError) as error:
+        return Reply(status=400, body={"error": str(error)})
+    return Reply(status=200)
+
+
 def commands(instance: Instance) -> Commands:
     """Return the operator's commands to an instance, by HTTP method and path.
 
@@ -48,11 +64,11 @@ def commands(instance: Instance) -> Commands:
     """
 
     async def promote(body: bytes) -> Reply:
-        return Reply(status=202 if instance.want_promotion() else 409)
-
-    async def resign(body: bytes) -> Reply:
-        instance.want_resignation()
-        return Reply(status=202)
+        try:
+            succeeds = int(PromotionRequest.from_json(body or b"{}").succeeds)
+        except (AttributeError, TypeError, ValueError) as error:
+            return Reply(status=400, body={"error": str(error)})
+        return Reply(status=202 if instance.want_promotion(Epoch(succeeds)) else 409)
 
     async def backtrack(body: bytes) -> Reply:
         try:
@@ -71,10 +87,11 @@ def commands(instance: Instance) -> Commands:
 
     return {
         ("POST", names.PROMOTE): promote,
-        ("POST", names.RESIGN): resign,
+        ("POST", names.RESIGN): partial(resign, instance),
         ("POST", names.BACKTRACK): backtrack,
         ("PUT", names.DATABASE): database,
         ("PUT", names.SETTINGS): partial(tune, instance),
+        ("PUT", names.TURN): partial(set_turn, instance),
     }
 
 

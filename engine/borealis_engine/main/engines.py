@@ -1,4 +1,4 @@
-"""Chooses the SQL engine. This is the only module outside an engine's own package that names one.
+"""Chooses the SQL engine. Outside an engine's own package, only this module and `proxy` name one.
 
 An engine is imported when it is asked for, so a program loads no database driver that it does not use.
 """

@@ -39,7 +39,7 @@ from borealis_engine.store.errors import StoreError
 from borealis_engine.store.member import read_volume
 from borealis_engine.transport.dial import converse
 from borealis_engine.transport.errors import NetError, RequestRefused
-from borealis_engine.transport.tasks import start_task
+from borealis_engine.transport.tasks import start_task, stop_tasks
 from borealis_engine.transport.tls import load_tls
 
 NO_IMAGE: Final = "no images yet: the first one is made once there is enough log (spec.storage.replayTarget)"
@@ -124,7 +124,7 @@ class ImageLibrary:
         try:
             yield
         finally:
-            holding.cancel()
+            await stop_tasks(holding)
 
 
 @asynccontextmanager

@@ -7,6 +7,7 @@ import secrets
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
@@ -46,6 +47,8 @@ from borealis_engine.main.environment import ConfigInvalid, Environment
 from borealis_engine.main.log_export import export_logs, read_trail
 from borealis_engine.main.logs import JsonLines, log_as_json
 from borealis_engine.service.accept_limiter import raise_descriptor_limit
+from borealis_engine.service.heap import share_one_heap, trim_heap_when_idle
+from borealis_engine.service.startup import lasting_objects
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup, LocalSettings, choose_buffers
 from borealis_engine.transport.errors import TlsInvalid
@@ -261,10 +264,12 @@ class InstanceProgram(Generic[R]):
         )
         parser.parse_args()
         try:
-            configuration = read_configuration(Environment(), self.listen)
+            with lasting_objects():  # it imports the SQL engine
+                configuration = read_configuration(Environment(), self.listen)
         except (ConfigInvalid, TlsInvalid, InstanceError) as error:
             sys.exit(self._complain(str(error), 2))
         raise_descriptor_limit()
+        share_one_heap()
         lines = log_as_json(cluster=configuration.cluster, node=configuration.identity.name)
         try:
             asked = uvloop.run(self._run(configuration, lines))
@@ -298,6 +303,7 @@ class InstanceProgram(Generic[R]):
             ready=lambda: instance.attachment.state.ready,
             commands=self.commands(instance),
             metrics=make_registry(lambda: role.status, counters, lambda: instance.member_health),
+            public={names.LOAD: lambda: counters.load.report(time.monotonic())},
             dropped=counters.drop,
         )
         async with AsyncExitStack() as stack:
@@ -305,6 +311,7 @@ class InstanceProgram(Generic[R]):
             await stack.enter_async_context(serve_control(surface, changes, identity.tls, host=host))
             await stack.enter_async_context(serve_probes(surface, host=host))
             await stack.enter_async_context(export_logs(logs, members, changes.changed))
+            stack.callback(start_task(trim_heap_when_idle(), "the trimming of the heap").cancel)
             if os.getpid() == 1:
                 reaping = start_task(_reap(), "the reaping of processes")
                 stack.callback(reaping.cancel)

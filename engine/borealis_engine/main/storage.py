@@ -17,12 +17,14 @@ from borealis_engine.control.server import Changes, Reply, Surface, serve_contro
 from borealis_engine.main.environment import ConfigInvalid, Environment
 from borealis_engine.main.logs import JsonLines, log_as_json
 from borealis_engine.service.accept_limiter import raise_descriptor_limit
+from borealis_engine.service.heap import share_one_heap, trim_heap_when_idle
 from borealis_engine.storage.disk_wait import DiskLockWait
 from borealis_engine.storage.node import StorageNode, StorageSettings
 from borealis_engine.storage.pages.keeper import HASTY, PAGE_PACE
 from borealis_engine.store.errors import StoreError
 from borealis_engine.store.lock import DiskLock
 from borealis_engine.transport.errors import TlsInvalid
+from borealis_engine.transport.tasks import start_task
 from borealis_engine.transport.tls import Tls, load_tls
 
 log = logging.getLogger("borealis-storage")
@@ -116,6 +118,7 @@ async def run(configuration: StorageConfiguration, lines: JsonLines) -> int:
         await stack.enter_async_context(storage.running(changes))
         await stack.enter_async_context(serve_control(surface, changes, configuration.tls, host=host))
         await stack.enter_async_context(serve_probes(surface, host=host))
+        stack.callback(start_task(trim_heap_when_idle(), "the trimming of the heap").cancel)
         log.info("serving on %s as %s", host, storage.state.value)
         renewing = asyncio.create_task(storage.renewal.wait())
         renewing.add_done_callback(lambda _: stop.set())
@@ -149,6 +152,7 @@ def main() -> None:
     except (ConfigInvalid, TlsInvalid) as error:
         sys.exit(_complain(str(error), 2))
     raise_descriptor_limit()
+    share_one_heap()
     lines = log_as_json(cluster=configuration.cluster, node=configuration.storage.name)
     try:
         sys.exit(uvloop.run(run(configuration, lines)))

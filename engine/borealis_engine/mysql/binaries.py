@@ -15,6 +15,7 @@ from typing import Final
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.names import ENV_ENGINE_VERSION, ENV_MYSQL_BIN
 from borealis_engine.host.errors import BinariesMissing
+from borealis_engine.host.installed import ask_once
 
 PREPARED: Final = Path(__file__).parents[3] / ".programs" / "mysql" / "bin"  # in a checkout
 _VERSION: Final = re.compile(r"\bVer ((\d+\.\d+)\.\d+)(?!\S*MariaDB)")
@@ -53,13 +54,15 @@ def find_mysql(environment: Mapping[str, str]) -> MysqlBinaries:
 
 def _inspect(directory: Path) -> MysqlBinaries | None:
     program = directory / "mysqld"
-    if not os.access(program, os.X_OK):
-        return None
+    return ask_once(program, _ask_version) if os.access(program, os.X_OK) else None
+
+
+def _ask_version(program: Path) -> MysqlBinaries | None:
     asked = subprocess.run(
         [program, "--no-defaults", "--version"], capture_output=True, text=True, check=False, timeout=60
     )
     match = _VERSION.search(asked.stdout)
-    return match and MysqlBinaries(directory=directory.absolute(), major=match[2], version=match[1])
+    return match and MysqlBinaries(directory=program.parent.absolute(), major=match[2], version=match[1])
 
 
 def _candidates(environment: Mapping[str, str]) -> Iterator[Path]:

@@ -18,6 +18,7 @@ from borealis_engine.mysql.initialize import make_image
 from borealis_engine.mysql.plugin.host import answer_token_checks
 from borealis_engine.mysql.server import MysqlServer
 from borealis_engine.mysql.settings import measure_working_space
+from borealis_engine.mysql.sql.active_sessions import hide_literals
 from borealis_engine.proto.image import Image
 from borealis_engine.sql_engine.setup import InstanceSetup, ServerConfiguration
 from borealis_engine.sql_engine.values import Vetted
@@ -50,6 +51,10 @@ class MysqlEngine:
     def try_parameters(self, setup: InstanceSetup, parameters: Mapping[str, str], *, alone: bool) -> Mapping[str, str]:
         """Start a mysqld with little memory on a new database."""
         return MysqlCatalogue(self._binaries, setup).find_culprits(parameters)
+
+    def hide_literals(self, statement: bytes) -> str:
+        """Read the statement by MySQL's lexical rules."""
+        return hide_literals(statement)
 
     def find_token_obstacle(self) -> str:
         """Return nothing: every server has the plugin."""

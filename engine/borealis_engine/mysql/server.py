@@ -37,6 +37,7 @@ from borealis_engine.mysql.log.throttle import tell_backlog
 from borealis_engine.mysql.mysqld import Mysqld, find_complaint, find_errors, render_command
 from borealis_engine.mysql.plugin.host import PluginHost
 from borealis_engine.mysql.rules import MysqlRules
+from borealis_engine.mysql.sql.active_sessions import observe_sessions
 from borealis_engine.mysql.sql.activity import count_sessions
 from borealis_engine.mysql.sql.checksums import require_intact
 from borealis_engine.mysql.sql.session import Sessions
@@ -44,7 +45,7 @@ from borealis_engine.mysql.sql.variables import Variables
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY, ServerCertificate
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
-from borealis_engine.sql_engine.values import ParameterReport, ReplayProgress, SessionCounts
+from borealis_engine.sql_engine.values import ActiveSession, ParameterReport, ReplayProgress, SessionCounts
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 START_S: Final = 600.0  # seconds until it must admit a session: it reads a page of each table first
@@ -179,6 +180,10 @@ class MysqlServer:
     async def count_sessions(self) -> SessionCounts:
         """Read the performance schema."""
         return await count_sessions(self._sessions)
+
+    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
+        """Read the performance schema's threads, and InnoDB's transactions."""
+        return observe_sessions(self._sessions)
 
     async def find_barred_roles(self, roles: Sequence[str]) -> Mapping[str, str]:
         """Look for accounts that log in by the plugin."""

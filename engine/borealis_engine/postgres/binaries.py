@@ -15,6 +15,7 @@ from typing import Final
 
 from borealis_engine.contract.names import ENV_ENGINE_VERSION, ENV_PG_BIN
 from borealis_engine.host.errors import BinariesMissing
+from borealis_engine.host.installed import ask_once
 
 NEEDED: Final = ("postgres", "initdb", "pg_controldata")
 PLACES: Final = (
@@ -72,14 +73,16 @@ def inspect(directory: Path) -> Binaries | None:
     """Return the version in `directory`, or None unless all needed programs are there."""
     if not all(os.access(directory / program, os.X_OK) for program in NEEDED):
         return None
-    asked = subprocess.run(
-        [directory / "postgres", "--version"], capture_output=True, text=True, check=False, timeout=10
-    )
+    return ask_once(directory / "postgres", _ask_version)
+
+
+def _ask_version(postgres: Path) -> Binaries | None:
+    asked = subprocess.run([postgres, "--version"], capture_output=True, text=True, check=False, timeout=10)
     match = _VERSION.search(asked.stdout)
     if not match:
         return None
-    tls = not _lacks_tls(directory)
-    return Binaries(directory=directory, major=int(match[1]), version=match[1] + match[2], tls=tls)
+    tls = not _lacks_tls(postgres.parent)
+    return Binaries(directory=postgres.parent, major=int(match[1]), version=match[1] + match[2], tls=tls)
 
 
 def _lacks_tls(directory: Path) -> bool:
@@ -95,8 +98,12 @@ def _candidates(environment: Mapping[str, str], root: Path) -> Iterator[Path]:
     for pattern in PLACES:
         yield from sorted(root.glob(pattern), reverse=True)
     path = environment.get("PATH")
-    if config := shutil.which("pg_config", path=path):
-        asked = subprocess.run([config, "--bindir"], capture_output=True, text=True, check=False, timeout=10)
-        yield Path(asked.stdout.strip())
+    if (config := shutil.which("pg_config", path=path)) and (named := ask_once(Path(config), _ask_directory)):
+        yield Path(named)
     if postgres := shutil.which("postgres", path=path):
         yield Path(postgres).resolve().parent
+
+
+def _ask_directory(pg_config: Path) -> str | None:
+    asked = subprocess.run([pg_config, "--bindir"], capture_output=True, text=True, check=False, timeout=10)
+    return asked.stdout.strip() or None

@@ -17,6 +17,7 @@ from borealis_engine.postgres.ldap import answer_ldap, has_ldap
 from borealis_engine.postgres.relocation import relocate
 from borealis_engine.postgres.server import PostgresServer
 from borealis_engine.postgres.settings import PostgresConfiguration
+from borealis_engine.postgres.sql.active_sessions import hide_literals
 from borealis_engine.postgres.trial import find_culprits
 from borealis_engine.proto.image import Image
 from borealis_engine.sql_engine.setup import InstanceSetup, ServerConfiguration
@@ -44,6 +45,10 @@ class PostgresEngine:
     def try_parameters(self, setup: InstanceSetup, parameters: Mapping[str, str], *, alone: bool) -> Mapping[str, str]:
         """Start a postmaster on a new database."""
         return find_culprits(self._binaries, setup, parameters, alone=alone)
+
+    def hide_literals(self, statement: bytes) -> str:
+        """Read the statement by PostgreSQL's lexical rules."""
+        return hide_literals(statement)
 
     def find_token_obstacle(self) -> str:
         """Look for LDAP in the server's program."""

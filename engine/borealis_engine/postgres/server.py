@@ -34,6 +34,7 @@ from borealis_engine.postgres.log.restartpoint import quiesced
 from borealis_engine.postgres.log.standby_feedback import tell_feedback
 from borealis_engine.postgres.postmaster import START_S, Postmaster, clear_sockets, explain_shortage, is_ready
 from borealis_engine.postgres.settings import PostgresConfiguration, command_line
+from borealis_engine.postgres.sql.active_sessions import observe_sessions
 from borealis_engine.postgres.sql.backend_stats import count_backends
 from borealis_engine.postgres.sql.login_roles import find_barred_roles
 from borealis_engine.postgres.sql.replication import Slots
@@ -42,7 +43,7 @@ from borealis_engine.postgres.writer_rules import WriterRules
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
-from borealis_engine.sql_engine.values import ParameterReport, ReplayProgress, SessionCounts
+from borealis_engine.sql_engine.values import ActiveSession, ParameterReport, ReplayProgress, SessionCounts
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 CLOSED: Final = "waits for a transaction with more than 64 subtransactions: a standby sees nothing before it has ended"
@@ -166,10 +167,16 @@ class PostgresServer:
             return await self.file.review()
 
     async def count_sessions(self) -> SessionCounts:
-        """Read pg_stat_activity. A permanent session would take one of the few reserved connections."""
+        """Read pg_stat_activity. A new session costs a process, and one more permanent one a reserved connection."""
         with sql_errors():
+            if (standing := self.slots.standing_session) is not None:
+                return await count_backends(standing)
             async with session(self.sql_address) as connection:
                 return await count_backends(connection)
+
+    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
+        """Read pg_stat_activity, in one session."""
+        return observe_sessions(self.sql_address)
 
     async def find_barred_roles(self, roles: Sequence[str]) -> Mapping[str, str]:
         """Look for the roles in pg_roles."""

@@ -45,8 +45,9 @@ class Drop(StrEnum):
 class AcceptedSocket:
     """A connection as the limiter counts it."""
 
-    def __init__(self, sock: socket.socket, address: str) -> None:
+    def __init__(self, sock: socket.socket, address: str, late_at: float) -> None:
         self.address = address
+        self.late_at = late_at  # when it is dropped unless it has shown a certificate, by the event loop's clock
         self._sock = sock
 
     def shut_down(self) -> None:
@@ -84,6 +85,7 @@ class AcceptLimiter:
         self._peers: set[AcceptedSocket] = set()
         self._listeners: list[socket.socket] = []
         self._logged: dict[Drop, float] = {}
+        self._timer: asyncio.TimerHandle | None = None  # one for all: a timer for each would wake the process as often
 
     def listen(self, host: str, port: int) -> None:
         """Begin to accept connections. Raise OSError if the address cannot be bound."""
@@ -148,16 +150,24 @@ class AcceptLimiter:
             self._pause(listener)
             return
         self._drop(self._in_the_way_of(str(address[0])), Drop.CROWDED)
-        accepted = AcceptedSocket(sock, str(address[0]))
+        accepted = AcceptedSocket(sock, str(address[0]), asyncio.get_running_loop().time() + self._patience_s)
         with self._lock:
             self._unauthenticated[accepted] = None
-        asyncio.get_running_loop().call_later(self._patience_s, self._drop, accepted, Drop.LATE)
+        if self._timer is None:
+            self._drop_late()
         try:
             self._serve(sock, accepted)
         except Exception as error:  # noqa: BLE001 - no memory, no thread, or the client has left: the port goes on
             self.forget(accepted)
             sock.close()
             self.count_drop(Drop.FAILED, f"{type(error).__name__}: {error}")
+
+    def _drop_late(self) -> None:
+        """Drop the connections whose time is over, and come back when that of the oldest other one is."""
+        loop = asyncio.get_running_loop()
+        while (oldest := self._oldest()) is not None and oldest.late_at <= loop.time():
+            self._drop(oldest, Drop.LATE)
+        self._timer = None if oldest is None else loop.call_at(oldest.late_at, self._drop_late)
 
     def _pause(self, listener: socket.socket) -> None:
         loop = asyncio.get_running_loop()

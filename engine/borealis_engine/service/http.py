@@ -16,6 +16,7 @@ from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
 
 from borealis_engine.service.accept_limiter import HANDSHAKE_S, AcceptedSocket, AcceptLimiter, Drop
+from borealis_engine.service.probes import Probes, answer_probe
 
 
 class MutualTls(Protocol):
@@ -32,10 +33,13 @@ class MutualTls(Protocol):
 @asynccontextmanager
 async def listening(
     app: web.Application, host: str, port: int, tls: MutualTls | None = None, *, patience_s: float,
-    dropped: Callable[[Drop], None] = lambda reason: None,
+    dropped: Callable[[Drop], None] = lambda reason: None, probes: Probes | None = None,
 ) -> AsyncIterator[None]:  # fmt: skip
-    """Serve an application until the block ends. Raise OSError if the address is taken."""
-    server = _HttpServer(app, tls, patience_s=patience_s, dropped=dropped)
+    """Serve an application until the block ends. Raise OSError if the address is taken.
+
+    Without TLS, `probes` may name those of its routes that the kubelet asks. Most of its requests then bypass aiohttp.
+    """
+    server = _HttpServer(app, tls, patience_s=patience_s, dropped=dropped, probes=probes)
     await server.runner.setup()
     try:
         server.limiter.listen(host, port)
@@ -64,9 +68,10 @@ class _HttpServer:
     """Hands the sockets that the limiter accepts to aiohttp."""
 
     def __init__(
-        self, app: web.Application, tls: MutualTls | None, *, patience_s: float, dropped: Callable[[Drop], None]
-    ) -> None:
-        self._tls = tls
+        self, app: web.Application, tls: MutualTls | None, *, patience_s: float, dropped: Callable[[Drop], None],
+        probes: Probes | None,
+    ) -> None:  # fmt: skip
+        self._tls, self._probes = tls, None if tls else probes
         self._tasks: set[asyncio.Task[None]] = set()
         self.limiter = AcceptLimiter(self._serve, patience_s=patience_s, dropped=dropped)
         log = _Log(self.limiter)
@@ -87,6 +92,8 @@ class _HttpServer:
     async def _connect(self, sock: socket.socket, accepted: AcceptedSocket) -> None:
         sock.setblocking(False)
         try:
+            if self._probes and await self._answer_probe(sock, accepted, self._probes):
+                return
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: _HttpConnection(self._handler(), self.limiter, accepted, self._tls),
                 sock,
@@ -97,6 +104,20 @@ class _HttpServer:
             if self.limiter.forget(accepted):
                 self.limiter.count_drop(Drop.REJECTED, str(error) or "the peer has given the handshake up")
             sock.close()
+
+    async def _answer_probe(self, sock: socket.socket, accepted: AcceptedSocket, probes: Probes) -> bool:
+        """Return whether the connection was a probe, and is closed. It is closed too if the server stops meanwhile."""
+        is_over = False
+        try:
+            is_over = await answer_probe(sock, probes)
+        except asyncio.CancelledError:
+            is_over = True
+            raise
+        finally:
+            if is_over:
+                self.limiter.forget(accepted)
+                sock.close()
+        return is_over
 
     def _handler(self) -> asyncio.Protocol:
         if self.runner.server is None:

@@ -15,14 +15,13 @@ from borealis_engine.simulator.model.clockwork import Clockwork
 from borealis_engine.simulator.model.key_oracle import KeyOracle
 from borealis_engine.simulator.model.network import Network
 from borealis_engine.simulator.model.oracle import Oracle
-from borealis_engine.simulator.model.setting import Setting
+from borealis_engine.simulator.model.setting import LEASE, Setting
 from borealis_engine.simulator.model.violation import require
 from borealis_engine.simulator.schedules.faults import Faults
 from borealis_engine.simulator.schedules.plan import Plan
 from borealis_engine.simulator.schedules.retention_scripts import RETENTION
 from borealis_engine.simulator.schedules.scene import Scene
 
-LEASE: Final = 0.8  # seconds
 COMMIT_S: Final = 8.0  # seconds after the faults within which a writer must commit: ten leases
 QUIET_S: Final = 12.0  # seconds after the faults within which the whole world must have recovered
 LOOK_S: Final = 0.1  # seconds between checks of that

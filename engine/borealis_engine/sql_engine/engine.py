@@ -64,6 +64,9 @@ class SqlEngine(Protocol):
         needs its memory. Raise CommandFailed or OSError if the trial proves nothing.
         """
 
+    def hide_literals(self, statement: bytes) -> str:
+        """Return an active session's statement without literals and comments, by `statement_shape.render_shape`."""
+
     def find_token_obstacle(self) -> str:
         """Return why these programs cannot have the agent check a token, with the remedy; empty if they can."""
 

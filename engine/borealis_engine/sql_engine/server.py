@@ -19,7 +19,7 @@ from borealis_engine.host.process import ServerProcess
 from borealis_engine.images.still_point import StillPoint
 from borealis_engine.sql_engine.promotion import Promotion
 from borealis_engine.sql_engine.setup import ServerConfiguration
-from borealis_engine.sql_engine.values import ParameterReport, ReplayProgress, SessionCounts
+from borealis_engine.sql_engine.values import ActiveSession, ParameterReport, ReplayProgress, SessionCounts
 
 # Called again and again while a server follows the log but admits no session. It gets the reason.
 WhileClosed: TypeAlias = Callable[[str], Awaitable[None]]
@@ -86,6 +86,9 @@ class Server(Protocol):
 
     async def count_sessions(self) -> SessionCounts:
         """Count the sessions of clients. Keep no connection open afterwards."""
+
+    def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
+        """Yield the sessions that run a statement whenever they are asked for, without the agent's own."""
 
     async def find_barred_roles(self, roles: Sequence[str]) -> Mapping[str, str]:
         """Return those of the roles that are missing or may not log in, each with the statement that lets it."""

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
+from typing import NamedTuple, Self
 
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.images.replay_rate import ReplayEffort
@@ -65,3 +66,17 @@ class SessionCounts:
 
     by_state: Mapping[SessionState, int] = field(default_factory=dict)
     commits_waiting: int = 0  # sessions whose commit waits for the volume
+
+
+class ActiveSession(NamedTuple):
+    """A session that runs a statement at one moment. A name is empty if the session has none."""
+
+    wait: str  # the engine's word for what the session does, or waits for
+    user: str
+    database: str
+    statement: bytes  # its beginning, with literals, in any encoding: only for `SqlEngine.hide_literals`
+
+    @classmethod
+    def decode(cls, wait: str, user: bytes, database: bytes, statement: bytes) -> Self:
+        """Return a session whose names may be in any encoding. Bytes that are no UTF-8 are written out."""
+        return cls(wait, user.decode(errors="backslashreplace"), database.decode(errors="backslashreplace"), statement)

@@ -2,7 +2,8 @@
 
 Each answer is sent by its connection's own thread, which reads nothing meanwhile. Invariant: after each wait the node
 is asked again whether what was read may still be sent, so nothing that a truncation made void goes out, a feed never
-passes the node's `readable`, and none outlives the node's service.
+passes the node's `readable`, and none outlives the node's service. A feed that has caught up is sent by the
+native library (`transport.log_tail`), which comes back here for anything but more log of the same history.
 """
 
 import time
@@ -11,6 +12,7 @@ from typing import Final, Protocol, assert_never
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.effects import Conn, ServeFeed, ServeImage, ServeLog
 from borealis_engine.core.messages import Feed, ImageData, LogData
+from borealis_engine.fastpath.layout import TailFeed
 from borealis_engine.storage.catchup_throttle import PIECE, CatchupThrottle
 from borealis_engine.storage.damage import DamageReport
 from borealis_engine.storage.inputs import NodeLock
@@ -18,7 +20,9 @@ from borealis_engine.storage.metrics import StorageMetrics
 from borealis_engine.store.errors import DiskCorrupt, Exhausted, ImageUnknown, LogDamaged, LogUnknown, StoreError
 from borealis_engine.store.journal import Journal
 from borealis_engine.store.member import Store
+from borealis_engine.transport.log_tail import LogTail
 from borealis_engine.transport.stream import Stream
+from borealis_engine.transport.wire_stream import WireStream
 
 FEED_SILENCE_S: Final = 1.0  # an empty Feed says that the node lives
 BATCH_S: Final = 0.1  # between two pieces of a batched feed that has caught up
@@ -42,19 +46,23 @@ class ReadsHost(NodeLock, Protocol):
 class BulkReads:
     """The bulk answers under way."""
 
-    def __init__(self, shell: ReadsHost) -> None:
-        self._shell = shell
+    def __init__(self, shell: ReadsHost, tail: LogTail | None) -> None:
+        self._shell, self._tail = shell, tail
         self._fed: dict[Conn, Lsn] = {}  # up to where each feed was sent
+        self._lent: dict[Conn, TailFeed] = {}  # the same, of what the library sends or has sent last
         self._throttle = CatchupThrottle()
         self.salvaged: Journal | None = None  # of a disk that is damaged: what is whole of it is read
 
     def closed(self, conn: Conn) -> None:
         """Forget a connection; under the lock."""
         self._fed.pop(conn, None)
+        self._lent.pop(conn, None)
 
     def truncated(self, end: Lsn) -> None:
         """Close the feeds that were sent log above `end`: readers begin again at a record's end. Under the lock."""
-        for conn, fed in self._fed.items():
+        if self._tail is not None:
+            self._tail.discard()
+        for conn, fed in (*self._fed.items(), *((conn, feed.sent) for conn, feed in self._lent.items())):
             stream = self._shell.stream(conn)
             if fed > end and stream is not None:
                 stream.close(f"the log was truncated at {end}")
@@ -139,8 +147,22 @@ class BulkReads:
                 self._fed[effect.conn] = Lsn(sent + len(data))
             stream.send_bulk(Feed(lsn=sent, durable=upto, data=data, history=history if history != told else None))
             told, sent = history, Lsn(sent + len(data))
-            if sent >= upto:
+            if sent < upto:
+                continue
+            if self._tail is not None and isinstance(stream, WireStream) and not effect.batched:
+                sent = self._lend_feed(self._tail, effect.conn, stream, sent, upto, told)
+            else:
                 self._await_news(stream, upto, told, batched=effect.batched)
+
+    def _lend_feed(self, tail: LogTail, conn: Conn, stream: WireStream, sent: Lsn, upto: Lsn, told: object) -> Lsn:
+        """Do what `_await_news` does, while the library sends the log that comes. Return up to where it has."""
+        node = self._shell.node
+        with self._shell.lock:
+            if node.unfit or node.feed_history != told:
+                return sent
+            feed = self._lent[conn] = tail.describe_feed(sent, upto)
+        stream.follow(tail, feed, FEED_SILENCE_S)
+        return Lsn(feed.sent)
 
     def _await_news(self, stream: Stream, upto: Lsn, told: object, *, batched: bool) -> None:
         """Wait until there is something to send, at most until it is time to say that the node lives."""

@@ -25,6 +25,7 @@ from borealis_engine.store.errors import StoreError
 from borealis_engine.store.member import Store
 from borealis_engine.store.records import LOGGED
 from borealis_engine.transport.lending_lock import LendingLock
+from borealis_engine.transport.log_tail import LogTail
 from borealis_engine.transport.port import Port
 from borealis_engine.transport.stream import Stream
 from borealis_engine.transport.wire import identity
@@ -60,9 +61,6 @@ class LenderHost(NodeLock, Protocol):
     def extended(self, conn: Conn, stream: Stream, epoch: Epoch, flush: Lsn, beat: int) -> None:
         """Ack what `fast_path.extend` took and is durable."""
 
-    def moved(self, conn: Conn) -> None:
-        """Carry out what follows from a higher D, in the reader of `conn`."""
-
     def fill_ahead(self) -> None:
         """Have zeros written behind the end of the journal, if there are few."""
 
@@ -80,11 +78,12 @@ class NodeLender:
         self._progressed = False  # the library took appends since `check` ran last
         self._withheld = False
         self._member = identity(shell.node.member)
+        self.tail = LogTail(library, shell.node)
         self.lock = LendingLock(library, self, SYNC_SECONDS)
 
     def attach(self, conn: Conn, stream: WireStream) -> None:
         """Let the appends of a connection take the fast path."""
-        stream.attach(self.lock, conn, lambda: self._shell.moved(conn))
+        stream.attach(self.lock, conn)
 
     # --- transport.lending_lock.Lender, under the lock -------------------------------------------------------------
 
@@ -105,7 +104,12 @@ class NodeLender:
         terms.batch = frontier.batch
         terms.clock_read, terms.clock_base = self._shell.clock.read
         terms.clock_most, terms.member, terms.feeding = MOST_S, self._member, node.feeding
+        terms.tail = self.tail.pointer if node.feeding else None
         return True
+
+    def publish(self) -> None:
+        """Tell the feeds that wait in the library what Python has changed."""
+        self.tail.publish()
 
     def take_back(self, progress: layout.NodeProgress) -> None:
         """Tell the core, the journal and the metrics what was done on the fast path."""
@@ -121,6 +125,8 @@ class NodeLender:
                 frames = [(Lsn(progress.point_lsns[at]), progress.point_offsets[at]) for at in points]
                 store.journal.advance(frames, after, end=progress.file_end, batch=progress.batch)
                 self._shell.metrics.syncs(progress.sync_counts, progress.bytes, progress.sync_seconds)
+            if progress.announced:
+                node.fast_path.take_announced(Lsn(progress.announced), self._shell.clock.now())
             if progress.unfinished:
                 self._unfinished, self._relieved = self._take_unfinished(progress), False
         except (SafetyViolated, StoreError) as error:

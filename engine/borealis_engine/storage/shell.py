@@ -81,7 +81,7 @@ class Shell:
         self._loop: asyncio.AbstractEventLoop | None = None
         self.failure: Exception | None = None  # what took the node out of service
         self.on_damage: DamageReport = lambda subject, error: self.fail(error)
-        self.bulk_reads = BulkReads(self)
+        self.bulk_reads = BulkReads(self, self.lender.tail if self.lender else None)
         self.peer_fetch = PeerFetch(self)
         self._uploads = ImageUploads(self)
         self.pages = Pages(self, store) if store is not None else None
@@ -150,13 +150,6 @@ class Shell:
             if feeding or not steady:
                 work = self._carry_out()
                 self.changed.notify_all()
-        self._work_off(work, conn)
-
-    def moved(self, conn: fx.Conn) -> None:
-        """Carry out what follows from a higher D for this node's feeds, in the thread of `conn`."""
-        with self._whole():
-            work = self._carry_out()
-            self.changed.notify_all()
         self._work_off(work, conn)
 
     def closed(self, conn: fx.Conn) -> None:
@@ -336,13 +329,13 @@ class Shell:
                 self.input(self.node.tick)
             if self.lender:
                 self.lender.check()
-            self.space.measure()
             if (hanging := self._writer.hanging(HANG_S)) is not None:
                 self.port.relieve(*hanging)
             self.beaten.set()
             if self.node.durable != written:
                 written, written_at = self.node.durable, self.clock.now()
             is_idle = due is None and self.clock.now() - written_at > IDLE_AFTER_S
+            self.space.measure(idle=is_idle)
             await asyncio.sleep(IDLE_BEAT_S if is_idle else BEAT_S)
 
     async def aclose(self) -> None:

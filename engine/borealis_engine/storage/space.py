@@ -1,5 +1,6 @@
 """How much a storage node's disk can still take: its file system, or its claim where that ends before."""
 
+import time
 from typing import Final
 
 from borealis_engine.core.member.node import Node
@@ -11,6 +12,7 @@ FOR_LOG: Final = "the room that is left on this disk is for log"
 LOG_STAYS_OFF: Final = 1.5  # reserves that log leaves free; the half is for pages, without which no log is dropped
 PAGES_STAY_OFF: Final = 2  # reserves that pages leave free for log, unless old log fills the disk
 FILL_BYTES: Final = 2 << 20  # that filling ahead takes in one step, and as many again
+IDLE_S: Final = 1.0  # seconds between two measurements while the node writes no log
 
 
 class Space:
@@ -20,6 +22,7 @@ class Space:
         self._store, self._node, self._host = store, node, host
         self.claim = 0  # bytes that the member may take, where its disk does not end before; 0: the disk alone counts
         self.tight = False
+        self._measured = (float("-inf"), 0)  # when `measure` did so last, and under which claim
 
     @property
     def free(self) -> int:
@@ -30,11 +33,12 @@ class Space:
         free = store.disk.free()
         return min(free, max(0, self.claim - store.bytes_used)) if self.claim else free
 
-    def measure(self) -> None:
-        """Measure how much room there is, and tell the node."""
-        store = self._store
-        if store is None or self._node.unfit:
+    def measure(self, *, idle: bool = False) -> None:
+        """Measure how much room there is, and tell the node. An `idle` node does so only every IDLE_S."""
+        store, now, (at, claim) = self._store, time.monotonic(), self._measured
+        if store is None or self._node.unfit or (idle and claim == self.claim and now - at < IDLE_S):
             return
+        self._measured = now, self.claim
         free = self.free
         reserve = int(LOG_STAYS_OFF * choose_reserve(store.bytes_used + free))
         self.tight = free < reserve + FILL_BYTES

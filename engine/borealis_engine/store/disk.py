@@ -40,6 +40,9 @@ class File(Protocol):
     def write_bulk(self, buffers: Sequence[Buffer], offset: int) -> None:
         """Write as `write` does, but leave the page cache to others where possible."""
 
+    def allocate(self, size: int, offset: int) -> None:
+        """Take space for `size` bytes at `offset`, which hold no data. Then they read as zeros."""
+
     def read(self, size: int, offset: int) -> bytes:
         """Read up to `size` bytes at `offset`. The result is shorter only at the end of the file."""
 
@@ -138,6 +141,15 @@ class RealFile:
             buffers = (b"".join(buffers),)
         for first in range(0, len(buffers), _IOV_MAX):
             offset = self._write_some(buffers[first : first + _IOV_MAX], offset)
+
+    def allocate(self, size: int, offset: int) -> None:
+        """Take space by posix_fallocate(3), or by zeros where the file system cannot."""
+        try:
+            os.posix_fallocate(self._fd, offset, size)
+        except OSError as error:
+            if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL):
+                raise
+            self.write((bytes(size),), offset)
 
     def _write_some(self, buffers: Sequence[Buffer], offset: int) -> int:
         """Write up to IOV_MAX buffers, continue after a short write, and return the offset behind them."""

@@ -13,6 +13,7 @@ from typing import NamedTuple, TypeVar
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.journal import DurableState, Logged, Record, apply
+from borealis_engine.store.bulk_load import BulkLoad
 from borealis_engine.store.disk import Buffer, Disk, Unopened
 from borealis_engine.store.errors import DiskFailed, LogDamaged, LogUnknown, StoreError, disk_errors, disk_failed
 from borealis_engine.store.frames import FRAME, WINDOW, FileHeader, render_frame, scan
@@ -34,6 +35,7 @@ class Sizes:
     file: int = 64 << 20
     ahead: int = 8 << 20
     step: int = 1 << 20
+    bulk: int = 96 << 10  # of the batches of a bulk load, at least; PostgreSQL sends 128 KiB at once
 
 
 class Tail(NamedTuple):
@@ -86,6 +88,7 @@ class Journal:
         self._failed = ""
         self.strained = ""  # why the last file grows beyond its size; empty otherwise; the next new file resets it
         self._last = files[max(files)]  # the file that is appended to
+        self._bulk_load = BulkLoad(sizes.bulk)
         self.summaries = summaries
 
     @property
@@ -102,13 +105,13 @@ class Journal:
     def bytes_used(self) -> int:
         """Return the length of all journal files in bytes, with the zeros written ahead."""
         # A copy, since the appender may add a file meanwhile
-        return sum(file.filled for file in list(self._files.values()))
+        return sum(file.length for file in list(self._files.values()))
 
     @property
     def ahead(self) -> int:
         """Return the bytes written ahead: space that is already taken, but holds no log yet."""
         last = self._last
-        return max(0, last.filled - last.end)
+        return max(0, last.length - last.end)
 
     @property
     def wants_fill(self) -> bool:
@@ -175,6 +178,7 @@ class Journal:
             self._fail(error)
             raise
         self._batch += 1
+        self._bulk_load.note(size)
         with self._lock:
             self._index.add(lsn, len(data), last.header.number, offset)
             self._state = state
@@ -197,6 +201,7 @@ class Journal:
         frame, `batch` its number.
         """
         last, ends = self._last, [*(lsn for lsn, _ in frames[1:]), state.flush]
+        self._bulk_load.note(end - last.end, batch - self._batch)
         last.end, self._batch = end, batch
         with self._lock:
             for (lsn, offset), upto in zip(frames, ends, strict=True):
@@ -241,7 +246,8 @@ class Journal:
         try:
             if self.summaries.pending:
                 return self.summaries.write()
-            return last.fill(min(self._sizes.step, max(0, self._sizes.file - last.filled)))
+            size = min(self._sizes.step, max(0, self._sizes.file - last.filled))
+            return last.fill(size, bulk=self._bulk_load.is_running)
         except OSError as error:
             failed = disk_failed("filling the journal ahead", error)
             self._failed = str(failed)
@@ -276,6 +282,9 @@ class Journal:
         buffers = render_batch(last.header.nonce, self._batch + 1, frames)
         offset = self._trying(lambda: last.append(buffers, size))
         self._batch += 1
+        self._bulk_load.note(size)
+        if not self._bulk_load.is_running:
+            last.unfill()  # within a second of the first commits, because the record of D comes by here
         return last.header.number, offset
 
     def _trying(self, work: Callable[[], T]) -> T:

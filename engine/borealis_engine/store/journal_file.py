@@ -2,6 +2,7 @@
 
 One thread appends to it, a second one writes zeros ahead, a third one repairs it, and any thread may read. The zeros
 allocate the file's blocks and set its length, so that the sync of an append costs one device flush and no metadata.
+Ahead of a bulk load the blocks are only allocated (`bulk_load`).
 
 Invariants:
 - Zeros never overwrite appended bytes: `filled` says where they begin, and the lock guards it.
@@ -19,6 +20,9 @@ from borealis_engine.store.frames import FILE_HEADER, FileHeader, parse_header, 
 
 FOLDER = "journal"
 SUFFIX = ".log"
+# Bytes of one write of zeros. Linux caches a write in folios of up to its size, and the write and the sync of each
+# append walk over all blocks of their folio.
+ZEROS = 16 * 1024
 
 
 class JournalFile:
@@ -32,12 +36,20 @@ class JournalFile:
         # True while `fill` syncs without the lock. Then `_ahead` must not be closed.
         self._filling = False
         self._lock = threading.Lock()
-        self.filled = file.size()  # length of the file in bytes; zeros stand between `end` and here
+        self.filled = file.size()  # zeros stand between `end` and here
+        # Offsets among which blocks are allocated but not written. `unfill` leaves an empty range at the file's length,
+        # and `seal` and `cut` one at 0.
+        self._allocated = range(0)
         # True once nothing is appended or filled any more. Never reset.
         self._sealed = False
         self.bare = file  # the file without the mapping of errors, for the scrubber
         self.header = header
         self.end = end
+
+    @property
+    def length(self) -> int:
+        """Return the length of the file in bytes."""
+        return max(self.filled, self._allocated.stop)
 
     def append(self, buffers: Sequence[Buffer], size: int) -> int:
         """Write and sync buffers of `size` bytes together, and return the offset of the first one.
@@ -54,8 +66,8 @@ class JournalFile:
         self.end = offset + size
         return offset
 
-    def fill(self, size: int) -> bool:
-        """Write and sync `size` zeros behind `filled`, unless the file is sealed.
+    def fill(self, size: int, *, bulk: bool = False) -> bool:
+        """Write and sync `size` zeros behind `filled`, unless the file is sealed. With `bulk`, only allocate them.
 
         Return False if a descriptor or room is missing.
 
@@ -69,7 +81,7 @@ class JournalFile:
             except Unopened:
                 return False
             try:
-                ahead.write((bytes(size),), self.filled)
+                self._lengthen(ahead, size, bulk=bulk)
             except OSError as error:
                 if error.errno in NO_ROOM:
                     return False
@@ -83,6 +95,27 @@ class JournalFile:
                 self._filling = False
                 self._let_go()
         return True
+
+    def _lengthen(self, ahead: File, size: int, *, bulk: bool) -> None:
+        """Put `size` zeros behind `filled`. The caller holds the lock."""
+        if bulk and size:
+            ahead.allocate(size, self.filled)
+            first = self._allocated.start if self._allocated else self.filled
+            self._allocated = range(first, max(self.length, self.filled + size))
+        else:
+            for at in range(0, size, ZEROS):
+                ahead.write((bytes(min(ZEROS, size - at)),), self.filled + at)
+
+    def unfill(self) -> None:
+        """Let `fill` write zeros into the blocks that it has only allocated.
+
+        For the appender alone, between two appends: an append below `filled` takes no lock.
+        """
+        if self._allocated:
+            with self._lock:
+                allocated, self._allocated = self._allocated, range(self.length, self.length)
+                if allocated.stop > self.end:
+                    self.filled = max(self.end, allocated.start)
 
     def _let_go(self) -> None:
         """Close the filling thread's description once it is no longer needed. The caller holds the lock."""
@@ -98,7 +131,7 @@ class JournalFile:
         with self._lock:
             self._sealed = True
             self._file.truncate(self.end)
-            self.filled = self.end
+            self.filled, self._allocated = self.end, range(0)
             self._let_go()
         self._file.sync()
 
@@ -106,7 +139,7 @@ class JournalFile:
         """Durably drop everything behind `end`."""
         with self._lock:
             self._file.truncate(self.end)
-            self.filled = self.end
+            self.filled, self._allocated = self.end, range(0)
         self._file.sync()
 
     def sync(self) -> None:

@@ -228,6 +228,10 @@ class FakeFile:
         """Write into the cache: this disk has no other way."""
         self.write(buffers, offset)
 
+    def allocate(self, size: int, offset: int) -> None:
+        """Write zeros: this disk has no other way."""
+        self.write((bytes(size),), offset)
+
     def write(self, buffers: Sequence[Buffer], offset: int) -> None:
         """Write into the cache. A power cut during the write may keep a part of it."""
         data = b"".join(buffers)

@@ -1,12 +1,11 @@
 """What the server of `forked` imports, so that no process that it forks has to."""
 
-import gc
+from borealis_engine.service.startup import program_imports
 
-import pytest  # noqa: F401 - multiprocessing runs the test's main module again in each process
+with program_imports():
+    import pytest  # noqa: F401 - multiprocessing runs the test's main module again in each process
 
-from borealis_engine.main import agent, materializer, storage  # noqa: F401
-from borealis_engine.mysql import engine as mysql  # noqa: F401 - the programs import their engine late
-from borealis_engine.postgres import engine as postgres  # noqa: F401
-from borealis_engine.testing import forked, prepared_image  # noqa: F401
-
-gc.freeze()  # else the first full collection in each process writes to all inherited pages, and so copies them
+    from borealis_engine.main import agent, materializer, storage  # noqa: F401
+    from borealis_engine.mysql import engine as mysql  # noqa: F401 - the programs import their engine late
+    from borealis_engine.postgres import engine as postgres  # noqa: F401
+    from borealis_engine.testing import forked, prepared_image  # noqa: F401

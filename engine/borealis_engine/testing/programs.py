@@ -1,4 +1,4 @@
-"""Programs from conda-forge that long tests need. `tools/prepare NAME` installs each into `.programs/NAME`."""
+"""Programs that long tests need. `tools/prepare NAME` installs each into `.programs/NAME`."""
 
 import os
 from pathlib import Path
@@ -10,7 +10,7 @@ PROGRAMS: Final = Path(__file__).parents[3] / ".programs"
 
 
 def find_programs(name: str) -> Path:
-    """Return the bin folder of `seaweedfs` or `postgresql-18`.
+    """Return the bin folder of a program such as `seaweedfs`.
 
     If the folder is missing, the test is skipped with the remedy. With CI=true it fails, since CI skips nothing.
     """

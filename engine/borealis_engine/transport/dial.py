@@ -104,6 +104,11 @@ class Conversation:
         """Return whether another request may be sent: the connection stands, and nothing waits to be taken."""
         return self._channel is not None and self._channel.open and not self._queue
 
+    @property
+    def idle_transport(self) -> asyncio.Transport | None:
+        """Return the transport while the connection stands and nothing waits to be taken."""
+        return self._channel.transport if self._channel is not None and self.open else None
+
     def close(self) -> None:
         """Drop the connection."""
         if self._channel is not None:

@@ -16,10 +16,13 @@ from borealis_engine.transport.wire import Wire
 
 
 class Lender(Protocol):
-    """Knows the node that the lock guards. Both methods are called under the lock and raise nothing."""
+    """Knows the node that the lock guards. Its methods are called under the lock and raise nothing."""
 
     def lend(self, terms: layout.NodeTerms) -> bool:
         """Fill in what an append must fit on the fast path; return False if the node may not be lent now."""
+
+    def publish(self) -> None:
+        """Tell the feeds that wait in the library what Python has changed."""
 
     def take_back(self, progress: layout.NodeProgress) -> None:
         """Take what was done on the fast path. `LendingLock.serve` says when an unfinished append is written."""
@@ -50,6 +53,7 @@ class LendingLock:
 
     def release(self) -> None:
         """Release the lock, and lend the node if it may be lent."""
+        self._lender.publish()
         if self._lender.lend(self._terms):
             self._library.node_lend(self._node, self._terms_at)
         self._lock.release()

@@ -156,6 +156,8 @@ def _uris(peer: ssl.SSLObject | ssl.SSLSocket | None) -> list[str]:
 def _context(protocol: int, directory: Path) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
+    if context.protocol == ssl.PROTOCOL_TLS_SERVER:
+        context.num_tickets = 0  # no peer resumes a session, and a ticket makes its OpenSSL keep a buffer of 16 KiB
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
     ca, certificate, key = (directory / name for name in FILES)

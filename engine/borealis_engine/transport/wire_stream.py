@@ -5,7 +5,7 @@ comes out with whatever else arrives.
 """
 
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -17,6 +17,7 @@ from borealis_engine.service.accept_limiter import HANDSHAKE_S
 from borealis_engine.transport.channel import Endpoint
 from borealis_engine.transport.errors import Disconnected
 from borealis_engine.transport.lending_lock import LendingLock
+from borealis_engine.transport.log_tail import LogTail
 from borealis_engine.transport.stream import SEND_WAIT_S, Stream, set_deadline
 from borealis_engine.transport.wire import FOREVER, Contexts, Wire
 
@@ -31,12 +32,11 @@ class WireStream(Stream):
         self._wire = Wire(contexts, sock, server=True)
         self._lock: LendingLock | None = None
         self._conn = Conn(0)
-        self._moved: Callable[[], None] = _nothing
         self.error = 0  # errno of the append that was unfinished
 
-    def attach(self, lock: LendingLock, conn: Conn, moved: Callable[[], None]) -> None:
-        """Let appends take the fast path; `moved` is called when readers of this node should hear of a higher D."""
-        self._lock, self._conn, self._moved = lock, conn, moved
+    def attach(self, lock: LendingLock, conn: Conn) -> None:
+        """Let appends take the fast path."""
+        self._lock, self._conn = lock, conn
 
     def handshake(self) -> None:
         """Learn who the peer is, as Stream does."""
@@ -49,12 +49,10 @@ class WireStream(Stream):
 
     def receive(self) -> bytes:
         """Wait for bytes of frames that are Python's; b"" when an unfinished append is written, or failed."""
-        while not self._reason:
+        if not self._reason:
             match code := self._wait():
                 case layout.NODE_BYTES:
                     return self._wire.read_buffered()
-                case layout.NODE_FEED:
-                    self._moved()
                 case layout.NODE_WRITTEN:
                     return b""
                 case _:
@@ -78,12 +76,19 @@ class WireStream(Stream):
         """Send, waiting while the peer is slow; for the connection's own thread alone."""
         self._write_out(message, 0, FOREVER)
 
+    def follow(self, tail: LogTail, feed: layout.TailFeed, silence: float) -> None:
+        """Let the library send a feed, as `send_bulk` would, until it needs Python or was silent for so long."""
+        if not self._reason:
+            self._note_sent(tail.follow(self._wire, feed, silence))
+
     def _write_out(self, message: Message, flags: int, wait_ms: int) -> None:
         if self._reason:
             return
         endpoint = self._endpoint
         frame = encode(message, endpoint.generation(), endpoint.identity, agreed=self._decoder.agreed)
-        code = self._wire.send(frame, flags, wait_ms)
+        self._note_sent(self._wire.send(frame, flags, wait_ms))
+
+    def _note_sent(self, code: int) -> None:
         if code != 1:
             self.close("the peer does not read" if code == layout.WIRE_LATER else self._wire.reason(code))
 
@@ -93,7 +98,3 @@ class WireStream(Stream):
         self._wire.finish()
         with suppress(OSError):
             self._sock.close()
-
-
-def _nothing() -> None:
-    """Nobody follows yet."""

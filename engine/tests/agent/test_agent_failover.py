@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.contract import names
-from borealis_engine.contract.status import DatabaseSpec, Role
+from borealis_engine.contract.status import DatabaseSpec, Role, Turn
 from borealis_engine.fastpath import SWITCH
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, signal_all
@@ -119,6 +119,31 @@ async def test_a_second_candidate_asked_while_a_writer_was_just_elected_is_a_rea
     assert "another owner lives" in status.message
     await agents[2].ready(Role.READER)
     await agents[1].ready(Role.WRITER)
+
+
+@pytest.mark.parametrize("agents", [(2.0, {})], indirect=True, ids=["short lease"])
+async def test_the_reader_whose_turn_comes_first_takes_over_unasked(agents: list[Agent]) -> None:
+    writer, load = await create(agents), Load()
+    _, second, first = agents
+    turns = {agent: Turn(allowed=True, place=n, last_of_tier=n, places=9) for agent, n in ((first, 0), (second, 8))}
+    assert await first.put(names.TURN, '{"allowed": true, "place": "0"}') == 400
+    for agent, turn in turns.items():
+        assert await agent.put(names.TURN, turn.to_json()) == 200
+    await second.kill()
+    await second.start()
+    assert (await second.ready(Role.READER)).turn == turns[second], "a restarted container has forgotten its turn"
+    task = asyncio.create_task(load.run(writer, 1))
+    await writer.until(lambda _: len(load.acked) > 20)
+    await writer.kill()
+    await task
+    status = await first.ready(Role.WRITER)
+    assert "turn 1 of 9" in status.promoted.vacancy.choice
+    assert set(load.acked) <= await rows(first)
+    await more(first, load)
+    await writer.start()
+    for agent in (writer, second):
+        await caught_up(agent, status.epoch, status.durable_lsn)
+    assert "so it campaigns" not in second.log() + writer.log()
 
 
 async def more(writer: Agent, load: Load) -> None:

@@ -232,6 +232,7 @@ async def test_after_all_instances_have_died_a_new_one_first_fetches_what_the_la
         async with asyncio.timeout(5), await new.connect(SPEC) as client:  # a missing page is an error after ten
             found = await (await client.execute("select count(*), sum(balance) from accounts")).fetchall()
             assert found == [(ACCOUNTS, 0)]
+        assert not (await new.status()).warming
     finally:
         signal_all(signal.SIGCONT, (node.pid for node in nodes.processes.values()))
 

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from borealis_engine.contract.formats import render_value
 from borealis_engine.contract.status import BacktrackStage, InstanceStatus, Role
 from borealis_engine.contract.volume import VolumeConfig
 
@@ -43,3 +44,11 @@ def test_the_fields_of_a_status_get_their_declared_types() -> None:
 def test_a_status_of_another_shape_is_a_type_error(text: str) -> None:
     with pytest.raises(TypeError):
         InstanceStatus.from_json(text)
+
+
+def test_a_status_is_rendered_as_its_object_with_unknown_fields_at_any_depth() -> None:
+    backtrack = {"uid": "u", "stage": "done", "later": [1]}
+    raw = {"name": "\u00fc", "role": "reader", "faults": {"a": "b"}, "backtrack": backtrack, "later": {"x": None}}
+    status = InstanceStatus.from_json(json.dumps(raw))
+    assert status.to_json() == json.dumps(render_value(status), separators=(",", ":"))
+    assert status.to_json().count('"later"') == 2

@@ -146,3 +146,35 @@ async def test_probes_say_what_is_asked_and_nothing_else(pod: ControlPod) -> Non
     assert [await get("/healthz"), await get("/readyz"), await get("/metrics")] == [200, 503, 200]
     pod.ready = True
     assert [await get("/readyz"), await get(names.STATUS)] == [200, 404]
+
+
+async def exchange(pod: ControlPod, *pieces: bytes) -> bytes:
+    """Send each piece to the probes' port once the server has seen the one before, and return the whole answer."""
+    async with asyncio.timeout(DEADLINE_S):
+        reader, writer = await asyncio.open_connection(pod.host, names.PROBE_PORT)
+        for piece in pieces:
+            await pod.call("GET", names.STATUS, names.ROLE_OPERATOR)  # takes many turns of the server's event loop
+            writer.write(piece)
+        answer = await reader.read()
+        writer.close()
+    return answer
+
+
+@pytest.mark.parametrize(("path", "ready"), [("/healthz", False), ("/readyz", False), ("/readyz", True)])
+async def test_a_kubelet_s_probe_bypasses_aiohttp_and_gets_the_same_answer(
+    pod: ControlPod, path: str, ready: bool
+) -> None:
+    pod.ready, drops = ready, len(pod.drops)
+    headers = "Host: [fd00::1]:7402\r\nUser-Agent: kube-probe/1.33\r\nAccept: */*\r\nConnection: close\r\n"
+    request = f"GET {path} HTTP/1.1\r\n{headers}\r\n".encode()
+    quick, usual = await exchange(pod, request), await exchange(pod, request[:-2], request[-2:])
+    assert (b"aiohttp" in quick, b"aiohttp" in usual) == (False, True)
+    assert quick.split(b"\r\n") == [
+        line for line in usual.split(b"\r\n") if not line.startswith((b"Date:", b"Server:"))
+    ]
+    assert len(pod.drops) == drops
+
+
+async def test_another_request_that_asks_to_close_reaches_its_route(pod: ControlPod) -> None:
+    answer = await exchange(pod, b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+    assert b"version=0.0.4" in answer

@@ -19,6 +19,7 @@ from borealis_engine.core.effects import (
     Waiting,
 )
 from borealis_engine.core.errors import Misuse
+from borealis_engine.core.leading.campaign import EAGER_S
 from borealis_engine.core.leading.leader import ANNOUNCE_S
 from borealis_engine.core.leading.proposer import Proposer
 from borealis_engine.core.leading.window import Window
@@ -54,11 +55,12 @@ class Harness:
     out: list[ProposerEffect] = field(default_factory=list)
     scanned: list[tuple[int, int]] = field(default_factory=list)
     keys: KeyRing | None = None
+    eager: bool = False
 
     def __post_init__(self) -> None:
         self.writer = Proposer(
             config=CONFIG, owner="me", lease=LEASE, scan=self.scan, now=self.now, window=1000, salt=draw_salt(),
-            cipher=LogCipher(self.keys),
+            cipher=LogCipher(self.keys), eager=self.eager,
         )  # fmt: skip
         for member in IDS:
             self.writer.connected(member, self.now)
@@ -353,6 +355,16 @@ def test_a_refused_append_starts_over_with_a_promise() -> None:
     asked = [e for e in harness.hear(0, refused) if isinstance(e, SendTo)]
     assert [type(e.message) for e in asked] == [m.Prepare]
     assert harness.hear(0, refused) == [], "only once"
+
+
+@pytest.mark.parametrize("eager", [False, True])
+def test_only_the_successor_in_a_switchover_asks_again_at_once_and_it_burns_no_epoch(eager: bool) -> None:
+    harness = Harness(eager=eager)
+    for index in range(3):
+        harness.pre_vote_reply(index, granted=False)
+    assert (harness.writer.next_deadline() <= harness.now + EAGER_S) is eager
+    harness.tick(EAGER_S)
+    assert (len(harness.sent(m.PreVote)), harness.sent(m.Prepare)) == (12 if eager else 6, [])
 
 
 def test_the_lease_runs_from_the_time_of_sending() -> None:

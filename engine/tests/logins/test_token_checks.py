@@ -5,6 +5,7 @@ import base64
 import json
 import ssl
 import time
+from contextlib import closing
 from dataclasses import replace
 
 import aiohttp
@@ -20,6 +21,7 @@ from borealis_engine.logins import oidc, sts
 from borealis_engine.logins.attempts import LoginRefused, Refusal
 from borealis_engine.logins.checker import TokenChecker
 from borealis_engine.logins.rds_tokens import identify_access_key
+from borealis_engine.logins.service import LoginService
 from borealis_engine.testing.tokens import AUDIENCE, KUBERNETES, SigningKey, make_rds_token, run_oidc_server
 from borealis_manage.operations.tokens import sign_for_sts
 
@@ -223,6 +225,27 @@ async def test_an_issuer_s_certificate_is_verified(checker):
                 Refusal.UNAVAILABLE if words else None
             )
             assert words in checker.faults.get(logins.ISSUER_FIELD, "")
+
+
+async def test_the_service_trusts_the_systems_authorities_which_aiohttp_has_not_read(tmp_path, monkeypatch):
+    authority, context = trustme.CA(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    authority.issue_cert("127.0.0.1").configure_cert(context)
+    authority.cert_pem.write_to_path(file := str(tmp_path / "authorities"))
+    monkeypatch.setenv("SSL_CERT_FILE", file)
+
+    async def respond(reader, writer, check):
+        attempt = await check("ticket", "app", (await reader.readline()).decode())
+        writer.write(str(attempt.refusal).encode())
+
+    async with run_oidc_server(context) as server:
+        service = LoginService(
+            respond, lambda *_: None, replace(POLICY, oidc=OidcIssuer(url=server.url, audience="psql"))
+        )
+        with closing(service):
+            reader, writer = await asyncio.open_connection("127.0.0.1", service.port)
+            with closing(writer):
+                writer.write(f"{id_token(server, sub='ann@example.com')}\n".encode())
+                assert await reader.read() == b"None"
 
 
 # --- STS; test_token_logins.py has one that verifies signatures ------------------------------------------------------

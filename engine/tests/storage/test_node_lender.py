@@ -320,6 +320,16 @@ def test_the_checksum_is_the_same(data: bytes, crc: int) -> None:
     assert library.borealis_crc32c(data, len(data), crc) == crc32c(data, crc)
 
 
+@pytest.mark.skipif(fastpath.library() is None, reason="the native library is not built here")
+def test_the_checksum_of_long_data_and_of_joined_pieces_is_the_same() -> None:
+    library, dice = fastpath.library(), random.Random(3)
+    assert library is not None
+    for size in (0, 1, 7, *range(4090, 4125), 131072, (1 << 20) - 1):
+        head, data = dice.randbytes(40), dice.randbytes(size)
+        assert library.borealis_crc32c(data, size, crc32c(head)) == crc32c(head + data)
+        assert library.crc32c_join(crc32c(head), crc32c(data), library.crc32c_factor(size)) == crc32c(head + data)
+
+
 async def test_a_damaged_frame_is_no_append(site: InProcessNode) -> None:
     """A changed bit ends the connection, and what came before it stays."""
     async with AsyncExitStack() as stack:

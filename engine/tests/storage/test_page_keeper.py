@@ -17,6 +17,7 @@ from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.status import StorageState
 from borealis_engine.contract.volume import Lsn, Member, MemberId
 from borealis_engine.core.retention import Retention
+from borealis_engine.storage.pages import keeper
 from borealis_engine.storage.pages.keeper import PagePace
 from borealis_engine.store.blobs import file_of
 from borealis_engine.store.errors import DiskFailed
@@ -231,3 +232,36 @@ async def test_a_blob_stays_until_its_new_place_has_confirmed_it(
         await until(lambda: node.status().pages_leaving)
         await asyncio.sleep(10 * HASTY.look_s)
         assert {number: files(nodes, number) for number in (0, 3)} == before
+
+
+async def test_a_node_at_rest_asks_no_member_until_the_leader_names_an_image_that_it_has_missed(
+    nodes: StorageNodes, client: ImageClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(keeper, "REST", 1e6)
+    calls = {"_look": 0, "_learn": 0}
+
+    def counting(name: str) -> None:
+        method = getattr(keeper.PageKeeper, name)
+        monkeypatch.setattr(keeper.PageKeeper, name, lambda self: calls.update({name: calls[name] + 1}) or method(self))
+
+    async def look_thrice() -> None:
+        before = calls["_look"]
+        await until(lambda: calls["_look"] > before + 3)
+
+    for name in calls:
+        counting(name)
+    async with inside(nodes, 0, RARELY, page_pace=HASTY) as node, WriterDriver(nodes) as driver:
+        assert node.shell.pages is not None
+        inventory = node.shell.pages.inventory
+        await driver.wait_elected()
+        image = fake_image(tmp_path, 10_000)
+        await client.publish(image.manifest, image.fresh)
+        driver.retain(Retention(revision=nodes.config.revision))
+        await until(lambda: node.keeper and node.keeper._is_at_rest() and inventory.log_start is not None)
+        await look_thrice()
+        learnt = calls["_learn"]
+        await look_thrice()
+        assert calls["_learn"] == learnt
+        inventory.blobs.forget(image.name)
+        driver.retain(Retention(revision=nodes.config.revision, images=(image.name,)))
+        await until(lambda: image.name in inventory.blobs.images, node.status)

@@ -4,12 +4,15 @@ import hashlib
 import io
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
+import traceback
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -26,12 +29,16 @@ NOBODY = 65534
 WRITING = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND
 
 
-@pytest.fixture
-def root(tmp_path: Path) -> Path:
-    """Return the directory of a healthy member with several journal files."""
-    folder = tmp_path / "data"
-    made(folder)
+@pytest.fixture(scope="module")
+def healthy(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return the directory of a healthy member with several journal files. Tests take copies: it costs many syncs."""
+    made(folder := tmp_path_factory.mktemp("healthy"))
     return folder
+
+
+@pytest.fixture
+def root(healthy: Path, tmp_path: Path) -> Path:
+    return shutil.copytree(healthy, tmp_path / "data")
 
 
 def made(folder: Path) -> DurableState:
@@ -77,30 +84,42 @@ def everything(root: Path) -> dict[str, tuple[int, ...]]:
     return found
 
 
-_watched: list[tuple[str, tuple[object, ...]]] | None = None
+def in_a_fork(work: Callable[[], object]) -> Any:
+    """Return the result of `work`, which changes its process for good."""
+    reading, writing = os.pipe()
+    if (child := os.fork()) == 0:
+        try:
+            os.write(writing, json.dumps(work()).encode())
+        except Exception:  # noqa: BLE001 - the parent fails without a result
+            traceback.print_exc()
+        finally:
+            os._exit(0)
+    os.close(writing)
+    with os.fdopen(reading) as told:
+        text = told.read()
+    os.waitpid(child, 0)
+    return json.loads(text)
 
 
-def _hear(event: str, arguments: tuple[object, ...]) -> None:
-    if _watched is not None and event.startswith(("open", "os.", "fcntl.", "shutil.")):
-        _watched.append((event, arguments))
+def changing_calls(*arguments: str | Path) -> list[str]:
+    """Run the program, and return its calls that open for writing, lock, or change names.
 
+    Permissions do not stop root from them. An audit hook cannot be removed, and would slow every later test.
+    """
+    found: list[str] = []
 
-sys.addaudithook(_hear)
+    def hear(event: str, given: tuple[object, ...]) -> None:
+        writing = event == "open" and isinstance(given[2], int) and bool(given[2] & WRITING)
+        watched = event.startswith(("open", "os.", "fcntl.", "shutil."))
+        if writing or (watched and event not in ("open", "os.listdir", "os.scandir")):
+            found.append(f"{event} {given}")
 
+    def watch() -> list[str]:
+        sys.addaudithook(hear)
+        run(*arguments)
+        return found
 
-@contextmanager
-def changing_calls() -> Iterator[list[str]]:
-    """Collect the calls that open for writing, lock, or change names. Permissions do not stop root from them."""
-    global _watched  # noqa: PLW0603 - an audit hook stays for good
-    found, _watched = list[str](), []
-    try:
-        yield found
-    finally:
-        for event, arguments in _watched:
-            writing = event == "open" and isinstance(arguments[2], int) and bool(arguments[2] & WRITING)
-            if writing or event not in ("open", "os.listdir", "os.scandir"):
-                found.append(f"{event} {arguments}")
-        _watched = None
+    return in_a_fork(watch)
 
 
 def test_inspect_tells_what_the_member_holds(tmp_path: Path) -> None:
@@ -196,9 +215,7 @@ def test_nothing_is_changed(root: Path, command: list[str], damage: str) -> None
         (root / "journal" / "0000000000000099.log.new").write_bytes(b"begun")
         (root / "images" / "begun.0.new").write_bytes(b"begun")
     before = everything(root)
-    with changing_calls() as changing:
-        run(*command, root)
-    assert changing == []
+    assert changing_calls(*command, root) == []
     assert everything(root) == before
 
 
@@ -221,30 +238,23 @@ def test_a_disk_to_look_at_refuses_every_change(root: Path) -> None:
 
 def unprivileged(*arguments: str | Path) -> tuple[int, str]:
     """Run the program as an unprivileged user. Return the exit status and all output."""
-    if os.geteuid() != 0:
-        status, out, err = run(*arguments)
-        return status, out + err
-    reading, writing = os.pipe()
-    child = os.fork()
-    if child == 0:
-        os.setgroups([])
-        os.setgid(NOBODY)
-        os.setuid(NOBODY)
-        status, out, err = run(*arguments)
-        os.write(writing, (out + err).encode())
-        os._exit(status)
-    os.close(writing)
-    with os.fdopen(reading) as told:
-        text = told.read()
-    return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), text
+
+    def step_down() -> tuple[int, str, str]:
+        if os.geteuid() == 0:
+            os.setgroups([])
+            os.setgid(NOBODY)
+            os.setuid(NOBODY)
+        return run(*arguments)
+
+    status, out, err = in_a_fork(step_down)
+    return status, out + err
 
 
 @pytest.fixture
-def reachable() -> Iterator[Path]:
+def reachable(healthy: Path) -> Iterator[Path]:
     """Return the directory of a member that the user of `unprivileged` owns but cannot write to."""
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name) / "data"
-        made(folder)
+        folder = shutil.copytree(healthy, Path(name) / "data")
         for path in (folder, *folder.rglob("*")):
             path.chmod(0o500 if path.is_dir() else 0o400)
             if os.geteuid() == 0:

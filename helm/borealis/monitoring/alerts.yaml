@@ -7,6 +7,7 @@ groups:
         expr: >-
           min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="WriterAvailable"}) == 0
           and on (dbcluster_namespace, dbcluster) borealis_operator_cluster_epoch > 0
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_phase{phase="starting"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -21,6 +22,14 @@ groups:
           summary: "{{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} does not come up"
           description: The cluster has been in creation for a quarter of an hour.
           runbook_url: RUNBOOKS/BorealisCreationStuck.md
+      - alert: BorealisStopOrStartStuck
+        expr: borealis_operator_cluster_phase{phase=~"stopping|starting"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is still {{ $labels.phase }}"
+          description: A stop or a start has taken more than a quarter of an hour.
+          runbook_url: RUNBOOKS/BorealisStopOrStartStuck.md
       - alert: BorealisFailoversOften
         expr: increase(borealis_operator_cluster_failovers_total[1h]) > 3
         labels: {severity: warning}
@@ -127,7 +136,9 @@ groups:
           description: The volume serves, but has had fewer than six copies for half an hour.
           runbook_url: RUNBOOKS/BorealisVolumeDegraded.md
       - alert: BorealisVolumeAtRisk
-        expr: borealis_operator_cluster_storage_members_current < 5
+        expr: >-
+          borealis_operator_cluster_storage_members_current < 5
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_phase{phase="starting"} == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -138,6 +149,7 @@ groups:
         expr: >-
           borealis_operator_cluster_storage_members_current < 4
           and on (dbcluster_namespace, dbcluster) borealis_operator_cluster_epoch > 0
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_phase{phase="starting"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:

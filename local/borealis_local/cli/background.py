@@ -53,9 +53,9 @@ def start(state: State, *, operator: bool) -> ApiClient:
 
 
 def _check_objects(state: State) -> None:
-    from borealis_local.relocation import open_store  # it imports the API server, which slows a start
-
     if state.database.exists():
+        from borealis_local.relocation import open_store  # it imports the API server, which slows a start
+
         open_store(state).close()
 
 
@@ -67,7 +67,7 @@ def _forget_pid(state: State) -> None:
 
 
 def _spawn(state: State, *, operator: bool) -> "subprocess.Popen[bytes]":
-    command = [sys.executable, "-m", "borealis_local.supervisor", "--state", str(state.root)]
+    command = [sys.executable, "-m", "borealis_local.supervisor_start", "--state", str(state.root)]
     with (state.logs / "supervisor.log").open("ab") as log:
         child = subprocess.Popen(
             command + ([] if operator else ["--no-operator"]),

@@ -22,7 +22,7 @@ from borealis_local.cli import assets, background
 from borealis_local.cli.manifests import Manifest, read_manifests
 from borealis_local.connection import connect_to, state_of
 from borealis_local.engines import choose_engine, explain_unbuilt, require_engine
-from borealis_local.state import State, default_directory
+from borealis_local.state import State, default_directory, read_identity
 
 READY_S, POLL_S = 180.0, 0.3
 SHOWN = ("DBCluster", "DBInstance", "Snapshot", "Backtrack", "Pod", "Service", "Node")
@@ -102,6 +102,8 @@ def _require_programs(manifest: Manifest) -> None:
 
 
 def _find_original(state: State) -> Path | None:
+    if read_identity(state) is None:
+        return None
     from borealis_local.relocation import find_original  # it imports the API server, which slows a start
 
     return find_original(state)
@@ -134,7 +136,8 @@ def _await_clusters(client: ApiClient, progress: Progress, timeout: float) -> No
 
     deadline = time.monotonic() + timeout
     while True:
-        found = [c for c in client.items(f"{clusters.GROUP}/dbclusters") if not clusters.is_deleted(c)]
+        listed = client.items(f"{clusters.GROUP}/dbclusters")
+        found = [c for c in listed if not clusters.is_deleted(c) and not clusters.is_stopped(c)]
         unready = [c for c in found if not is_usable(client, c)]
         if found:
             progress("; ".join(f"{c['metadata']['name']}: {clusters.progress(c)}" for c in unready or found))
@@ -158,6 +161,10 @@ def _say_how_to_connect(client: ApiClient, state: State) -> None:
     for cluster in client.items(f"{clusters.GROUP}/dbclusters"):
         if clusters.is_deleted(cluster):
             output.say(f"{cluster['metadata']['name']} is being deleted: `borealis local status{hint}` says more")
+            continue
+        if clusters.is_stopped(cluster):
+            name = cluster["metadata"]["name"]
+            output.say(f"{name} has spec.stopped: `borealis start {name}{hint}` starts it")
             continue
         try:
             writer = access.find_login(client, cluster, reader=False)

@@ -1,7 +1,8 @@
 """Services: each cluster address is a TCP proxy that spreads connections over the ready endpoints.
 
 Without a ready endpoint the port is closed, so that clients are refused at once, as by kube-proxy. When an endpoint is
-removed, its connections are cut, so that no client goes on talking to an old writer.
+removed, its connections are cut, so that no client goes on talking to an old writer. A Service with a selector leads to
+its ready pods, without an EndpointSlice. Its connections last, as in Kubernetes: a pod that has left it may drain.
 """
 
 import asyncio
@@ -16,7 +17,8 @@ from borealis_local.server.api import Api
 log = logging.getLogger(__name__)
 Object = Mapping[str, Any]
 SERVICES, SLICES = Group("", "services"), Group("discovery.k8s.io", "endpointslices")
-GROUPS = frozenset({SERVICES, SLICES})
+PODS = Group("", "pods")
+GROUPS = frozenset({SERVICES, SLICES, PODS})
 CONNECT_S = 3.0
 HIGH_WATER = 256 * 1024
 
@@ -28,7 +30,9 @@ class Address(NamedTuple):
     port: int
 
 
-def service_endpoints(services: Sequence[Object], slices: Sequence[Object]) -> dict[Address, tuple[Address, ...]]:
+def service_endpoints(
+    services: Sequence[Object], slices: Sequence[Object], pods: Sequence[Object] = ()
+) -> dict[Address, tuple[Address, ...]]:
     """Return the ready endpoints of each service port."""
     found: dict[Address, tuple[Address, ...]] = {}
     for service in services:
@@ -36,8 +40,10 @@ def service_endpoints(services: Sequence[Object], slices: Sequence[Object]) -> d
         if not host or host == "None":
             continue
         own = [s for s in slices if _belongs(s, metadata)]
+        selected = [pod for pod in pods if _is_selected(pod, service)]
         for port in service["spec"].get("ports", ()):
-            ends = (e for s in own for e in _endpoints(s, port.get("name", "")))
+            ends = [e for s in own for e in _endpoints(s, port.get("name", ""))]
+            ends += (e for pod in selected for e in _targets(pod, port["targetPort"]))
             found[Address(host, port["port"])] = tuple(sorted(set(ends)))
     return found
 
@@ -46,6 +52,23 @@ def _belongs(slice_: Object, service: Object) -> bool:
     labels = slice_["metadata"].get("labels") or {}
     same_space = bool(slice_["metadata"]["namespace"] == service["namespace"])
     return same_space and labels.get("kubernetes.io/service-name") == service["name"]
+
+
+def _is_selected(pod: Object, service: Object) -> bool:
+    """Whether a Service selects a pod, and the pod is ready and not being deleted."""
+    metadata, selector = pod["metadata"], service["spec"].get("selector")
+    if not selector or metadata["namespace"] != service["metadata"]["namespace"] or metadata.get("deletionTimestamp"):
+        return False
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    ready = any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+    return ready and bool(selector.items() <= (metadata.get("labels") or {}).items())
+
+
+def _targets(pod: Object, target: int | str) -> list[Address]:
+    """Return the address of a pod's port, which is given by number or by name; none if it has no such name."""
+    ports = (port for container in pod["spec"]["containers"] for port in container.get("ports", ()))
+    numbers = [target] if isinstance(target, int) else [p["containerPort"] for p in ports if p.get("name") == target]
+    return [Address(pod["status"]["podIP"], number) for number in numbers]
 
 
 def _endpoints(slice_: Object, port_name: str) -> Iterator[Address]:
@@ -154,24 +177,24 @@ class ServicePort:
         self._open: dict[Pipe, Address] = {}  # the endpoint's half of each joined connection
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def serve(self, backends: tuple[Address, ...]) -> None:
-        """Proxy to `backends` from now on, and cut connections to others; OSError if the address is taken."""
+    async def serve(self, backends: tuple[Address, ...], *, cut: bool = True) -> None:
+        """Proxy to `backends` from now on, and `cut` connections to others; OSError if the address is taken."""
         self._backends = backends
         for pipe, backend in list(self._open.items()):
-            if backend not in backends:
+            if cut and backend not in backends:
                 pipe.abort()
         if backends and self._server is None:
             loop = asyncio.get_running_loop()
             self._server = await loop.create_server(lambda: _ClientPipe(self), *self.address, backlog=512)
         elif not backends:
-            await self.close()
+            await self.close(cut=cut)
 
-    async def close(self) -> None:
-        """Stop listening and cut all connections."""
+    async def close(self, *, cut: bool = True) -> None:
+        """Stop listening, and `cut` all connections."""
         if self._server is not None:
             self._server.close()
             self._server = None
-        for pipe in list(self._open):
+        for pipe in list(self._open) if cut else ():
             pipe.abort()
             if pipe.peer is not None:
                 pipe.peer.abort()
@@ -225,14 +248,15 @@ class Proxies:
         self._ports: dict[Address, ServicePort] = {}
 
     async def sync(self) -> float | None:
-        """Open, update and close service ports to match Services and EndpointSlices."""
+        """Open, update and close service ports to match Services, EndpointSlices and pods."""
         store = self._api.store
-        plan = service_endpoints(store.list(SERVICES), store.list(SLICES))
+        plan = service_endpoints(store.list(SERVICES), store.list(SLICES), store.list(PODS))
         for address in self._ports.keys() - plan.keys():
             await self._ports.pop(address).close()
+        selecting = {each["spec"].get("clusterIP") for each in store.list(SERVICES) if each["spec"].get("selector")}
         for address, backends in plan.items():
             port = self._ports.setdefault(address, ServicePort(address))
-            await port.serve(backends)
+            await port.serve(backends, cut=address.host not in selecting)
         return None
 
     async def close(self) -> None:

@@ -81,10 +81,11 @@ def read_book(path: Path) -> tuple[str, list[Attempt]]:
     runs = {raw["run"] for raw in map(json.loads, whole) if "run" in raw}
     if len(runs) != 1:
         raise ValueError(f"{path}: expected the book of one run, found {len(runs)}")
-    return runs.pop(), list(_entries(whole))
+    return runs.pop(), list(parse_attempts(whole))
 
 
-def _entries(lines: Iterable[str]) -> Iterator[Attempt]:
+def parse_attempts(lines: Iterable[str]) -> Iterator[Attempt]:
+    """Yield the attempts among whole lines of a book."""
     for raw in map(json.loads, lines):
         if "run" not in raw:
             yield Attempt(**{**raw, "outcome": Outcome(raw["outcome"])})

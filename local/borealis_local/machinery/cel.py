@@ -6,6 +6,7 @@ items of keyed lists are matched by key. A rule whose evaluation fails counts as
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
 
@@ -22,6 +23,7 @@ from borealis_local.machinery.shape import shape_of_schema
 _NO_SCHEMA: Schema = {}
 _RULES = "x-kubernetes-validations"
 _FIELD_PATH = re.compile(r"\b(?:self|oldSelf)\b((?:\.\w+\b(?!\s*\())*)")  # `.a.b` of `self.a.b.size()`
+_PRESENCE = re.compile(r"\bhas\(((?:self|oldSelf)[.\w]+)\)")  # needs a field, but nothing beneath it
 _REASONS = {"FieldValueForbidden", "FieldValueRequired", "FieldValueDuplicate", "FieldValueInvalid"}
 
 
@@ -31,6 +33,14 @@ class RuleInvalid(ValueError):
 
 class RuleFailed(ValueError):
     """The evaluation of a rule ended in an error."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _RuleInput:
+    """`self` and `oldSelf` of a rule. Two inputs are equal if their texts are, which show values and types."""
+
+    text: str
+    context: Mapping[str, Any] = field(compare=False)
 
 
 def _text(value: Any) -> str:
@@ -117,12 +127,13 @@ def violations(value: Any, schema: Schema, old: Any = ABSENT, path: str = "") ->
         return
     if rules := [rule for rule in schema.get(_RULES, ()) if _applies(rule["rule"], value, old)]:
         text = " ".join(f"{rule['rule']} {rule.get('messageExpression', '')}" for rule in rules)
-        paths = [tuple(found.split(".")[1:]) for found in _FIELD_PATH.findall(text)]
+        paths = [tuple(found.split(".")[1:]) for found in _FIELD_PATH.findall(_PRESENCE.sub(r"\1._", text))]
         now = to_cel(_keep_paths(value, paths), schema)
         before = now if old is ABSENT or old == value else to_cel(_keep_paths(old, paths), schema)
         context = {"self": now, "oldSelf": before}
+        given = _RuleInput(text=repr(context), context=context)
         for rule in rules:
-            yield from _broken(rule, context, schema.get("type") or kind_of(value), path)
+            yield from _broken(rule, given, schema.get("type") or kind_of(value), path)
     if isinstance(value, dict):
         yield from _beneath_dict(value, schema, old, path)
     elif isinstance(value, list) and isinstance(schema.get("items"), Mapping):
@@ -163,10 +174,16 @@ def _applies(rule: str, value: Any, old: Any) -> bool:
     return bool(value != old)
 
 
-def _broken(rule: Mapping[str, Any], context: dict[str, Any], kind: str, path: str) -> Iterator[Cause]:
+@lru_cache(maxsize=1024)
+def _holds(rule: str, given: _RuleInput) -> bool:
+    """Evaluate a rule, which takes milliseconds. Each write of a status asks the rules of the same spec again."""
+    return bool(evaluate(rule, given.context))
+
+
+def _broken(rule: Mapping[str, Any], given: _RuleInput, kind: str, path: str) -> Iterator[Cause]:
     try:
-        holds = bool(evaluate(rule["rule"], context))
-        message = "" if holds else _message(rule, context)
+        holds = _holds(rule["rule"], given)
+        message = "" if holds else _message(rule, given.context)
     except RuleFailed as error:
         holds, message = False, f"rule evaluation error: {error}"
     if not holds:
@@ -179,7 +196,7 @@ def _broken(rule: Mapping[str, Any], context: dict[str, Any], kind: str, path: s
         )
 
 
-def _message(rule: Mapping[str, Any], context: dict[str, Any]) -> str:
+def _message(rule: Mapping[str, Any], context: Mapping[str, Any]) -> str:
     if "messageExpression" in rule:
         try:
             return str(evaluate(rule["messageExpression"], context))

@@ -6,11 +6,11 @@ each program once. A container whose command is such a program then runs it with
 Each request is one message on standard input, a socket. It names the modules to import, or is `-` for a command that
 must be executed. It carries two descriptors: the container's log, and a stream to the kubelet. On that stream the
 kubelet sends the command as a line of JSON and then its orders (see `shim`). The shim answers with two lines: its
-process id, and in the end the container's exit code. The server ends with its input.
+process id, and in the end the container's exit code. A request without descriptors only has the modules imported. The
+server ends with its input.
 """
 
 import ctypes
-import gc
 import importlib
 import json
 import os
@@ -23,6 +23,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
+
+from borealis_engine.service.startup import program_imports
 
 from borealis_local.node import shim
 
@@ -44,14 +46,14 @@ class Imports:
     def provide(self, modules: Iterable[str]) -> bool:
         """Import modules. Return whether a fork has the code that a new interpreter would load now."""
         try:
-            for name in modules:
-                importlib.import_module(name)
+            with program_imports():
+                for name in modules:
+                    importlib.import_module(name)
             own = (module.__file__ for name, module in sys.modules.items() if name.startswith("borealis_"))
             now = {file: os.stat(file).st_mtime_ns for file in own if file}
         except Exception:  # noqa: BLE001 - a new interpreter repeats the error, in the container's log
             traceback.print_exc()
             return False
-        gc.freeze()  # else the first full collection in each process writes to all inherited pages, and so copies them
         self._changed = now | self._changed
         return now == self._changed
 
@@ -69,7 +71,7 @@ def serve(requests: socket.socket) -> tuple[list[int], bool] | None:
             return None
         modules = request.decode().split()
         imported = modules != [NO_MODULES] and imports.provide(modules)
-        if os.fork() == 0:
+        if descriptors and os.fork() == 0:
             return descriptors, imported
         for descriptor in descriptors:
             os.close(descriptor)
@@ -108,13 +110,11 @@ def run_script(argv: list[str]) -> None:
     show_as([sys.executable, *argv])
     ctypes.CDLL(None).prctl(PR_SET_NAME, os.fsencode(Path(argv[0]).name))
     sys.argv = argv
-    gc.enable()
     runpy.run_path(argv[0], run_name="__main__")
 
 
 def main() -> None:
     """Serve the kubelet. Each shim, and each main process of a container, goes on from here too."""
-    gc.disable()  # imports make almost no garbage
     with socket.socket(fileno=os.dup(0)) as requests:
         forked = serve(requests)
     if forked is None:

@@ -2,15 +2,19 @@
 
 import asyncio
 import os
+import re
 import signal
+import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass
+from functools import cache
 from typing import Any
-
-import aiohttp
+from urllib.parse import quote
 
 Object = Mapping[str, Any]
 Exec = Callable[[Sequence[str], float], Awaitable[bool]]
+_SUCCESS = re.compile(rb"HTTP/1\.[01] [23]\d\d\s")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -63,18 +67,27 @@ async def probe_once(probe: Object, *, address: str, ports: Mapping[str, int], r
 
 
 async def _http(action: Object, host: str, port: int, timeout: float) -> bool:
-    url = f"{action.get('scheme', 'HTTP').lower()}://{host}:{port}{action.get('path', '/')}"
-    headers = {h["name"]: h["value"] for h in action.get("httpHeaders", ())}
-    limit = aiohttp.ClientTimeout(total=timeout)
-    connector = aiohttp.TCPConnector(ssl=False, force_close=True)
+    """Send the request by hand: each cluster takes a dozen a second, and a client library costs much more."""
+    given = {h["name"].title(): h["value"] for h in action.get("httpHeaders", ())}
+    headers = "".join(f"{k}: {v}\r\n" for k, v in {"Host": f"{host}:{port}", "Connection": "close", **given}.items())
+    path = quote(action.get("path", "").removeprefix("/"), safe="/?&=%:+,;@")
     try:
-        async with (
-            aiohttp.ClientSession(connector=connector, timeout=limit) as session,
-            session.get(url, headers=headers, allow_redirects=False) as response,
-        ):
-            return 200 <= response.status < 400
-    except (aiohttp.ClientError, TimeoutError, OSError):
+        async with asyncio.timeout(timeout):
+            context = _unverified() if action.get("scheme") == "HTTPS" else None
+            reader, writer = await asyncio.open_connection(host, port, ssl=context)
+            with closing(writer):
+                writer.write(f"GET /{path} HTTP/1.1\r\n{headers}\r\n".encode())
+                return _SUCCESS.match(await reader.readline()) is not None
+    except (TimeoutError, OSError, ValueError):  # the last one for a line without end
         return False
+
+
+@cache
+def _unverified() -> ssl.SSLContext:
+    """Return a context that takes any certificate, as the kubelet's probes do."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
 
 
 async def _tcp(_: Object, host: str, port: int, timeout: float) -> bool:

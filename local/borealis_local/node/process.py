@@ -16,6 +16,7 @@ from typing import Final
 
 from borealis_engine.contract import names
 from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, POSTGRESQL
+from borealis_engine.contract.proxy import ENV_PGBOUNCER_BIN
 
 from borealis_local.node import fork_server, shim
 from borealis_local.node.environment import Command
@@ -100,13 +101,21 @@ class ContainerRuntime:
         exit_code = asyncio.create_task(_read_exit_code(answers, orders))
         return RunningContainer(pid=int(pid), orders=orders, exit_code=exit_code, log_start=position)
 
-    def _request(self, modules: str, log: Path, stream: socket.socket) -> LogPosition:
+    def import_programs(self) -> None:
+        """Have the fork server import the programs now, all but their SQL engine. Later starts wait behind that."""
+        self._reach_server().send(" ".join(FORKED.values()).format(engine="").encode())
+
+    def _reach_server(self) -> socket.socket:
         if self._server is None or self._server[0].poll() is not None:
             self.close()
             self._server = _start_fork_server(self.base_env)
+        return self._server[1]
+
+    def _request(self, modules: str, log: Path, stream: socket.socket) -> LogPosition:
+        requests = self._reach_server()
         descriptor, position = open_log(log)
         try:
-            socket.send_fds(self._server[1], [modules.encode()], [descriptor, stream.fileno()])
+            socket.send_fds(requests, [modules.encode()], [descriptor, stream.fileno()])
         finally:
             os.close(descriptor)
         return position
@@ -154,7 +163,7 @@ async def _read_exit_code(answers: asyncio.StreamReader, orders: asyncio.StreamW
 def base_environment(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that every container gets; the folder of this Python's scripts comes first in PATH."""
     kept = ("PATH", "HOME", "LANG", "LC_ALL", "TZ", "TMPDIR", "USER", "LOGNAME", "PG_BIN", "MYSQL_BIN", "SSL_CERT_FILE")
-    env = {k: environ[k] for k in kept if k in environ}
+    env = {k: environ[k] for k in (*kept, ENV_PGBOUNCER_BIN) if k in environ}
     return {**env, "PATH": os.pathsep.join([str(SCRIPTS), env.get("PATH", os.defpath)]), "PYTHONUNBUFFERED": "1"}
 
 

@@ -57,6 +57,7 @@ class PodWorker:
         self.grace = float(pod["spec"].get("terminationGracePeriodSeconds", 30))
         self._directory = volumes.pod_directory(context.state.pods, pod)
         self._volumes: dict[str, Path] = {}
+        self._sources: dict[Key, Object | None] = {}  # what the last complete `refresh` has read, the pod included
         self._initialized = False
         self._containers = self._states("containers", "containerStatuses")
         self._inits = self._states("initContainers", "initContainerStatuses")
@@ -154,8 +155,21 @@ class PodWorker:
                 await asyncio.sleep(VOLUME_RETRY_S)
 
     def refresh(self) -> None:
-        """Create the volumes, or update the files of Secrets and ConfigMaps; PodError if one is missing."""
-        self._volumes = volumes.prepare_volumes(self.pod, self._directory, find=self._find, claim_path=self._claim_path)
+        """Create the volumes, or update the files of Secrets and ConfigMaps; PodError if one is missing.
+
+        The kubelet calls this for all pods at each change of one, so it reads no file unless a source has changed.
+        """
+        store, metadata = self._context.api.store, self.pod["metadata"]
+        if self._sources and all(store.get(key) is seen for key, seen in self._sources.items()):
+            return
+        keys, self._sources = [Key(Group("", "pods"), metadata["namespace"], metadata["name"])], {}
+
+        def find(kind: str, name: str) -> Object | None:
+            keys.append(Key(_GROUPS[kind], metadata["namespace"], name))
+            return store.get(keys[-1])
+
+        self._volumes = volumes.prepare_volumes(self.pod, self._directory, find=find, claim_path=self._claim_path)
+        self._sources = {key: store.get(key) for key in keys}
 
     # --- one container --------------------------------------------------------------------------------------------
 

@@ -6,6 +6,8 @@ import signal
 import subprocess
 import sys
 import tarfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -98,6 +100,24 @@ def test_ctrl_c_cancels_the_statement_of_the_built_in_client(shop):
             command.kill()
 
 
+def test_top_shows_a_wait_for_a_row_and_no_literal(shop, run):
+    def list_names(kind):
+        return [each["name"] for each in json.loads(run("top", "-o", "json").stdout)[kind]]
+
+    shop.ask("create table locked (id int primary key, note blob) select 1 id")
+    uri, update = parse_mysql_uri(shop.uri()), b"update `locked` set note = _binary'planted \xff' /* planted */"
+    with uri.connect(seconds=30) as waiter, ThreadPoolExecutor() as thread, uri.connect(seconds=30) as holder:
+        holder.begin()
+        holder.query("delete from locked")
+        waiting = thread.submit(waiter.query, update)
+        shop.until(lambda: "waiting for row lock" in list_names("waits"), "the wait is not sampled")
+        holder.rollback()
+        assert waiting.result(timeout=30) == 1
+    assert "update `locked` set note = _binary?" in list_names("statements")
+    assert ("borealis" in list_names("users"), "borealis_admin" in list_names("users")) == (True, False)
+    assert "planted" not in run("top").stdout
+
+
 def test_a_verified_uri_connects_to_this_cluster_alone(shop, run):
     uri = parse_mysql_uri(run("uri", "--verify").stdout.strip())
     uri.connect(seconds=30).close()
@@ -109,6 +129,15 @@ def test_a_verified_uri_connects_to_this_cluster_alone(shop, run):
         with pytest.raises(pymysql.OperationalError, match="CERTIFICATE_VERIFY_FAILED"):
             replace(uri, **wrong).connect(seconds=30)
     assert "ssl-mode=VERIFY_CA" in run("local", "uri", "--verify", "--state", shop.state).stdout
+
+
+def test_the_writer_is_known_under_the_name_of_its_instance(run):
+    uri = parse_mysql_uri(run("uri", "--instance", "instance-1", "--verify").stdout.strip())
+    by_name = replace(uri, ssl_mode="VERIFY_IDENTITY", certified="shop-instance-1.default.svc")
+    with by_name.connect(seconds=30) as connection, connection.cursor() as cursor:
+        cursor.execute("select @@super_read_only")
+        assert cursor.fetchone() == (0,)
+    assert "@@super_read_only is 0" in run("uri", "--multi-host", code=1).stderr
 
 
 def test_a_token_logs_in(shop, run):
@@ -151,3 +180,16 @@ def test_status_logs_and_report_know_the_engine(shop, run):
         text = "".join(archive.extractfile(each).read().decode() for each in archive)
     assert "ready for connections" in text
     assert parse_mysql_uri(shop.uri()).password not in text
+
+
+def test_the_writer_hands_over_to_a_new_reader(shop, run):
+    assert "--readers 1" in run("failover", "shop", code=1).stderr
+    run("scale", "shop", "--readers", "1")
+    before = shop.status()["writer"]
+    with shop.ledger() as ledger:
+        run("failover", "shop")
+        ledger.await_commit(since=time.time())
+        result = ledger.audit()
+    last = shop.status()["lastFailover"]
+    assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
+    assert (last["reason"], last["oldWriter"], last["newWriter"]) == ("requested", before, last["candidate"])

@@ -3,13 +3,19 @@
 import base64
 import json
 import tarfile
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 from borealis_local.local_cluster import LocalCluster
+from borealis_manage.operations.status.load import Sampling, read_load
 from psycopg.conninfo import conninfo_to_dict
+
+from tests import dashboard
+from tests.prometheus import scraping
+from tests.proxy_clients import committing
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 
@@ -75,6 +81,51 @@ def test_status_logs_and_report_tell_of_the_cluster_and_of_no_secret(healthy: Lo
     assert "ERROR:  22P02" in content
     assert "planted" not in content
     assert conninfo_to_dict(uri)["password"] not in content
+
+
+def test_every_query_of_the_dashboard_and_every_alert_works_in_prometheus(healthy: LocalCluster, tmp_path) -> None:
+    def shows_all() -> bool:
+        print(faults := dashboard.find_faults(prometheus))  # noqa: T201 (pytest shows it after a failure)
+        return not faults
+
+    def list_health() -> set[str]:
+        return {rule["health"] for group in prometheus.ask("rules")["groups"] for rule in group["rules"]}
+
+    with scraping(healthy, tmp_path) as prometheus, healthy.ledger(), psycopg.connect(healthy.uri()) as sleeper:
+        sleeper.pgconn.send_query(b"select pg_sleep(600)")  # the ledger's statements may all fall between two samples
+        healthy.until(lambda: prometheus.query("count_over_time(borealis_instance_load[1m]) > 3"), "nothing is scraped")
+        healthy.patch({"parameters": {"lock_timeout": "1h"}})  # so that the operator makes passes
+        healthy.until(shows_all, "the dashboard has the faults that were printed last", seconds=30)
+        assert prometheus.query("max_over_time(up[1m]) == 0") == []
+        healthy.until(lambda: "unknown" not in list_health(), "the alert rules are not evaluated")
+        assert list_health() == {"ok"}
+        sleeper.cancel()
+        sleeper.close()
+
+
+def test_top_shows_statements_of_any_encoding_without_literals_until_it_is_off(healthy: LocalCluster) -> None:
+    def await_sampling(wanted: Sampling) -> None:
+        healthy.until(lambda: {each.sampling for each in read().instances} == {wanted}, f"not all say {wanted}")
+
+    read, before = partial(read_load, healthy.client(), "quickstart"), instances(healthy)
+    shape = r"select pg_sleep(...), ?, ? as \udce4"
+    healthy.ask("create database latin encoding 'LATIN1' locale 'C' template template0")
+    with psycopg.connect(healthy.uri(), dbname="latin") as session:
+        session.pgconn.send_query("select pg_sleep(600), 'plantéd', $a$planted$a$ /* planted */ as ä".encode("latin-1"))
+        healthy.until(lambda: (load := read().recent) and shape in load.statements, "the statement is not sampled")
+        session.cancel()
+        session.close()
+    shown = healthy.borealis("top", "-o", "json")
+    names = {each["name"] for kind in ("waits", "users", "databases") for each in json.loads(shown)[kind]}
+    assert {"Timeout:PgSleep", "borealis", "latin"} <= names
+    assert ("plant" in shown, "borealis_admin" in shown) == (False, False)
+
+    healthy.patch({"enablePerformanceInsights": False})
+    await_sampling(Sampling.OFF)
+    assert read().recent is None
+    healthy.patch({"enablePerformanceInsights": None})
+    await_sampling(Sampling.ON)
+    assert instances(healthy) == before
 
 
 def test_what_reloads_holds_everywhere_and_ends_no_session(healthy: LocalCluster, tmp_path: Path) -> None:
@@ -193,3 +244,34 @@ def test_a_service_account_logs_in_until_its_mapping_is_removed(healthy: LocalCl
         assert session.execute("select current_user").fetchone() == ("web",)
     connect(healthy, tmp_path).close()
     assert instances(healthy) == before
+
+
+def test_clients_of_the_proxy_outlast_a_switchover_and_a_killed_writer(healthy: LocalCluster, tmp_path: Path) -> None:
+    def await_next_writer() -> None:
+        healthy.until(lambda: healthy.status()["epoch"] > epoch and healthy.healthy(), "the writer has not changed")
+
+    healthy.patch({"proxy": {"enabled": True}})
+    healthy.until(lambda: condition(healthy, "ProxyReady").get("reason") == "Ready", "the proxy is not ready")
+    address = conninfo_to_dict(healthy.borealis("uri", "--proxy"))["host"]
+    enter = partial(connect, healthy, tmp_path, host=healthy.status()["proxyEndpoint"], hostaddr=str(address))
+    epoch = healthy.status()["epoch"]
+    with enter() as session:
+        with committing(enter) as load:
+            session.execute("select 1")  # begins a transaction
+            healthy.patch({"failover": {"epoch": epoch}})
+            healthy.until(lambda: condition(healthy, "SwitchoverReady").get("reason") == "OpenTransactions", "no wait")
+            assert "borealis in " in condition(healthy, "SwitchoverReady")["message"]
+            assert healthy.status()["epoch"] == epoch
+            session.commit()
+            await_next_writer()
+            acked = len(load.acked)
+            healthy.until(lambda: len(load.acked) > acked + 20 or load.errors, "the clients do not go on")
+        assert load.errors == []
+        assert sorted(healthy.ask("select id from proxied")) == sorted(load.acked)
+        epoch = healthy.status()["epoch"]
+        healthy.kill_server(healthy.status()["writer"])
+        await_next_writer()
+        assert session.execute("delete from proxied").rowcount == len(load.acked)
+    healthy.patch({"proxy": None, "failover": None})
+    healthy.until(lambda: not any("-proxy-" in name for name in healthy.names("pods")), "the proxy's pods stay")
+    assert "proxy-uri" not in secret(healthy, "quickstart-master")

@@ -1,17 +1,36 @@
 """A whole local cluster that is killed in every role, stopped, started, taken back and restored: no row is lost."""
 
+import signal
 import time
 from datetime import UTC, datetime
 
+import psycopg
 import pytest
+from borealis_engine.contract.names import DEFAULT_LEASE_S
 from borealis_local.local_cluster import LocalCluster
+from borealis_local.sessions import ask
+from borealis_local.soak.processes import find_processes, send
+from borealis_local.state import State
 from borealis_local.statuses import StatusReader
+from psycopg.conninfo import conninfo_to_dict
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 
 
+def find_server(uri: str, *, skip: int = 0) -> str:
+    """Return the name of the host at which libpq ends, if it does not try the first ones; empty if there is none."""
+    options = conninfo_to_dict(uri)
+    options |= {key: options[key].split(",", skip)[-1] for key in ("host", "hostaddr", "port")}
+    try:
+        with psycopg.connect(**options) as connection:
+            return connection.info.host
+    except psycopg.OperationalError:
+        return ""
+
+
 def test_the_writers_postgres_is_killed(healthy: LocalCluster) -> None:
-    before = healthy.status()
+    before, by_all_hosts = healthy.status(), healthy.borealis("uri", "--multi-host", "--verify")
+    healthy.patch({"customEndpoints": [{"name": "all"}], "maxReaderLag": "1m"})
     with healthy.ledger(rate=0) as ledger:
         killed = time.time()
         healthy.kill_server(before["writer"])
@@ -22,6 +41,50 @@ def test_the_writers_postgres_is_killed(healthy: LocalCluster) -> None:
     assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
     assert after["writer"] != before["writer"]
     assert after["epoch"] > before["epoch"]
+    last = after["lastFailover"]
+    assert (last["reason"], last["oldWriter"], last["newWriter"]) == ("writer-lost", before["writer"], after["writer"])
+    writer = f"{after['writer'].rpartition('-')[0]}.default.svc"
+    healthy.until(lambda: find_server(by_all_hosts, skip=1) == writer, "the instances' names lead to no writer")
+    by_custom = healthy.borealis("uri", "--endpoint", "all", "--verify")
+    healthy.until(lambda: find_server(by_custom), "the custom endpoint takes no verified connection")
+    assert [ask(by_custom, "select pg_is_in_recovery()")[0][0] for _ in range(3)] == [True] * 3
+
+
+def test_the_writer_is_killed_while_the_operator_stands_still(healthy: LocalCluster) -> None:
+    before, pods = healthy.status(), healthy.names("pods")
+    supervisor = int(State(root=healthy.state).lock.read_text())
+    processes = find_processes(supervisor)
+    operator = processes[""]  # it has no pod
+    with healthy.ledger(uri=healthy.borealis("uri", "--multi-host")) as ledger:
+        send(operator, signal.SIGSTOP)
+        try:
+            send(processes[before["writer"]], signal.SIGKILL)
+            killed = time.time()
+            ledger.await_commit(since=killed)
+            assert healthy.status()["epoch"] == before["epoch"], "an operator was at work"
+        finally:
+            send(operator, signal.SIGKILL)  # local mode starts another one
+        healthy.until(lambda: healthy.status()["epoch"] > before["epoch"] and healthy.healthy(), "nobody adopts it")
+        result = ledger.audit()  # through the writer endpoint
+    assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
+    after = healthy.status()
+    last = after["lastFailover"]
+    assert (last["chosenBy"], last["oldWriter"], last["newWriter"]) == ("readers", before["writer"], after["writer"])
+    assert healthy.ask("select pg_is_in_recovery()") == [False]
+    assert healthy.names("pods") == pods
+
+
+def test_the_writer_hands_over(healthy: LocalCluster) -> None:
+    old = healthy.status()["writer"]
+    new = next(pod for pod in healthy.names("pods") if "-instance-" in pod and pod != old)
+    with healthy.ledger() as ledger:
+        assert f"{new} is the writer" in healthy.borealis("failover", "quickstart", "--to", new)
+        ledger.await_commit(since=time.time())
+        result = ledger.audit()
+    last = healthy.status()["lastFailover"]
+    assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
+    assert (last["reason"], last["oldWriter"], last["newWriter"]) == ("requested", old, new)
+    assert last["seconds"]["election"] < DEFAULT_LEASE_S, "the old writer has not resigned"
 
 
 def test_a_readers_postgres_is_killed(healthy: LocalCluster) -> None:
@@ -91,6 +154,21 @@ def test_a_backtrack_and_a_restore_reach_the_time_before_a_mistake(healthy: Loca
     healthy.borealis("backup", "restore", "quickstart", "restored", "--to", before)
     assert healthy.ask("select count(*) from orders", "restored") == [1001]
     healthy.borealis("local", "delete", "dbcluster", "restored")
+
+
+def test_a_stop_ends_all_pods_and_a_start_has_every_row(healthy: LocalCluster) -> None:
+    """The cluster has a backup by now, so the materializer ends the log, and the next writer goes on after that."""
+    with healthy.ledger() as ledger:
+        healthy.borealis("stop", "quickstart")
+        assert [pod for pod in healthy.names("pods") if "quickstart" in pod] == []
+        started = time.time()
+        healthy.borealis("start", "quickstart")
+        ledger.await_commit(since=started)
+        result = ledger.audit()
+    assert result["acked"] > 0
+    assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
+    statuses, written = StatusReader.of(healthy.client(), "quickstart"), time.time()
+    healthy.until(lambda: statuses.is_backed_up(written), "the backup does not go on")
 
 
 def test_deletion_leaves_nothing(healthy: LocalCluster) -> None:

@@ -112,6 +112,22 @@ def test_ready_endpoints_of_the_right_port_are_wanted() -> None:
     assert plan == {Address("127.0.9.9", 80): (Address("10.0.0.1", 1),), Address("127.0.9.8", 80): ()}
 
 
+@pytest.mark.parametrize("target", [5432, "sql"])
+def test_a_selector_leads_to_the_ready_pods_of_its_namespace(target: int | str) -> None:
+    def pod(ip: str, ready: str = "True", **metadata: Any) -> dict[str, Any]:
+        return {
+            "metadata": {"namespace": "n", "labels": {"app": "a", "role": "any"}, **metadata},
+            "spec": {"containers": [{"ports": [{"name": "sql", "containerPort": 5432}]}]},
+            "status": {"podIP": ip, "conditions": [{"type": "Ready", "status": ready}]},
+        }
+
+    service = service_of("a", targetPort=target)
+    others = [pod("2", "False"), pod("3", namespace="m"), pod("4", labels={}), pod("5", deletionTimestamp="now")]
+    assert service_endpoints([service], [], [pod("1")]) == {Address("127.0.9.9", 80): ()}
+    service["spec"]["selector"] = {"app": "a"}
+    assert service_endpoints([service], [], [pod("1"), *others]) == {Address("127.0.9.9", 80): (Address("1", 5432),)}
+
+
 async def closed(writer: asyncio.StreamWriter) -> None:
     writer.close()
     with contextlib.suppress(ConnectionError):
@@ -219,6 +235,21 @@ async def test_a_removed_endpoint_loses_its_clients() -> None:
         await port.close()
         await one.stop()
         await two.stop()
+
+
+async def test_a_pod_that_no_selector_chooses_any_more_keeps_its_clients() -> None:
+    one = Backend("one")
+    port = ServicePort(await free_address())
+    await port.serve((await one.start(),))
+    try:
+        _, reader, writer = await greeting(port)
+        await port.serve((), cut=False)
+        writer.write(b"still")
+        assert await asyncio.wait_for(reader.readexactly(5), 10) == b"still"
+        await closed(writer)
+    finally:
+        await port.close()
+        await one.stop()
 
 
 async def test_without_endpoints_clients_are_refused() -> None:

@@ -2,6 +2,7 @@
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from borealis_local.cli.assets import directory, documents
@@ -152,3 +153,11 @@ def test_a_value_that_breaks_a_rule_may_stay_unless_the_rule_is_on_its_transitio
     assert not list(cel.violations(7, plain, 7))
     assert list(cel.violations(7, plain, 6))
     assert list(cel.violations(7, transition, 7))
+
+
+def test_a_rule_is_evaluated_again_only_if_what_it_reads_has_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = {"x-kubernetes-validations": [{"rule": "has(self.status) && self.status.once == 1"}]}
+    monkeypatch.setattr(cel, "evaluate", evaluate := Mock(wraps=cel.evaluate))
+    statuses = [{"once": 1, "step": "a"}, {"once": 1, "step": "b"}, {"once": 2, "step": "b"}, {"once": 2}]
+    assert [len(list(cel.violations({"status": each}, node))) for each in statuses] == [0, 0, 1, 1]
+    assert evaluate.call_count == 2

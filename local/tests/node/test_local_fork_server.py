@@ -89,6 +89,17 @@ async def test_a_program_is_executed_where_a_fork_would_differ(containers):
     assert containers.log.read_text().startswith("upgraded executed")
 
 
+async def test_a_program_can_be_imported_before_its_first_container(containers, monkeypatch):
+    monkeypatch.setattr(process, "FORKED", {containers.script: "borealis_example {engine}"})
+    monkeypatch.setattr(process, "ENGINE_MODULES", {})
+    containers.runtime.import_programs()
+    other = Command(argv=("true",), env={"PATH": os.defpath})
+    assert await (await containers.runtime.start(other, directory=containers.root, log=containers.log)).wait() == 0
+    containers.install("upgraded")  # only a server that has the older code executes the program
+    await (await containers.start("0")).wait()
+    assert containers.log.read_text().startswith("upgraded executed")
+
+
 async def test_a_shell_script_in_the_place_of_a_program_is_executed(containers):
     containers.script.write_text("#!/bin/sh\necho wrapper\n")
     assert await (await containers.start("0")).wait() == 0

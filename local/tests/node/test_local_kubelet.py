@@ -299,6 +299,21 @@ async def test_secrets_are_private_files_that_follow_the_secret(machine: Machine
     await machine.until(lambda: path.read_text() == "two")
 
 
+async def test_a_change_of_one_pod_reads_no_files_of_another(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    machine.api.make("Secret", "s", stringData={"key": "one"})
+    volumes = [{"name": "v", "secret": {"secretName": "s"}}]
+    machine.pod("p", SLEEP, volumeMounts=[{"name": "v", "mountPath": "/v"}], spec={"volumes": volumes})
+    machine.pod("q", SLEEP)
+    await machine.until(lambda: machine.is_ready("p") and machine.is_ready("q"))
+    machine.api.remove("Pod", "q")
+    await machine.until(lambda: machine.api.find("Pod", "q") is None)  # the kubelet has seen the last change of p
+    written: list[Path] = []
+    monkeypatch.setattr("borealis_local.node.volumes.write_files", lambda path, _: written.append(path))
+    machine.pod("r", SLEEP)
+    await machine.until(lambda: machine.is_ready("r"))
+    assert written == []
+
+
 async def test_claims_are_directories_that_outlive_pods(machine: Machine) -> None:
     machine.api.make("PersistentVolumeClaim", "c", spec={"accessModes": ["ReadWriteOnce"]})
     volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]

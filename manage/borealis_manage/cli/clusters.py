@@ -86,9 +86,9 @@ def scale(
     live = clusters.select_cluster(client, client.namespace, cluster)
     name = live["metadata"]["name"]
     output.note(client.locate(f"scaling DBCluster {name}"))
-    scaled = scaling.set_readers(client, live, readers)
+    scaled, wait = scaling.set_readers(client, live, readers), wait and not clusters.is_stopped(live)
     if wait:
-        with output.progress(f"waiting for {name}", aside=True) as progress:
+        with output.awaiting(f"waiting for {name}") as progress:
             scaled = scaling.await_readers(client, name, progress, timeout)
     if form:
         output.show(scaled, form)
@@ -129,7 +129,7 @@ def delete(
             output.confirm(_render_question(plan, with_snapshots=with_snapshots))
         deletion.begin_deletion(client, plan, lift_protection=disable_protection, with_snapshots=with_snapshots)
         if wait:
-            with output.progress(f"waiting for {cluster}", aside=True) as progress:
+            with output.awaiting(f"waiting for {cluster}") as progress:
                 deletion.await_deletion(client, plan.cluster, progress, timeout)
         output.say("\n  ".join([f"{cluster} is {'deleted' if wait else 'being deleted'}", *holds]))
 

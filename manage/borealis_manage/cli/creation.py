@@ -91,7 +91,7 @@ def carry_out(
     made = creation.create_planned(client, plan)
     if seconds is None:
         return made
-    with output.progress(doing, aside=aside) as progress:
+    with output.awaiting(doing, aside=aside) as progress:
         return creation.await_cluster(client, plan.name, progress, seconds, readers=readers)
 
 

@@ -9,53 +9,46 @@ from typing import Annotated, ClassVar
 
 import typer
 
-from borealis_manage.cli import (
-    clusters,
-    completion,
-    creation,
-    logs,
-    output,
-    report,
-    snapshots,
-    sql,
-    status,
-    time_travel,
-    token,
-)
-from borealis_manage.cli.root import LateGroup, RootCommand
+from borealis_manage.cli import completion, output
+from borealis_manage.cli.root import LateCommand, RootCommand
 
 
 class Borealis(RootCommand):
-    """The `borealis` command."""
+    """The `borealis` command. The groups whose imports are slow have a summary."""
 
-    late: ClassVar[Mapping[str, LateGroup]] = {
-        "backup": LateGroup("borealis_manage.cli.backup", "List, verify and restore backups."),
-        "import": LateGroup(
-            "borealis_manage.cli.imports", "Import a database from a running PostgreSQL or MySQL, or from a dump."
+    late: ClassVar[Mapping[str, LateCommand]] = {
+        "create": LateCommand("borealis_manage.cli.creation:create"),
+        "list": LateCommand("borealis_manage.cli.clusters:list_clusters"),
+        "status": LateCommand("borealis_manage.cli.status:status"),
+        "top": LateCommand("borealis_manage.cli.top.command:top"),
+        "sql": LateCommand("borealis_manage.cli.sql:sql"),
+        "psql": LateCommand("borealis_manage.cli.sql:sql", "The same as sql."),
+        "uri": LateCommand("borealis_manage.cli.sql:uri"),
+        "token": LateCommand("borealis_manage.cli.token:token"),
+        "logs": LateCommand("borealis_manage.cli.logs:logs"),
+        "scale": LateCommand("borealis_manage.cli.clusters:scale"),
+        "failover": LateCommand("borealis_manage.cli.failover:failover"),
+        "stop": LateCommand("borealis_manage.cli.maintenance:stop"),
+        "start": LateCommand("borealis_manage.cli.maintenance:start"),
+        "delete": LateCommand("borealis_manage.cli.clusters:delete"),
+        "backtrack": LateCommand("borealis_manage.cli.time_travel:backtrack"),
+        "clone": LateCommand("borealis_manage.cli.time_travel:clone"),
+        "report": LateCommand("borealis_manage.cli.report:report"),
+        "completion": LateCommand("borealis_manage.cli.completion:completion"),
+        "snapshot": LateCommand("borealis_manage.cli.snapshots:app"),
+        "maintenance": LateCommand("borealis_manage.cli.maintenance:app"),
+        "backup": LateCommand("borealis_manage.cli.backup:app", "List, verify and restore backups."),
+        "import": LateCommand(
+            "borealis_manage.cli.imports:app", "Import a database from a running PostgreSQL or MySQL, or from a dump."
         ),
-        "local": LateGroup("borealis_local.cli.main", "Run clusters on this machine, without Kubernetes."),
-        "ledger": LateGroup("borealis_local.ledger.cli", "Prove that no acknowledged commit is lost."),
+        "local": LateCommand("borealis_local.cli.main:app", "Run clusters on this machine, without Kubernetes."),
+        "ledger": LateCommand("borealis_local.ledger.cli:app", "Prove that no acknowledged commit is lost."),
     }
 
 
 app = typer.Typer(
     cls=Borealis, no_args_is_help=True, rich_markup_mode=None, add_completion=False, pretty_exceptions_enable=False
 )
-app.command()(creation.create)
-app.command("list")(clusters.list_clusters)
-app.command()(status.status)
-app.command()(sql.sql)
-app.command("psql", short_help="The same as sql.")(sql.sql)
-app.command()(sql.uri)
-app.command()(token.token)
-app.command()(logs.logs)
-app.command()(clusters.scale)
-app.command()(clusters.delete)
-app.command()(time_travel.backtrack)
-app.command()(time_travel.clone)
-app.command()(report.report)
-app.command()(completion.completion)
-app.add_typer(snapshots.app, name="snapshot")
 
 
 def _print_version(asked: bool) -> None:

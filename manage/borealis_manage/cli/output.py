@@ -94,6 +94,18 @@ def progress(first: str, *, aside: bool = False) -> Iterator[Progress]:
 
 
 @contextmanager
+def awaiting(first: str, *, aside: bool = True, undo: str = "") -> Iterator[Progress]:
+    """Show the progress of a request to the operator. After Ctrl-C, say that it stands, and what would `undo` it."""
+    try:
+        with progress(first, aside=aside) as shown:
+            yield shown
+    except KeyboardInterrupt:
+        way_back = f"; `{undo}` withdraws it" if undo else ""
+        note(f"interrupted: the request stands, and the operator goes on with it{way_back}")
+        raise
+
+
+@contextmanager
 def errors_to_stderr(kind: type[CommandError] = CommandError, *, status: int = 1) -> Iterator[None]:
     """Print an error of that kind on stderr, and exit with `status`."""
     try:

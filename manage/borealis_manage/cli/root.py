@@ -1,4 +1,4 @@
-"""What all commands have in common: kubectl's flags in any place, errors as one line, and groups that load late."""
+"""What all commands have in common: kubectl's flags in any place, errors as one line, and commands that load late."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -14,35 +14,49 @@ SHARED_FLAGS: Final = ("--namespace", "--context", "--kubeconfig", "--state", "-
 
 
 @dataclass(frozen=True, slots=True)
-class LateGroup:
-    """A group of commands whose module is imported when the user types its name, because that import is slow."""
+class LateCommand:
+    """A command or a group that is imported and built when the user types its name. Each call pays for one only."""
 
-    module: str  # has the Typer `app`
-    summary: str  # the first line of its help
+    place: str  # `module:name` of a function, or of a Typer with a group
+    summary: str = ""  # for the list of commands. Without one, that list loads the command and takes its own
+
+    def load(self, name: str) -> Any:
+        """Import the command, and return it as Typer runs it."""
+        module, _, attribute = self.place.partition(":")
+        found = getattr(import_module(module), attribute)
+        if isinstance(found, typer.Typer):
+            return typer.main.get_group(found)
+        single = typer.Typer(rich_markup_mode=None, add_completion=False)
+        single.command(name, short_help=self.summary or None)(found)
+        return typer.main.get_command(single)
 
 
 class RootCommand(TyperGroup):
     """The group of all commands. Its contexts and commands are `Any`, because Typer keeps their classes private."""
 
-    late: ClassVar[Mapping[str, LateGroup]] = {}
+    late: ClassVar[Mapping[str, LateCommand]] = {}
 
-    def list_commands(self, ctx: Any) -> list[str]:
-        """Return the names of all commands, loaded or not."""
-        return list({**self.commands, **self.late})
+    def __init__(self, **settings: Any) -> None:
+        """Name all commands, so that Typer lists and suggests them. Each is None until it is loaded."""
+        settings["commands"] = dict.fromkeys(self.late)
+        super().__init__(**settings)
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         """Return a command, whose help calls the program as the user does; None if there is none of that name."""
-        if cmd_name in self.late and cmd_name not in self.commands:
-            self.add_command(typer.main.get_group(import_module(self.late[cmd_name].module).app), cmd_name)
-        if command := self.commands.get(cmd_name):
-            _respell_help(command)
+        if cmd_name not in self.late:
+            return None
+        self.commands[cmd_name] = command = self.commands[cmd_name] or self.late[cmd_name].load(cmd_name)
+        _respell_help(command)
         return command
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """List the commands, and load none."""
-        loaded = {name: each.get_short_help_str(formatter.width) for name, each in self.commands.items()}
+        """List the commands, and load none that has a summary."""
+        rows = [
+            (name, each.summary or self.get_command(ctx, name).get_short_help_str(formatter.width))
+            for name, each in self.late.items()
+        ]
         with formatter.section("Commands"):
-            formatter.write_dl(list((loaded | {name: each.summary for name, each in self.late.items()}).items()))
+            formatter.write_dl(rows)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Move kubectl's flags behind the name of the command, which then parses them."""

@@ -57,7 +57,7 @@ def create(
     if not new:
         output.note(f"Snapshot {name} exists since {snapshot['metadata']['creationTimestamp']}, and stays as it is")
     if wait:
-        with output.progress(f"waiting for {name}", aside=True) as progress:
+        with output.awaiting(f"waiting for {name}") as progress:
             snapshot = snapshots.await_snapshot(client, name, progress, timeout)
     if form:
         output.show(snapshot, form)

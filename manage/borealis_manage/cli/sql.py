@@ -4,7 +4,7 @@ import os
 import sys
 import tempfile
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -20,9 +20,14 @@ from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access, clusters
 from borealis_manage.operations.access import Login
-from borealis_manage.operations.trust import Trust, find_trust
+from borealis_manage.operations.trust import Trust, find_multi_host_uri, find_trust
 
 ReaderOption = Annotated[bool, typer.Option("--reader", help="The reader endpoint instead of the writer's.")]
+EndpointOption = Annotated[str, typer.Option("--endpoint", metavar="NAME", help="One of spec.customEndpoints.")]
+InstanceOption = Annotated[str, typer.Option("--instance", metavar="NAME", help="One DBInstance, whatever its role.")]
+MultiHostOption = Annotated[
+    bool, typer.Option("--multi-host", help="All instances, among which libpq finds the writer by itself.")
+]
 VerifyOption = Annotated[
     bool, typer.Option("--verify", help="Check the server's certificate (libpq's sslmode, or MySQL's ssl-mode).")
 ]
@@ -45,6 +50,8 @@ def sql(
     commands: CommandOption = None,
     script: ScriptOption = None,
     reader: ReaderOption = False,
+    endpoint: EndpointOption = "",
+    instance: InstanceOption = "",
     database: Annotated[str, typer.Option("--database", "-d", help="Default: the cluster's first database.")] = "",
     form: OutputOption = None,
 ) -> None:
@@ -65,23 +72,34 @@ def sql(
         cluster, arguments = "", [cluster, *(arguments or ())]
     if commands and script:
         raise typer.BadParameter("give either it or --command", param_hint="--file")
-    client = target.connect()
-    with connecting(client, cluster, reader=reader, database=database) as (login, trust):
+    _allow_one(reader=reader, endpoint=endpoint, instance=instance)
+    way = connecting(target.connect(), cluster, reader=reader, custom=endpoint, instance=instance, database=database)
+    with way as (login, trust):
         scripted = bool(commands or script) or not sys.stdin.isatty()
         run_client(login, trust, commands or [], arguments or [], script=script, stop_on_error=scripted, form=form)
 
 
+def _allow_one(**options: object) -> None:
+    """Refuse options that exclude each other."""
+    given = [f"--{name.replace('_', '-')}" for name, value in options.items() if value]
+    if len(given) > 1:
+        raise typer.BadParameter(f"give either it or {given[0]}", param_hint=given[1])
+
+
 @contextmanager
-def connecting(client: ApiClient, cluster: str, *, reader: bool, database: str = "") -> Iterator[tuple[Login, Trust]]:
+def connecting(
+    client: ApiClient, cluster: str, *, reader: bool, custom: str = "", instance: str = "", database: str = ""
+) -> Iterator[tuple[Login, Trust]]:
     """Yield how a client on this machine connects during the block."""
     live = clusters.select_cluster(client, client.namespace, cluster)
+    endpoint = access.choose_endpoint(live, custom=custom, instance=instance)
     with (
-        access.reach(client, live, reader=reader, complain=_complain) as login,
+        access.reach(client, live, reader=reader, endpoint=endpoint, complain=_complain) as login,
         tempfile.TemporaryDirectory() as folder,
     ):
-        trust = find_trust(client, live, login, Path(folder, "ca.crt"), reader=reader)
+        trust = find_trust(client, live, login, Path(folder, "ca.crt"), reader=reader, endpoint=endpoint)
         named = login.engine is MYSQL and not client.local and access.reaches_services(client)  # see `trust`
-        host = access.endpoint_name(live, reader=reader) if named else login.host
+        host = (endpoint or access.endpoint_name(live, reader=reader)) if named else login.host
         yield replace(login, host=host, database=database or login.database), trust
 
 
@@ -126,6 +144,10 @@ def uri(
     target: Target,
     cluster: ClusterArgument = "",
     reader: ReaderOption = False,
+    endpoint: EndpointOption = "",
+    instance: InstanceOption = "",
+    multi_host: MultiHostOption = False,
+    proxy: Annotated[bool, typer.Option("--proxy", help="The proxy, whose clients outlast a failover.")] = False,
     verify: VerifyOption = False,
     forward: Annotated[bool, typer.Option("--forward", help="For this machine: keep a tunnel until Ctrl-C.")] = False,
     port: Annotated[int, typer.Option(min=0, max=65535, help="Of that tunnel. Default: a free one.")] = 0,
@@ -139,22 +161,50 @@ def uri(
     \b
     Examples:
       borealis uri shop --reader
+      borealis uri shop --endpoint reports
+      borealis uri shop --proxy
+      borealis uri shop --multi-host --verify
       borealis uri shop --forward --port 5433 --verify
     """
     if port and not forward:
         raise typer.BadParameter("it is the port of a tunnel: add --forward", param_hint="--port")
+    _allow_one(reader=reader, endpoint=endpoint, instance=instance, multi_host=multi_host, proxy=proxy)
+    _allow_one(forward=forward, multi_host=multi_host)
     client = target.connect()
     live = clusters.select_cluster(client, client.namespace, cluster)
     authority = _choose_authority_file(live) if verify else None
-    if not forward:
-        login = access.find_login(client, live, reader=reader)
-        named = login if client.local else replace(login, host=access.endpoint_name(live, reader=reader))
-        say_uri(client, live, named, authority, reader=reader, form=form)
-        if sys.stdout.isatty() and not access.reaches_services(client):
-            output.note("this host is known inside Kubernetes; for this machine, add --forward")
-        return
-    with access.reach(client, live, reader=reader, port=port, complain=_complain) as login, suppress(KeyboardInterrupt):
-        say_uri(client, live, login, authority, reader=reader, form=form)
+    host = access.choose_proxy(live) if proxy else access.choose_endpoint(live, custom=endpoint, instance=instance)
+    if multi_host:
+        _print_uri(find_multi_host_uri(client, live, authority), {}, form)
+    elif forward:
+        _forward(client, live, authority, reader=reader, endpoint=host, port=port, form=form)
+    else:
+        _say_service(client, live, authority, reader=reader, endpoint=host, form=form)
+
+
+def _say_service(
+    client: ApiClient, live: Object, authority: Path | None, *, reader: bool, endpoint: str, form: Format | None
+) -> None:
+    login = access.find_login(client, live, reader=reader, endpoint=endpoint)
+    named = login if client.local else replace(login, host=endpoint or access.endpoint_name(live, reader=reader))
+    say_uri(client, live, named, authority, reader=reader, endpoint=endpoint, form=form)
+    if sys.stdout.isatty() and not access.reaches_services(client):
+        output.note("this host is known inside Kubernetes; for this machine, add --forward")
+
+
+def _forward(
+    client: ApiClient,
+    live: Object,
+    authority: Path | None,
+    *,
+    reader: bool,
+    endpoint: str,
+    port: int,
+    form: Format | None,
+) -> None:
+    way = access.reach(client, live, reader=reader, endpoint=endpoint, port=port, complain=_complain)
+    with way as login, suppress(KeyboardInterrupt):
+        say_uri(client, live, login, authority, reader=reader, endpoint=endpoint, form=form)
         direct = access.reaches_services(client)
         output.note(f"{'this machine needs no tunnel' if direct else 'forwarding'}; Ctrl-C ends this command")
         threading.Event().wait()
@@ -173,13 +223,17 @@ def say_uri(
     authority: Path | None,
     *,
     reader: bool,
+    endpoint: str = "",
     form: Format | None = None,
 ) -> None:
     """Print the URI of a login. With a file for the `authority`, it is one that verifies the server."""
-    trust = find_trust(client, cluster, login, authority, reader=reader) if authority else None
-    text = trust.uri(login) if trust else login.uri
+    trust = find_trust(client, cluster, login, authority, reader=reader, endpoint=endpoint) if authority else None
+    parts = {"host": login.host, "port": login.port, "username": login.user, "password": login.password}
+    _print_uri(trust.uri(login) if trust else login.uri, {**parts, "dbname": login.database}, form)
+
+
+def _print_uri(text: str, parts: Mapping[str, object], form: Format | None) -> None:
     if form:
-        parts = {"host": login.host, "port": login.port, "username": login.user, "password": login.password}
-        output.show({"uri": text, **parts, "dbname": login.database}, form)
+        output.show({"uri": text, **parts}, form)
     else:
         output.pass_on(f"{text}\n")

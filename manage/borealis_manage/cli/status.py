@@ -1,24 +1,19 @@
 """`borealis status`: one cluster at a glance, or a list of several, once or live."""
 
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
 from functools import partial
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
-from rich.live import Live
 from rich.text import Text
 
-from borealis_manage.cli import output, status_view
+from borealis_manage.cli import live, output, status_view
 from borealis_manage.cli.options import ClusterArgument, Format, OutputOption, Target, on_kubernetes
 from borealis_manage.cli.status_view import Canvas
-from borealis_manage.errors import CommandError
 from borealis_manage.operations.status.assembly import read_overviews
 from borealis_manage.operations.status.overview import Overview
 
-EVERY_S: Final = 2.0
 Reader = Callable[[], Sequence[Overview]]
 
 
@@ -78,57 +73,16 @@ def status(
     display = StatusDisplay(named=bool(cluster), everywhere=everywhere, form=form, nothing=nothing)
     if not watch:
         display.show(read())
-    elif output.out.is_terminal and not output.out.is_dumb_terminal and not form:
-        _watch_live(read, display)
+    elif live.can_redraw() and not form:
+        live.watch(read, display.render)
     else:
         _watch_plainly(read, display)
-
-
-def _poll(read: Reader) -> Iterator[tuple[Sequence[Overview], str]]:
-    """Yield the last overviews that could be read, and why there are no newer ones. Only the first reading raises."""
-    overviews, trouble, at = read(), "", datetime.now(UTC)
-    while True:
-        yield overviews, trouble
-        time.sleep(EVERY_S)
-        try:
-            overviews, trouble, at = read(), "", datetime.now(UTC)
-        except CommandError as error:
-            trouble = f"Not updated since {at:%H:%M:%S} UTC, and trying again: {error}"
-
-
-def _watch_live(read: Reader, display: StatusDisplay) -> None:
-    """Redraw the terminal's second screen in place, and leave the last view on the first one."""
-    readings = _poll(read)
-    overviews, trouble = next(readings)
-    try:
-        with Live(console=output.out, screen=True, auto_refresh=False) as live:
-            while True:
-                live.update(_render_screen(display.render(overviews), trouble), refresh=True)
-                overviews, trouble = next(readings)
-    finally:
-        display.show(overviews)
-        if trouble:
-            output.note(trouble)
-
-
-def _render_screen(view: Text, trouble: str) -> Text:
-    """Return a view below a line that says how recent it is. A view that is too long ends with a line that says so."""
-    canvas, console = Canvas.of(output.out), output.out
-    if trouble:
-        view = Text(view.plain, "dim")  # nothing stays green
-    clock = f"{datetime.now(UTC):%H:%M:%S} UTC, every {EVERY_S:g} s; Ctrl-C ends"
-    head = canvas.text(output.respell(trouble), "bold red") if trouble else Text(clock, "dim")
-    lines = [*head.wrap(console, canvas.width), *view.split("\n", allow_blank=True)]
-    if len(lines) > console.height:
-        more = len(lines) - console.height + 1
-        lines[console.height - 1 :] = [Text(f"{more} more lines: enlarge the window, or end with Ctrl-C", "dim")]
-    return Text("\n").join(lines)
 
 
 def _watch_plainly(read: Reader, display: StatusDisplay) -> None:
     """Print the overviews again whenever more than their times have changed."""
     shown, said = None, ""
-    for overviews, trouble in _poll(read):
+    for overviews, trouble in live.poll(read):
         if trouble and trouble != said:
             output.note(trouble)
         said = trouble

@@ -16,10 +16,12 @@ from rich.text import Text
 
 from borealis_manage.cli import output
 from borealis_manage.operations.status.overview import (
+    STOPPED,
     Finding,
     Health,
     InstanceSummary,
     Overview,
+    PendingRestart,
     Quorum,
     Restorable,
     StorageNodeSummary,
@@ -185,19 +187,11 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
         rest = ", ".join(filter(None, details))
         return canvas.text(main) + canvas.text(f" ({rest})" if main and rest else rest, "dim")
 
-    yield "Quorum", _describe_quorum(overview.quorum, canvas)
-    if overview.endpoint:
-        yield "Writer", fact(overview.endpoint, f"epoch {overview.epoch}" if overview.writer else "none now")
-    if overview.reader_endpoint:
-        ready = f"{overview.readers} of {max(overview.readers, overview.readers_wanted)} ready"
-        yield (
-            "Readers",
-            fact(
-                overview.reader_endpoint,
-                ready,
-                "leads to the writer" if overview.writer and not overview.readers else "",
-            ),
-        )
+    if overview.status == STOPPED:
+        yield "Stopped", fact("its disks stay", output.respell(f"`borealis start {overview.name}` starts it"))
+    else:
+        yield "Quorum", _describe_quorum(overview.quorum, canvas)
+    yield from ((label, fact(*parts)) for label, *parts in _list_endpoints(overview))
     if overview.epoch and (overview.volume_size or overview.storage_used or overview.durable_lsn):
         used = overview.storage_used and f"fullest disk {overview.storage_used}"
         yield "Volume", fact(overview.volume_size, used, overview.durable_lsn and f"durable LSN {overview.durable_lsn}")
@@ -205,12 +199,45 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
         yield "Encrypted", fact(overview.kms_key_id, overview.key_version and f"version {overview.key_version}")
     if overview.source:
         yield "Source", fact(overview.source)
-    yield "Backtrack", fact(*_describe_range(overview.backtrack, "spec.backtrackWindow", until="now"))
+    yield (
+        "Backtrack",
+        fact(
+            *_describe_range(
+                overview.backtrack, "spec.backtrackWindow", until="its stop" if overview.status == STOPPED else "now"
+            )
+        ),
+    )
     yield "Backup", fact(*_describe_range(overview.backup, "spec.backup"))
     if overview.backup_url:
         yield "", fact("", overview.backup_url)
     if overview.snapshots:
         yield "Snapshots", fact(str(len(overview.snapshots)), f"the newest is {overview.snapshots[-1]}")
+    if overview.maintenance_window:
+        yield "Window", fact(overview.maintenance_window, "UTC")
+    yield from (("Pending", fact(each.description, _describe_turn(each))) for each in overview.pending_maintenance)
+
+
+def _describe_turn(restart: PendingRestart) -> str:
+    if restart.state == "available":
+        return output.respell("waits for `borealis maintenance apply`")
+    return f"at {restart.apply_time}" if restart.apply_time else "under way"
+
+
+def _list_endpoints(overview: Overview) -> Iterator[tuple[str, ...]]:
+    """Yield the label, the address and the details of each endpoint."""
+    if overview.endpoint:
+        yield "Writer", overview.endpoint, f"epoch {overview.epoch}" if overview.writer else "none now"
+    if overview.reader_endpoint:
+        ready = f"{overview.readers} of {max(overview.readers, overview.readers_wanted)} ready"
+        lagging = len(overview.readers_lagging)
+        instead = "leads to the writer" if overview.writer and overview.readers <= lagging else ""
+        yield "Readers", overview.reader_endpoint, ready, f"{lagging} left out for lag" if lagging else "", instead
+    if overview.proxy_endpoint:
+        state = {"Ready": "ready", "Degraded": "one pod is ready"}.get(overview.proxy_state, "not ready")
+        yield "Proxy", overview.proxy_endpoint, state
+    for custom in overview.custom_endpoints:
+        members = [name.removeprefix(f"{overview.name}-") for name in custom.members]
+        yield "Custom", custom.endpoint, *(members or ["no member serves"])
 
 
 def _describe_quorum(quorum: Quorum, canvas: Canvas) -> Text:

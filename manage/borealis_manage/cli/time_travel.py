@@ -72,8 +72,8 @@ def backtrack(
     output.note(f"{client.locate(f'taking DBCluster {cluster}')} back to {_describe_point(point)}")
     if not yes and output.is_interactive():
         output.confirm("All its databases go back, and clients see a failover. Go on?")
-    with output.progress(FOR_THE_OPERATOR, aside=bool(form)) as progress:
-        path = backtracks.begin_backtrack(client, client.namespace, cluster, point)
+    path = backtracks.begin_backtrack(client, client.namespace, cluster, point)
+    with output.awaiting(FOR_THE_OPERATOR, aside=bool(form)) as progress:
         done = backtracks.await_backtrack(client, path, progress, timeout=timeout)
     if form:
         output.show(done, form)

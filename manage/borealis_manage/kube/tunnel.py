@@ -1,7 +1,7 @@
 """A port on this machine that leads to a pod, by the Kubernetes API's port-forward.
 
-A cluster's Services have no selector, so Kubernetes forwards to pods only. Each connection goes to a pod that is behind
-the endpoint when it begins, and ends when that pod no longer is.
+Most Services of a cluster have no selector, so Kubernetes forwards to pods only. Each connection goes to a pod that is
+behind the endpoint when it begins, and ends when that pod no longer is.
 """
 
 import select

@@ -2,14 +2,14 @@
 
 import base64
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
-from borealis_engine.contract.engines import DEFAULT_ENGINE, EngineProfile
+from borealis_engine.contract.engines import DEFAULT_ENGINE, POSTGRESQL, EngineProfile
 
 from borealis_manage.errors import CommandError
 from borealis_manage.kube import tunnel
@@ -31,9 +31,13 @@ class Login:
     @property
     def uri(self) -> str:
         """Connection URI, password included."""
+        return self.uri_at([self.host])
+
+    def uri_at(self, hosts: Sequence[str]) -> str:
+        """Return the connection URI with other hosts."""
         user, secret, database = (quote(part, safe="") for part in (self.user, self.password, self.database))
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{self.engine.scheme}://{user}:{secret}@{host}:{self.port}/{database}"
+        places = ",".join(f"[{host}]:{self.port}" if ":" in host else f"{host}:{self.port}" for host in hosts)
+        return f"{self.engine.scheme}://{user}:{secret}@{places}/{database}"
 
 
 def read_secret(client: ApiClient, namespace: str, name: str) -> dict[str, bytes] | None:
@@ -42,17 +46,63 @@ def read_secret(client: ApiClient, namespace: str, name: str) -> dict[str, bytes
     return None if secret is None else {key: base64.b64decode(text) for key, text in (secret.get("data") or {}).items()}
 
 
-def find_login(client: ApiClient, cluster: Mapping[str, Any], *, reader: bool) -> Login:
-    """Return the login at the cluster IP of the writer or reader endpoint; CommandError while there is none."""
+def read_master(client: ApiClient, cluster: Mapping[str, Any]) -> dict[str, str]:
+    """Return the values of the master user's Secret; CommandError while there is none."""
     name, namespace = cluster["metadata"]["name"], cluster["metadata"]["namespace"]
     secret_name = ((cluster.get("status") or {}).get("masterUserSecret") or {}).get("name") or f"{name}-master"
-    secret = read_secret(client, namespace, secret_name)
-    service = client.find(f"/api/v1/namespaces/{namespace}/services/{name}{'-ro' if reader else ''}")
-    if secret is None or service is None:
-        raise CommandError(f"{name} has no endpoint yet ({clusters.progress(cluster)})")
-    values, engine = {key: value.decode() for key, value in secret.items()}, clusters.engine_of(cluster)
+    if (secret := read_secret(client, namespace, secret_name)) is None:
+        raise _no_endpoint(cluster)
+    return {key: value.decode() for key, value in secret.items()}
+
+
+def find_address(client: ApiClient, cluster: Mapping[str, Any], host: str) -> str:
+    """Return the cluster IP behind the DNS name of one of the cluster's Services; CommandError while there is none."""
+    service = client.find(f"/api/v1/namespaces/{cluster['metadata']['namespace']}/services/{host.partition('.')[0]}")
+    if service is None:
+        raise _no_endpoint(cluster)
+    return str(service["spec"]["clusterIP"])
+
+
+def _no_endpoint(cluster: Mapping[str, Any]) -> CommandError:
+    return CommandError(f"{cluster['metadata']['name']} has no endpoint yet ({clusters.progress(cluster)})")
+
+
+def choose_endpoint(cluster: Mapping[str, Any], *, custom: str, instance: str) -> str:
+    """Return the DNS name of a custom endpoint or else of an instance; empty if neither is named.
+
+    CommandError lists those that there are. An instance may be named without the cluster, as `borealis status` does.
+    """
+    if not custom and not instance:
+        return ""
+    name, status = cluster["metadata"]["name"], cluster.get("status") or {}
+    kind, field = ("custom endpoint", "customEndpoints") if custom else ("instance", "instanceEndpoints")
+    hosts = {entry["name"]: str(entry["endpoint"]) for entry in status.get(field) or ()}
+    if host := hosts.get(custom) if custom else hosts.get(instance) or hosts.get(f"{name}-{instance}"):
+        return host
+    known = f"use one of {', '.join(hosts)}" if hosts else f"status.{field} lists none"
+    raise CommandError(f'{name} has no {kind} "{custom or instance}": {known}')
+
+
+def choose_proxy(cluster: Mapping[str, Any]) -> str:
+    """Return the DNS name of the proxy; CommandError says how to get one."""
+    name = cluster["metadata"]["name"]
+    if host := (cluster.get("status") or {}).get("proxyEndpoint"):
+        return str(host)
+    if (engine := clusters.engine_of(cluster)) is not POSTGRESQL:
+        raise CommandError(f"--proxy: there is no proxy for {engine.title}; leave it out")
+    if (cluster["spec"].get("proxy") or {}).get("enabled"):
+        raise CommandError(f"the proxy of {name} has no Service yet: see `borealis status`")
+    raise CommandError(f"{name} has no proxy: set spec.proxy.enabled to true")
+
+
+def find_login(client: ApiClient, cluster: Mapping[str, Any], *, reader: bool, endpoint: str = "") -> Login:
+    """Return the login at the cluster IP of an endpoint; CommandError while there is none.
+
+    Here and below, `endpoint` is from `choose_endpoint` or `choose_proxy`. Without it, `reader` chooses the endpoint.
+    """
+    values, engine = read_master(client, cluster), clusters.engine_of(cluster)
     return Login(
-        host=service["spec"]["clusterIP"],
+        host=find_address(client, cluster, endpoint or endpoint_name(cluster, reader=reader)),
         port=int(values.get("port") or engine.port),
         user=values.get("username") or values["user"],
         password=values["password"],
@@ -78,6 +128,7 @@ def reach(
     cluster: Object,
     *,
     reader: bool = False,
+    endpoint: str = "",
     port: int = 0,
     complain: Callable[[str], None] | None = None,
 ) -> Iterator[Login]:
@@ -86,30 +137,54 @@ def reach(
     A CommandError of the block also says what is wrong with the tunnel. For clients in other processes, `complain`
     receives the reason whenever a connection cannot begin.
     """
-    login, metadata = find_login(client, cluster, reader=reader), cluster["metadata"]
+    clusters.require_running(cluster)
+    login, metadata = find_login(client, cluster, reader=reader, endpoint=endpoint), cluster["metadata"]
     if reaches_services(client):
         yield login
         return
-    find = partial(_find_pods, client, metadata["namespace"], metadata["name"], reader=reader)
+    find = partial(_find_pods, client, metadata["namespace"], metadata["name"], reader=reader, endpoint=endpoint)
     route = tunnel.Route(metadata["namespace"], login.port, find, complain)
     with tunnel.open_tunnel(client, route, port) as opened:
         try:
             yield replace(login, host=tunnel.LOOPBACK, port=opened.server_address[1])
         except CommandError as error:
             if opened.trouble:
-                way = "a reader" if reader else "the writer"
+                way = endpoint or ("a reader" if reader else "the writer")
                 raise CommandError(f"{error}\nThe tunnel to {way}: {opened.trouble}") from error
             raise
 
 
-def _find_pods(client: ApiClient, namespace: str, name: str, *, reader: bool) -> list[str]:
+def _find_pods(client: ApiClient, namespace: str, name: str, *, reader: bool, endpoint: str) -> list[str]:
     """Return the pods behind an endpoint. As at the reader endpoint, the writer stands in for missing readers."""
     cluster = clusters.select_cluster(client, namespace, name)
     status, pods = cluster.get("status") or {}, list[str]()
+    if endpoint and endpoint == status.get("proxyEndpoint"):
+        selector = f"borealis.dev/cluster={name},borealis.dev/component=proxy,borealis.dev/role=serving"
+        if not (pods := _list_ready(client, namespace, selector)):
+            raise CommandError(f"no pod of {endpoint} is ready: see `borealis status`")
+        return pods
+    if endpoint:
+        return _find_members(client, cluster, endpoint)
     if reader and status.get("selector"):
-        listed = client.items(f"/api/v1/namespaces/{namespace}/pods?{urlencode({'labelSelector': status['selector']})}")
-        pods += [pod["metadata"]["name"] for pod in listed if clusters.is_ready(pod) and not clusters.is_deleted(pod)]
+        lagging = {entry["pod"] for entry in status.get("laggingReaders") or ()}
+        pods += [pod for pod in _list_ready(client, namespace, status["selector"]) if pod not in lagging]
     pods += [status["writer"]] if status.get("writer") else []
     if not pods:
         raise CommandError(f"{name} has no writer ({clusters.progress(cluster)})")
     return pods
+
+
+def _find_members(client: ApiClient, cluster: Object, endpoint: str) -> list[str]:
+    """Return the pods behind a custom endpoint, or that of an instance."""
+    metadata, status = cluster["metadata"], cluster["status"]
+    members = [e["name"] for e in status.get("instanceEndpoints") or () if e["endpoint"] == endpoint]
+    members += [each for e in status.get("customEndpoints") or () if e["endpoint"] == endpoint for each in e["members"]]
+    selector = f"borealis.dev/cluster={metadata['name']},borealis.dev/instance in ({','.join(members)})"
+    if not members or not (pods := _list_ready(client, metadata["namespace"], selector)):
+        raise CommandError(f"{endpoint} leads to no instance that serves: see `borealis status`")
+    return pods
+
+
+def _list_ready(client: ApiClient, namespace: str, selector: str) -> list[str]:
+    listed = client.items(f"/api/v1/namespaces/{namespace}/pods?{urlencode({'labelSelector': selector})}")
+    return [pod["metadata"]["name"] for pod in listed if clusters.is_ready(pod) and not clusters.is_deleted(pod)]

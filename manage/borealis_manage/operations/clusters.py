@@ -54,9 +54,15 @@ def select_cluster(client: ApiClient, namespace: str, name: str) -> Object:
 
 def change_spec(client: ApiClient, cluster: Object, fields: Mapping[str, Any]) -> Object:
     """Merge fields into the spec of this DBCluster, and not of a later one of its name. Return the result."""
-    metadata = cluster["metadata"]
-    path, patch = cluster_path(metadata["namespace"], metadata["name"]), {"metadata": {"uid": metadata["uid"]}}
-    return dict(client.request("PATCH", path, {**patch, "spec": fields}, kind="application/merge-patch+json"))
+    return change_cluster(client, cluster, spec=fields)
+
+
+def change_cluster(client: ApiClient, cluster: Object, **parts: Mapping[str, Any]) -> Object:
+    """Merge `spec` or `metadata` into this DBCluster, and not into a later one of its name. Return the result."""
+    own = cluster["metadata"]
+    patch = {**parts, "metadata": {**parts.get("metadata", {}), "uid": own["uid"]}}
+    path = cluster_path(own["namespace"], own["name"])
+    return dict(client.request("PATCH", path, patch, kind="application/merge-patch+json"))
 
 
 def belongs_to(obj: Object, cluster: Object) -> bool:
@@ -86,6 +92,18 @@ def wanted_readers(cluster: Mapping[str, Any]) -> int:
 def is_deleted(obj: Mapping[str, Any]) -> bool:
     """Return whether the deletion of an object has begun. That of a cluster may wait for days."""
     return bool(obj["metadata"].get("deletionTimestamp"))
+
+
+def is_stopped(cluster: Mapping[str, Any]) -> bool:
+    """Return whether a cluster is meant to be stopped. Its pods may still run."""
+    return (cluster.get("spec") or {}).get("stopped") is True
+
+
+def require_running(cluster: Mapping[str, Any]) -> None:
+    """Raise CommandError if a cluster is meant to be stopped."""
+    if is_stopped(cluster):
+        name = cluster["metadata"]["name"]
+        raise CommandError(f"spec.stopped of {name} is true: start it first, with `borealis start {name}`")
 
 
 def is_observed(cluster: Mapping[str, Any]) -> bool:

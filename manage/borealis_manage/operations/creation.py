@@ -70,6 +70,8 @@ def plan_clone(
         return ClusterPlan(name=name, spec=spec, exists=True)
     if "snapshot" in point:
         snapshots.require_own(client, source, point["snapshot"])
+    else:
+        clusters.require_running(source)
     return ClusterPlan(name=name, spec=spec, left_out=inheritance.list_left_out(source["spec"]))
 
 
@@ -131,6 +133,8 @@ def await_cluster(client: ApiClient, name: str, progress: Progress, seconds: flo
         lacks_readers = readers and status.get("readers", 0) < clusters.wanted_readers(cluster)
         if conditions.get("Ready", {}).get("status") == "True" and not lacks_readers:
             return cluster
+        if status.get("status") in ("stopping", "stopped"):
+            clusters.require_running(cluster)
         for each in conditions.values():
             if each.get("reason") in REFUSALS or NOT_RESTORED in each.get("message", ""):
                 raise CommandError(f"{each['message']}\nDBCluster {name} goes on trying until you delete it")

@@ -9,14 +9,17 @@ from typing import Any, Final
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
 
 FROM_THE_DATA: Final = ("engineVersion", "source")  # the new cluster has them from the point that it begins with
-OF_THE_ENGINE: Final = ("parameters", "extensions")
+REQUESTS: Final = ("failover",)  # they are aimed at the source, and are no settings
+OF_THE_ENGINE: Final = ("parameters", "extensions", "proxy")
 NOT_INHERITED: Final = (
     *("backup", "backupRetentionPeriod", "backtrackWindow"),  # a copy for a test would fill the store and its disks
     *("readers", "readerAutoscaling"),  # it has no clients yet
+    "customEndpoints",  # their members are the source's instances
     "masterUserSecret",  # the users of the copy must not learn the source's password
     "services",  # their annotations claim the source's addresses and names in the DNS
     *("enableIAMDatabaseAuthentication", "iam"),  # a token for the source's audience or names would open the copy
     "deletionProtection",
+    "stopped",
 )
 
 
@@ -26,7 +29,7 @@ def inherit(spec: Mapping[str, Any], *, engine: str = "") -> dict[str, Any]:
     `engine` is that of the data, if they may be of an earlier cluster of the source's name.
     """
     foreign = engine and ENGINES.get(engine) is not ENGINES.get(spec.get("engine") or DEFAULT_ENGINE.name)
-    dropped = (*FROM_THE_DATA, *NOT_INHERITED, *(OF_THE_ENGINE if foreign else ()))
+    dropped = (*FROM_THE_DATA, *REQUESTS, *NOT_INHERITED, *(OF_THE_ENGINE if foreign else ()))
     kept = {field: value for field, value in spec.items() if field not in dropped}
     if tls := kept.get("tls"):  # the certificate has the source's names, so a copy could pass for the source
         kept["tls"] = {field: value for field, value in tls.items() if field != "serverSecret"}

@@ -18,7 +18,7 @@ from borealis_manage.errors import CommandError, NotFound, RequestFailed, Unreac
 from borealis_manage.kube.client import TIMEOUT_S, ApiClient, Object
 from borealis_manage.operations import clusters, pods
 
-GROUPS: Final = ("writer", "readers", "instances", "storage", "materializer", "operator", "all")
+GROUPS: Final = ("writer", "readers", "instances", "storage", "materializer", "proxy", "operator", "all")
 LOCAL_OPERATOR: Final = "/local/operator/log"  # in local mode the operator has no pod
 QUIET_S: Final = 60.0  # a silent stream is opened anew, since its pod's node may be gone
 LOOK_S: Final = 2.0  # between two looks for new pods, and between two attempts to open a log
@@ -68,7 +68,7 @@ def find_sources(client: ApiClient, cluster: Object, which: str, notify: Notify)
         return _find_operator(client, cluster)
     name, own = cluster["metadata"]["name"], pods.list_pods(client, cluster)
     writer = (cluster.get("status") or {}).get("writer")
-    if which == "writer" and all(pod["metadata"]["name"] != writer for pod in own):
+    if which == "writer" and own and all(pod["metadata"]["name"] != writer for pod in own):
         notify(f"{name} has no writer now: these are the logs of all its instances")
         which = "instances"
     found = [describe_source(pod) for pod in own if {which, f"{name}-{which}"} & _list_aliases(pod, writer)]
@@ -77,6 +77,8 @@ def find_sources(client: ApiClient, cluster: Object, which: str, notify: Notify)
             found += _find_operator(client, cluster)
         except CommandError as error:
             notify(f"without the operator's log: {error}")
+    if not found and not own and clusters.is_stopped(cluster):
+        raise NotFound(f"{name} is stopped, and its logs have gone with its pods: --exported reads those in the store")
     if not found:
         names = ", ".join(sorted(pod["metadata"]["name"].removeprefix(f"{name}-") for pod in own)) or "none"
         choices = "" if which in GROUPS else f"name one of {', '.join(GROUPS)}, or a pod; "

@@ -50,5 +50,10 @@ def pod_path(pod: Mapping[str, Any]) -> str:
 
 
 def read_metrics(client: ApiClient, pod: Mapping[str, Any]) -> list[str]:
-    """Return the lines of a pod's Prometheus metrics, through the API server. It needs `get` on pods/proxy."""
-    return list(client.lines(f"{pod_path(pod)}:{PROBE_PORT}/proxy/metrics", timeout=METRICS_S))
+    """Return the lines of a pod's Prometheus metrics."""
+    return read_probe(client, pod, "/metrics")
+
+
+def read_probe(client: ApiClient, pod: Mapping[str, Any], path: str) -> list[str]:
+    """Return the lines at a path of a pod's probe port, through the API server. It needs `get` on pods/proxy."""
+    return list(client.lines(f"{pod_path(pod)}:{PROBE_PORT}/proxy{path}", timeout=METRICS_S))

@@ -8,7 +8,11 @@ from typing import Any, Final
 
 Object = Mapping[str, Any]
 NOTICES: Final = ("SnapshotsExist", "ClonesExist", "BackupIncomplete", "NameReserved", "StorageReplacement")
-IN_ORDER: Final = ("NotCompared",)  # reasons of an Unknown that a sound cluster has for up to a day
+IN_ORDER: Final = (  # reasons that are no problem
+    "NotCompared",  # of an Unknown that a sound cluster has for up to a day
+    "Scheduled",  # restarts wait for the maintenance window
+    "Stopped",
+)
 STORAGE_FIELDS: Final = ("name", "zone", "node", "state", "since", "message")
 KINDS: Final = ("DBCluster", "DBInstance", "Snapshot")
 

@@ -31,6 +31,7 @@ LABELLED: Final = {  # what the operator makes for a cluster, but for Secrets: A
     "horizontalpodautoscalers": "/apis/autoscaling/v2",
 }
 DEPENDENTS: Final = ("dbinstances", "snapshots", "backtracks")
+WITH_SQL: Final = "borealis_instance_load_by_statement"
 MISSING: Final = "not-collected.txt"
 
 
@@ -106,7 +107,7 @@ class Report:
     def _list_events(self) -> list[Object]:
         """Return the events of the objects collected so far, and of the cluster's pods that are gone, oldest first."""
         names = {each["metadata"]["name"] for found in self._objects.values() for each in found}
-        gone = re.compile(rf"{re.escape(self._name)}-(storage-\d+|instance-\d+(-\w{{5}})?|materializer-\w+)")
+        gone = re.compile(rf"{re.escape(self._name)}-(storage-\d+|instance-\d+(-\w{{5}})?|(materializer|proxy)-\w+)")
         events = self._client.items(f"/api/v1/namespaces/{self._namespace}/events")
         own = [
             each for each in events if (name := each["involvedObject"].get("name", "")) in names or gone.fullmatch(name)
@@ -138,10 +139,14 @@ class Report:
         self.add("versions.txt", read)
 
     def add_metrics(self) -> None:
-        """Add the metrics of the collected pods."""
+        """Add the metrics of the collected pods, without those that have SQL."""
+
+        def read(pod: Object) -> list[str]:
+            return [line for line in pods.read_metrics(self._client, pod) if not line.startswith(WITH_SQL)]
+
         self._progress("reading metrics")
         for pod in self._objects.get("pods", ()):
-            self.add(f"metrics/{pod['metadata']['name']}.txt", partial(pods.read_metrics, self._client, pod))
+            self.add(f"metrics/{pod['metadata']['name']}.txt", partial(read, pod))
 
     def add_logs(self, wanted: logs.LogRange) -> None:
         """Add the logs of the cluster's pods and of the operator, also those from before a restart."""

@@ -28,6 +28,7 @@ def await_readers(client: ApiClient, name: str, progress: Progress, seconds: flo
     own = sum(each.get(MANAGED_BY) != MANAGER for each in labels)
     while True:
         cluster = wait.read(client, clusters.cluster_path(client.namespace, name))
+        clusters.require_running(cluster)
         surplus = (cluster.get("status") or {}).get("readers", 0) - clusters.wanted_readers(cluster)
         if clusters.is_observed(cluster) and 0 <= surplus <= own:
             return cluster

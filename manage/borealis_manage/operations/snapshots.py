@@ -64,6 +64,7 @@ def find_source_spec(client: ApiClient, name: str) -> Object:
 
 def begin_snapshot(client: ApiClient, cluster: Object, name: str = "", *, retain: bool = True) -> tuple[Object, bool]:
     """Ask for a Snapshot. Return it, and whether it is new: a name that the cluster has used keeps its old point."""
+    clusters.require_running(cluster)
     owner = cluster["metadata"]["name"]
     spec = {"clusterName": owner, "deletionPolicy": "Retain" if retain else "Delete"}
     manifest = clusters.render_object("Snapshot", name or invent_name(owner), spec)

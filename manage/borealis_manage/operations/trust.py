@@ -12,13 +12,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, urlencode, urlsplit
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, EngineProfile
 
 from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient
-from borealis_manage.operations.access import Login, endpoint_name, read_secret
+from borealis_manage.operations.access import Login, endpoint_name, find_address, find_login, read_master, read_secret
 
 SSL_REQUEST: Final = struct.pack("!II", 8, 80877103)
 CLIENT_SSL: Final = 0x800  # a capability in the greeting of a MySQL server
@@ -31,6 +31,7 @@ class Trust:
 
     host: str  # name in the server's certificate
     authority: Path  # file with the certificates of the authorities
+    certified: tuple[str, ...] = ()  # all names of the user's own certificate; empty: the operator's has every endpoint
 
     def environment(self, login: Login) -> dict[str, str]:
         """Return libpq's environment variables for a verified connection."""
@@ -80,7 +81,9 @@ def _read_capabilities(connection: socket.socket) -> int:
     return int.from_bytes(after_version[13:15], "little")  # behind the session's id, 8 bytes of salt and a filler
 
 
-def find_trust(client: ApiClient, cluster: Mapping[str, Any], login: Login, file: Path, *, reader: bool) -> Trust:
+def find_trust(
+    client: ApiClient, cluster: Mapping[str, Any], login: Login, file: Path, *, reader: bool, endpoint: str = ""
+) -> Trust:
     """Return what verifies the server of an endpoint, and write the certificates of its authorities into `file`.
 
     A certificate of the user may have other names, and a root that only this machine has. The Secret says so.
@@ -95,7 +98,32 @@ def find_trust(client: ApiClient, cluster: Mapping[str, Any], login: Login, file
     except OSError as error:
         raise CommandError(f"cannot write the cluster's CA to {file}: {error.strerror}") from error
     hosts = secret.get("hosts", b"").decode().splitlines()
-    return Trust(host=choose_host(endpoint_name(cluster, reader=reader), hosts), authority=file)
+    host = choose_host(endpoint or endpoint_name(cluster, reader=reader), hosts)
+    return Trust(host=host, authority=file, certified=tuple(hosts))
+
+
+def find_multi_host_uri(client: ApiClient, cluster: Mapping[str, Any], authority: Path | None) -> str:
+    """Return the URI by which libpq finds the writer among all instances; in local mode it has their addresses.
+
+    With a file for the `authority` it verifies each of them.
+    """
+    name, login = cluster["metadata"]["name"], find_login(client, cluster, reader=False)
+    if login.engine is MYSQL:
+        remedy = f"try each of `hosts` in Secret {name}-master, and keep the one whose @@super_read_only is 0"
+        raise CommandError(f"--multi-host: MySQL's drivers cannot choose the writer among hosts; {remedy}")
+    values = read_master(client, cluster)
+    if "multi-host-uri" not in values:
+        raise CommandError(f"Secret {name}-master has no multi-host-uri: upgrade the operator")
+    names, options = values["hosts"].split(","), urlsplit(values["multi-host-uri"]).query
+    addresses = [find_address(client, cluster, host) for host in names] if client.local else []
+    if authority is None:
+        return f"{login.uri_at(addresses or names)}?{options}"
+    certified = find_trust(client, cluster, login, authority, reader=False).certified
+    if lacking := [host for host in names if choose_host(host, certified) != host]:
+        raise CommandError(f"the certificate of spec.tls.serverSecret lacks {', '.join(lacking)}: add these names")
+    query = {"hostaddr": ",".join(addresses)} if addresses else {}
+    query |= {"sslmode": "verify-full", "sslrootcert": str(authority)}
+    return f"{login.uri_at(names)}?{options}&{urlencode(query, safe='/,', quote_via=quote)}"
 
 
 def choose_host(endpoint: str, hosts: Sequence[str]) -> str:

@@ -108,14 +108,25 @@ def test_as_a_plugin_help_and_remedies_say_kubectl(run, monkeypatch):
 def test_late_groups_are_listed_with_their_own_summaries():
     root = typer.main.get_command(app)
     for name, late in Borealis.late.items():
-        assert root.get_command(None, name).get_short_help_str(80) == late.summary
+        own = root.get_command(None, name).get_short_help_str(80)
+        assert own == (late.summary or own) != ""
 
 
-def test_help_loads_nothing_slow():
+@pytest.mark.parametrize(
+    ("words", "listed", "unneeded"),
+    [
+        ((), "ledger", {"borealis_local"}),
+        (("clone",), "--timeout", {"borealis_local", "borealis_engine.contract.status", "borealis_manage.cli.sql"}),
+        (("local",), "kubeconfig", {"aiohttp", "celpy", "borealis_manage.cli.status"}),
+    ],
+    ids=["all", "clone", "local"],
+)
+def test_a_command_loads_nothing_slow_that_it_does_not_need(words, listed, unneeded):
     code = "import sys\nfrom borealis_manage.cli.main import main\ntry: main()\nfinally: print(*sys.modules)"
-    shown = subprocess.run([sys.executable, "-c", code, "--help"], capture_output=True, text=True, check=True).stdout
-    assert "ledger" in shown
-    assert {"borealis_local", "psycopg", "kubernetes", "obstore"} & set(shown.splitlines()[-1].split()) == set()
+    done = subprocess.run([sys.executable, "-c", code, *words, "--help"], capture_output=True, text=True, check=True)
+    shown, _, modules = done.stdout.rstrip().rpartition("\n")
+    assert listed in shown
+    assert (unneeded | {"psycopg", "kubernetes", "obstore"}).intersection(modules.split()) == set()
 
 
 def test_bash_and_kubectl_complete_names(borealis, served, home):

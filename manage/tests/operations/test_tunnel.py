@@ -25,15 +25,16 @@ SERVICE = "127.0.0.9"
 class Kubernetes:
     def __init__(self):
         self.writer, self.readers = "one", {}
+        self.selector, self.more = "role=reader", {}
 
     async def pods(self, request):
-        assert request.query["labelSelector"] == "role=reader"
+        assert request.query["labelSelector"] == self.selector
         states = {name: {"conditions": [{"type": "Ready", "status": ready}]} for name, ready in self.readers.items()}
         return web.json_response({"items": [{"metadata": {"name": name}, "status": states[name]} for name in states]})
 
     async def get(self, request):
         secret = {key: base64.b64encode(b"x").decode() for key in ("username", "password")}
-        status = {"writer": self.writer, "selector": "role=reader"}
+        status = {"writer": self.writer, "selector": "role=reader", **self.more}
         return web.json_response({"status": status, "data": secret, **CLUSTER, "spec": {"clusterIP": SERVICE}})
 
     async def forward(self, request):
@@ -150,6 +151,28 @@ def test_the_reader_tunnel_leads_to_a_ready_reader_or_else_to_the_writer(client,
         assert read(old) == b""
         with dial(login) as new:
             assert read(new, 3) == b"one"
+
+
+def test_the_reader_tunnel_leaves_out_a_reader_that_lags(client, kubernetes):
+    kubernetes.readers, kubernetes.more = {"lag": "True", "two": "True"}, {"laggingReaders": [{"pod": "lag"}]}
+    with access.reach(client, CLUSTER, reader=True) as login, dial(login) as connection:
+        assert read(connection, 3) == b"two"
+
+
+@pytest.mark.parametrize(
+    ("field", "entry", "members"), [("customEndpoints", {"members": ["a", "b"]}, "a,b"), ("instanceEndpoints", {}, "a")]
+)
+def test_the_writer_stands_in_for_no_other_endpoint(client, kubernetes, field, entry, members):
+    kubernetes.more, reasons = {field: [{"name": "a", "endpoint": "a.svc", **entry}]}, []
+    kubernetes.selector = f"borealis.dev/cluster=shop,borealis.dev/instance in ({members})"
+    kubernetes.readers = {"ill": "False", "two": "True"}
+    with access.reach(client, CLUSTER, endpoint="a.svc", complain=reasons.append) as login:
+        with dial(login) as connection:
+            assert read(connection, 3) == b"two"
+        kubernetes.readers = {}
+        with dial(login) as connection:
+            assert read(connection) == b""
+    assert "a.svc leads to no instance" in reasons[0]
 
 
 def test_a_port_that_is_taken_is_named(client):

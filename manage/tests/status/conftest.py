@@ -23,6 +23,7 @@ class Shop:
         self.name, self.namespace = name, namespace
         self.objects = {"pods": [], "dbinstances": [], "snapshots": [], "events": []}
         self.gauges, self.logs = {}, {}
+        self.loads = {}  # by pod: the JSON of its load, or a status with a body
         self.status = {
             "status": "available",
             "observedGeneration": 1,
@@ -124,15 +125,13 @@ class Kubernetes(ThreadingHTTPServer):
     def answer(self, path, query):
         scoped = path.partition("/namespaces/")[2].split("/")[1:]
         plural, name, *sub = [*(scoped or [path.rpartition("/")[2]]), "", ""][:3]
-        resource, shop = "/".join(filter(None, [plural, *sub])), self.shops[0] if self.shops else None
+        resource = "/".join(filter(None, [plural, *sub]))
         if resource in self.forbidden or (not scoped and "*" in self.forbidden):
             return 403, {"message": f'{resource} is forbidden: User "u" cannot get resource "{resource}"'}
         if resource == "pods/log":
             return self.read_log(name, query)
         if resource == "pods/proxy":
-            gauges = shop.gauges.get(name.removesuffix(":7402"))
-            lines = ["# HELP x", 'borealis_role{role="a b"} 1', *(f"{k} {v}" for k, v in (gauges or {}).items())]
-            return (200, "\n".join(lines)) if gauges else (503, {"message": "error trying to reach service"})
+            return self.read_probe(name.removesuffix(":7402"), path)
         if plural == "dbclusters":
             found = [each.cluster for each in self.shops if name in ("", each.name)]
             return (200, {"items": found}) if not name else (200, found[0]) if found else (404, {"message": "no"})
@@ -140,6 +139,15 @@ class Kubernetes(ThreadingHTTPServer):
             return 200, {"items": [self.operator] if "/default/" not in path else []}
         objects = [each for shop in self.shops for each in shop.objects.get(plural, [])]
         return 200, {"items": objects, "gitVersion": "v1.34.0"}
+
+    def read_probe(self, pod, path):
+        silent = 503, {"message": "error trying to reach service"}
+        if path.endswith("/load"):
+            load = self.shops[0].loads.get(pod, silent)
+            return (200, load) if isinstance(load, str) else load
+        gauges = self.shops[0].gauges.get(pod)
+        lines = ["# HELP x", 'borealis_role{role="a b"} 1', *(f"{k} {v}" for k, v in (gauges or {}).items())]
+        return (200, "\n".join(lines)) if gauges else silent
 
     def read_log(self, pod, query):
         if query["container"] == "sidecar":

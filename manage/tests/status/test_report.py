@@ -91,6 +91,7 @@ def plant(shop, kubernetes):
 
 def test_no_planted_secret_is_in_the_archive_and_the_rest_is(run, shop, kubernetes, tmp_path):
     plant(shop, kubernetes)
+    shop.gauges[WRITER]['borealis_instance_load_by_statement{statement="select PLANTED"}'] = 1
     run("report", "--file", tmp_path / "r.tgz")
     files = unpack(tmp_path / "r.tgz")
     assert [line for text in files.values() for line in text.splitlines() if "PLANTED" in line] == []

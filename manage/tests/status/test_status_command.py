@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from borealis_manage.cli import status
+from borealis_manage.cli import live
 
 COMMAND = Path(sys.executable).with_name("borealis")
 
@@ -56,7 +56,7 @@ def test_a_watch_in_a_pipe_prints_changes_and_outlasts_the_api_server(run, shop,
 
     away, back = lambda: kubernetes.forbidden.add("everything"), kubernetes.forbidden.clear
     steps = iter([back, away, away, back, lambda: shop.lose("zone-b"), interrupt])
-    monkeypatch.setattr(status.time, "sleep", lambda _: next(steps)())
+    monkeypatch.setattr(live.time, "sleep", lambda _: next(steps)())
     result = run("status", "shop", "--watch", "-o", "yaml", code=130)
     assert [each["health"] for each in yaml.safe_load_all(result.stdout)] == ["ok", "warning"]
     assert result.stderr.count("Not updated since") == 1

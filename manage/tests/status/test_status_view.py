@@ -41,6 +41,51 @@ def test_a_healthy_cluster(shop):
     assert view(shop) == expected
 
 
+def test_a_stopped_cluster_has_no_fault_but_a_lost_disk(shop):
+    shop.status |= {"status": "stopped", "writer": "", "readers": 0, "storage": "0/6"}
+    shop.condition("Ready", "Stopped", "spec.stopped is true")
+    shop.objects["pods"].clear()
+    shop.gauges.clear()
+    for node in shop.status["storageNodes"]:
+        node["state"] = "stopped"
+    for instance in shop.objects["dbinstances"]:
+        instance["status"] |= {"status": "stopped", "role": "stopped", "pod": ""}
+    overview = assemble(shop.observation())
+    assert (overview.health, overview.findings) == (Health.OK, ())
+    assert "shop is stopped" in words(shop)
+    assert "`borealis start shop` starts it" in words(shop)
+    shop.status["storageNodes"][2]["message"] = "has lost its claim"
+    assert [each.subject for each in assemble(shop.observation()).findings] == ["storage-2"]
+
+
+def test_restarts_that_wait_for_the_window_are_no_warning(shop):
+    shop.spec["preferredMaintenanceWindow"] = "sun:03:00-sun:04:00"
+    entry = {"description": "engine image e:2", "state": "scheduled", "applyTime": "2026-03-08T03:00:00Z"}
+    shop.status["pendingMaintenance"] = [entry]
+    shop.condition("StorageUpToDate", "Scheduled", "waits for the maintenance window")
+    assert assemble(shop.observation()).health is Health.OK
+    assert words(shop).endswith("Window sun:03:00-sun:04:00 (UTC) Pending engine image e:2 (at 2026-03-08T03:00:00Z)")
+
+
+def test_custom_endpoints_and_lagging_readers_are_shown(shop):
+    shop.status["laggingReaders"] = [{"pod": "shop-instance-2-abcde"}]
+    shop.status["customEndpoints"] = [
+        {"name": name, "endpoint": f"shop-custom-{name}.default.svc", "members": members}
+        for name, members in (("a", ["shop-instance-2", "mine"]), ("b", []))
+    ]
+    assert "(2 of 2 ready, 1 left out for lag) Custom shop-custom-a.default.svc:5432 (instance-2, mine)" in words(shop)
+    assert "Custom shop-custom-b.default.svc:5432 (no member serves)" in words(shop)
+    shop.status["laggingReaders"].append({"pod": "shop-instance-3-abcde"})
+    assert "2 left out for lag, leads to the writer" in words(shop)
+
+
+def test_the_proxy_is_shown_with_its_state(shop):
+    shop.status["proxyEndpoint"] = "shop-proxy.default.svc"
+    assert "Proxy shop-proxy.default.svc:5432 (not ready)" in words(shop)
+    shop.status["conditions"].append({"type": "ProxyReady", "status": "True", "reason": "Ready", "message": ""})
+    assert "Proxy shop-proxy.default.svc:5432 (ready)" in words(shop)
+
+
 def test_an_encrypted_cluster_shows_its_key_and_says_when_that_stops_it(shop):
     shop.spec["kmsKeyId"] = "vault://transit/shop"
     shop.status |= {"encryption": {"keyVersion": "v2"}, "status": "inaccessible-encryption-credentials-recoverable"}

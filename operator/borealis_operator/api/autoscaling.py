@@ -7,6 +7,7 @@ from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw, number
 
 MAX_READERS: Final = 15
+MAX_CONNECTIONS: Final = 100_000
 FIELD: Final = "spec.readerAutoscaling"
 
 
@@ -17,6 +18,7 @@ class Autoscaling:
     min_readers: int
     max_readers: int
     target_cpu: int  # percent of the processors requested
+    target_connections: int  # of each reader, on average; 0: connections do not count
     scale_out_s: int  # for so many seconds the load must call for more readers before one is added
     scale_in_s: int  # the same for fewer readers
 
@@ -29,10 +31,12 @@ def parse_autoscaling(raw: Raw) -> Autoscaling:
     """Parse the section; ConfigInvalid names the first field that is wrong."""
     if raw.get("maxReaders") is None:
         raise ConfigInvalid(f"{FIELD}.maxReaders", "is missing", f"use a whole number from 1 to {MAX_READERS}")
+    counts = raw.get("targetConnections") is not None
     scaling = Autoscaling(
         min_readers=_number(raw, "minReaders", default=1, low=1, high=MAX_READERS),
         max_readers=_number(raw, "maxReaders", default=1, low=1, high=MAX_READERS),
         target_cpu=_number(raw, "targetCPUUtilization", default=60, low=1, high=100),
+        target_connections=_number(raw, "targetConnections", default=0, low=int(counts), high=MAX_CONNECTIONS),
         scale_out_s=_number(raw, "scaleOutStabilizationSeconds", default=0, low=0, high=3600),
         scale_in_s=_number(raw, "scaleInStabilizationSeconds", default=300, low=0, high=3600),
     )

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from borealis_operator.api.fields import Raw, section
+from borealis_operator.api.names import PAUSES, STOPPED
 
 RESTORING, COPYING, SHARING, INDEPENDENT = "restoring", "copying", "sharing", "independent"  # `status.source.state`
 
@@ -16,6 +17,7 @@ class Clone:
     uid: str
     source: str  # name of the cluster whose volume it reads, or is going to read; empty if that is not known
     images: tuple[str, ...]  # that it borrows there
+    reading: bool = True  # False: it has no pods, because it has not begun or is stopped
 
 
 def read_clones(clusters: Iterable[Raw]) -> tuple[Clone, ...]:
@@ -26,11 +28,34 @@ def read_clones(clusters: Iterable[Raw]) -> tuple[Clone, ...]:
             uid=raw["metadata"]["uid"],
             source=str(status.get("cluster") or _find_wanted(raw)),
             images=tuple(map(str, status.get("images") or ())),
+            reading=_may_have_pods(section(raw, "status")),
         )
         for raw in clusters
         if section(raw, "spec", "source") and (status := section(raw, "status", "source")).get("state") != INDEPENDENT
     ]
     return tuple(sorted(found, key=lambda clone: clone.name))
+
+
+def find_concerned(raw: Raw, *, source_before: Raw | None) -> tuple[str, ...]:
+    """Return the names of the clusters for which an event of a DBCluster calls for a pass: itself, source and clones.
+
+    Until its first writer, a clone writes each step into its status, and its source needs only `status.source` of that.
+    `source_before` is that field as of the last event; None if there was none, or the DBCluster is gone now.
+    """
+    status, source = section(raw, "status"), section(raw, "status", "source")
+    is_news = status.get("epoch") or source != source_before
+    names = (raw["metadata"]["name"], source.get("cluster") if is_news else "", *(status.get("clones") or ()))
+    return tuple(filter(None, names))
+
+
+def _may_have_pods(status: Raw) -> bool:
+    """Return whether a clone may read. A stopped one does if its storage nodes run for clones of its own."""
+    return bool(status.get("engineVersion") and (status.get("status") != STOPPED or status.get("clones")))
+
+
+def is_paused(source: Raw) -> bool:
+    """Return whether a DBCluster is stopped, or has not served since."""
+    return section(source, "spec").get("stopped") is True or section(source, "status").get("status") in PAUSES
 
 
 def _find_wanted(raw: Raw) -> str:

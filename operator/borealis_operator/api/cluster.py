@@ -17,6 +17,7 @@ from borealis_operator.api.encryption import KeyReference, parse_encryption
 from borealis_operator.api.engine import parse_database_name, parse_engine, parse_master_username, parse_version
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.extensions import Extensions, parse_extensions
+from borealis_operator.api.failover import FailoverRequest, parse_failover
 from borealis_operator.api.fields import (
     OBJECT_NAME,
     Raw,
@@ -33,11 +34,20 @@ from borealis_operator.api.iam import IamSpec, parse_iam
 from borealis_operator.api.log_export import parse_log_export
 from borealis_operator.api.names import INSTANCE, READER, STORAGE, WRITER
 from borealis_operator.api.pods.classes import CLASS_NAME
+from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY, MaintenanceWindow, parse_maintenance_window
 from borealis_operator.api.pods.memory import describe_shortage
 from borealis_operator.api.pods.placement import Placement, parse_placement, parse_zones
+from borealis_operator.api.pods.proxy import ProxySpec, parse_proxy
 from borealis_operator.api.pods.resources import Resources, parse_resources
 from borealis_operator.api.pods.scratch import Scratch, parse_scratch
-from borealis_operator.api.services import Service, parse_service
+from borealis_operator.api.services import (
+    CustomEndpoint,
+    Service,
+    check_service_names,
+    parse_custom_endpoints,
+    parse_max_lag,
+    parse_service,
+)
 from borealis_operator.api.source import Origin, Source, parse_source
 from borealis_operator.api.tls.spec import TlsSpec, parse_tls
 
@@ -109,10 +119,18 @@ class ClusterSpec:
     availability_zones: tuple[str, ...] = ()  # three, or none: the operator chooses; counts when the volume is made
     writer_service: Service = field(default_factory=Service)
     reader_service: Service = field(default_factory=Service)
+    custom_endpoints: tuple[CustomEndpoint, ...] = ()
+    proxy: ProxySpec = field(default_factory=ProxySpec)
+    max_lag_s: float = 0.0  # of readers in the reader endpoint; 0: no bound
     openshift: bool = False  # admission assigns the user of each pod
     autoscaling: Autoscaling | None = None
     parameters: Mapping[str, str] = field(default_factory=dict)  # as written, also those that Borealis sets itself
+    insights: bool = True  # instances sample their active sessions
     deletion_protection: bool = False
+    failover: FailoverRequest | None = None
+    auto_upgrade: bool = False  # running pods take a new engine image
+    maintenance_window: MaintenanceWindow | None = None  # None: restarts wait for no time
+    stopped: bool = False
     clients: tuple[Peer, ...] | None = None  # that may connect; None: all
     tls: TlsSpec = field(default_factory=TlsSpec)
     iam: IamSpec | None = None  # None: logins by identity are off
@@ -162,6 +180,8 @@ class Cluster:
     status: ClusterStatus
     created: float = 0.0  # seconds since 1970
     wrong_fields: tuple[str, ...] = ()  # of the spec; `api.forgiving` has left them out
+    version: str = ""  # resourceVersion
+    applies_maintenance: bool = False  # a user has asked for all pending restarts now
 
     @property
     def name(self) -> str:
@@ -189,14 +209,18 @@ def parse_cluster(raw: Raw, catalogue: Catalogue) -> Cluster:
     remedy = "use lower case letters, digits and '-', starting with a letter"
     text(meta, "name", "metadata.name", pattern=SERVICE_NAME, remedy=remedy)
     created = timestamp(meta.get("creationTimestamp"))
+    spec = parse_spec(section(raw, "spec"), status, catalogue, created=created)
+    check_service_names(meta["name"], spec.custom_endpoints)
     return Cluster(
         key=ClusterKey(namespace=meta["namespace"], name=meta["name"]),
         uid=meta["uid"],
         generation=int(meta.get("generation", 1)),
         deleting=bool(meta.get("deletionTimestamp")),
-        spec=parse_spec(section(raw, "spec"), status, catalogue, created=created),
+        spec=spec,
         status=status,
         created=created,
+        version=meta.get("resourceVersion", ""),
+        applies_maintenance=section(meta, "annotations").get(ANNOTATION_APPLY) == "true",
     )
 
 
@@ -217,26 +241,27 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
     engine = parse_engine(spec, running)
     version = parse_version(spec, engine, running, catalogue)
     return ClusterSpec(
-        engine=engine,
-        engine_version=version,
-        image=catalogue.image(engine, version),
+        engine=engine, engine_version=version, image=catalogue.image(engine, version),
         readers=number(spec, "readers", "spec.readers", default=DEFAULT_READERS, low=0, high=MAX_READERS),
         storage=_storage(spec),
-        database_name=parse_database_name(spec, engine),
-        master_username=parse_master_username(spec, engine),
+        database_name=parse_database_name(spec, engine), master_username=parse_master_username(spec, engine),
         master_secret=_secret_name(spec),
-        resources=_instance_resources(spec, engine),
-        scratch=parse_scratch(spec),
-        instance_class=_class(spec),
+        resources=_instance_resources(spec, engine), scratch=parse_scratch(spec), instance_class=_class(spec),
         instance_placement=parse_placement(spec, INSTANCE),
         storage_placement=parse_placement(spec, STORAGE),
         availability_zones=parse_zones(spec),
-        writer_service=parse_service(spec, WRITER),
-        reader_service=parse_service(spec, READER),
+        writer_service=parse_service(spec, WRITER), reader_service=parse_service(spec, READER),
+        custom_endpoints=parse_custom_endpoints(spec), proxy=parse_proxy(spec, engine),
+        max_lag_s=parse_max_lag(spec),
         openshift=catalogue.openshift,
         autoscaling=parse_autoscaling(autoscaling) if autoscaling else None,
         parameters=_parameters(spec),
+        insights=flag(spec, "enablePerformanceInsights", "spec.enablePerformanceInsights", default=True),
         deletion_protection=flag(spec, "deletionProtection", "spec.deletionProtection"),
+        failover=parse_failover(spec),
+        auto_upgrade=flag(spec, "autoMinorVersionUpgrade", "spec.autoMinorVersionUpgrade"),
+        maintenance_window=parse_maintenance_window(spec),
+        stopped=flag(spec, "stopped", "spec.stopped"),
         clients=parse_clients(spec),
         tls=parse_tls(spec),
         iam=parse_iam(spec),
@@ -247,7 +272,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         snapshot_schedule=parse_snapshot_schedule(spec),
         window_s=3600.0 * number(spec, "backtrackWindow", WINDOW, default=0, low=0, high=MAX_WINDOW),
         source=parse_source(spec, created=created),
-    )
+    )  # fmt: skip
 
 
 def _storage(spec: Raw) -> StorageSpec:

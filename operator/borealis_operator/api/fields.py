@@ -61,12 +61,12 @@ def number(raw: Raw, key: str, field: str, *, default: int, low: int, high: int)
     return value
 
 
-def flag(raw: Raw, key: str, field: str) -> bool:
-    """Return a field that is true or false; a missing one is false."""
+def flag(raw: Raw, key: str, field: str, *, default: bool = False) -> bool:
+    """Return a field that is true or false, or `default` if it is missing."""
     value = raw.get(key)
     if value is not None and not isinstance(value, bool):
         raise ConfigInvalid(field, f"{value!r} is neither true nor false", "use true or false, without quotes")
-    return bool(value)
+    return default if value is None else value
 
 
 def quantity(raw: Raw, key: str, field: str, *, default: str = "", zero: bool = True) -> str:

@@ -18,10 +18,15 @@ from borealis_operator.api.names import (
     LABEL_SLICE_MANAGED,
     MANAGER,
     MATERIALIZER,
+    PROXY,
     STORAGE,
+    has_own_slice,
 )
 
 SUFFIX: Final = 6  # characters that a pod's name has more than its DBInstance's
+# The label `managed-by` of a Service with a selector. Kubernetes copies the labels of such a Service to the
+# EndpointSlices that it makes, and no operator, of an earlier release either, may take those for its own.
+SELECTING: Final = FIELD_MANAGER
 
 
 def missing_labels(live: Mapping[str, Any], cluster: str) -> dict[str, str]:
@@ -37,9 +42,9 @@ def is_owned(live: Mapping[str, Any], uid: str) -> bool:
 
 
 def _labels(live: Mapping[str, Any], cluster: str) -> Iterator[tuple[str, str]]:
-    yield LABEL_MANAGED, MANAGER
-    yield LABEL_CLUSTER, cluster
     kind, name = live["kind"], live["metadata"]["name"]
+    yield LABEL_MANAGED, SELECTING if kind == "Service" and not has_own_slice(cluster, name) else MANAGER
+    yield LABEL_CLUSTER, cluster
     if kind == "PersistentVolumeClaim":
         yield LABEL_COMPONENT, STORAGE
     elif kind == "EndpointSlice":
@@ -54,3 +59,5 @@ def _labels(live: Mapping[str, Any], cluster: str) -> Iterator[tuple[str, str]]:
             yield LABEL_INSTANCE, name[:-SUFFIX]
         elif MATERIALIZER in containers:
             yield LABEL_COMPONENT, MATERIALIZER
+        elif PROXY in containers:
+            yield LABEL_COMPONENT, PROXY

@@ -3,6 +3,7 @@
 All names derive from the cluster's name alone, so two passes never disagree on them.
 """
 
+import hashlib
 from typing import Final
 
 GROUP: Final = "borealis.dev"
@@ -38,12 +39,19 @@ ANNOTATION_EVICTABLE: Final = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 STORAGE: Final = "storage"
 INSTANCE: Final = "instance"
 MATERIALIZER: Final = "materializer"
+PROXY: Final = "proxy"
 WRITER: Final = "writer"
 READER: Final = "reader"
+
+STOPPING: Final = "stopping"
+STOPPED: Final = "stopped"
+STARTING: Final = "starting"
+PAUSES: Final = (STOPPING, STOPPED, STARTING)  # the phases of a DBCluster from `spec.stopped` until it serves again
 
 TLS_ROLES: Final = ("storage", "instance", "operator")
 SERVER: Final = "server"  # no role: the certificate that the database shows to clients
 VOLUME_KEY: Final = "volume"  # key in the volume ConfigMap
+MAX_SERVICE_NAME: Final = 63
 
 
 def storage_name(cluster: str, index: int) -> str:
@@ -94,6 +102,45 @@ def writer_service(cluster: str) -> str:
 def reader_service(cluster: str) -> str:
     """Return the name of the reader endpoint: a Service and its EndpointSlice."""
     return f"{cluster}-ro"
+
+
+def custom_service(cluster: str, endpoint: str) -> str:
+    """Return the name of a custom endpoint: a Service and its EndpointSlice."""
+    return f"{cluster}-custom-{endpoint}"
+
+
+def proxy_service(cluster: str) -> str:
+    """Return the name of the proxy's Service."""
+    return f"{cluster}-{PROXY}"
+
+
+def proxy_pod_name(cluster: str, suffix: str) -> str:
+    """Return the name of a pod of the proxy; each new pod has another suffix."""
+    return f"{cluster}-{PROXY}-{suffix}"
+
+
+def proxy_settings_name(cluster: str) -> str:
+    """Return the name of the Secret with the proxy's settings."""
+    return f"{cluster}-{PROXY}-settings"
+
+
+def has_own_slice(cluster: str, service: str) -> bool:
+    """Whether a name is one of those whose EndpointSlice the operator writes: of writer, reader or custom endpoint."""
+    fixed = (writer_service(cluster), reader_service(cluster))
+    return service in fixed or service.startswith(custom_service(cluster, ""))
+
+
+def instance_service(cluster: str, instance: str) -> str:
+    """Return the name of a DBInstance's Service: its own name, if that begins with the cluster's and is free.
+
+    Another name may be that of an application's Service, or have dots. It gets the cluster's name and a digest.
+    """
+    reserved = has_own_slice(cluster, instance) or instance == proxy_service(cluster)
+    if instance.startswith(f"{cluster}-") and "." not in instance and not reserved:
+        return instance
+    digest = hashlib.sha256(instance.encode()).hexdigest()[:6]
+    plain = instance.removeprefix(f"{cluster}-").replace(".", "-")
+    return f"{f'{cluster}-{INSTANCE}-{plain}'[: MAX_SERVICE_NAME - 7]}-{digest}"
 
 
 def origin_label(cluster: str) -> str:

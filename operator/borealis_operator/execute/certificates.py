@@ -22,7 +22,6 @@ from borealis_operator.api.tls.leaf import Leaf
 from borealis_operator.api.tls.pem import SKEW_S, Pair, describe_certificate, join_certificates
 from borealis_operator.plan.actions import MakeCertificates, MakeSuccessor
 from borealis_operator.render.certificates import render_authorities, render_leaf
-from borealis_operator.render.secrets import server_hosts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +50,7 @@ def make_certificates(action: MakeCertificates, now: float) -> Iterator[Object]:
     )
     for role in action.roles:
         if role == SERVER:
-            pair = issue_server(signer, server_hosts(cluster), validity)
+            pair = issue_server(signer, action.hosts, validity)
         else:
             pair = issue_leaf(signer, cluster.uid, role, validity)
         leaf = Leaf(pair=pair, chain=pair.certificate.pem, authorities=trusted, changed_at=action.changed_at)

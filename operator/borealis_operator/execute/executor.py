@@ -10,10 +10,10 @@ import logging
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import assert_never
+from typing import TypeAlias, assert_never
 
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import Claim
+from borealis_engine.contract.status import Claim, Turn
 
 from borealis_operator.api.cluster import ClusterReference
 from borealis_operator.api.errors import (
@@ -28,7 +28,7 @@ from borealis_operator.api.errors import (
     StateBroken,
 )
 from borealis_operator.api.fields import Manifest
-from borealis_operator.api.names import API_VERSION, TLS_ROLES, tls_name, writer_service
+from borealis_operator.api.names import API_VERSION, TLS_ROLES, reader_service, tls_name, writer_service
 from borealis_operator.execute.certificates import make_certificates, make_successor
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.port import Agents
@@ -37,11 +37,13 @@ from borealis_operator.plan.facts import Pod
 from borealis_operator.render.autoscaling import AUTOSCALER
 from borealis_operator.render.budgets import BUDGET
 from borealis_operator.render.certificates import render_replacement
+from borealis_operator.render.endpoints import ENDPOINT_KINDS
 from borealis_operator.render.objects import render_event
 from borealis_operator.render.policies import POLICY
 from borealis_operator.render.secrets import render_master
 
 log = logging.getLogger(__name__)
+Ask: TypeAlias = do.AskPromotion | do.AskResignation | do.AskBacktrack | do.AskFinalBackup
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,7 +76,7 @@ class Executor:
                 (of_budgets if _written_kind(action) == BUDGET else refusals).append(_blame(cluster, action, error))
         return next(iter(refusals + of_budgets), None)
 
-    async def _do(self, cluster: ClusterReference, action: do.Action, now: float) -> None:
+    async def _do(self, cluster: ClusterReference, action: do.Action, now: float) -> None:  # noqa: PLR0912
         match action:
             case do.Create() | do.Apply() | do.Replace() | do.Patch() | do.Delete():
                 await self._write(cluster.key.namespace, action)
@@ -87,9 +89,9 @@ class Executor:
                 await self._create(render_master(action.cluster, secrets.token_urlsafe(24)))
             case do.Announce():
                 await self._announce(cluster, action, now)
-            case do.PushVolume() | do.SetClaim() | do.SetDatabase():
+            case do.PushVolume() | do.SetClaim() | do.SetDatabase() | do.SetProxySettings():
                 await self._ask(action)
-            case do.AskPromotion() | do.AskBacktrack() | do.AskFinalBackup():
+            case do.AskPromotion() | do.AskResignation() | do.AskBacktrack() | do.AskFinalBackup():
                 await self._ask(action)
             case do.InOrder():
                 for part in action.parts:
@@ -97,6 +99,8 @@ class Executor:
                     await self._do(cluster, part, now)
             case do.SetSettings():
                 await asyncio.gather(*(self._set_settings(pod, action.settings) for pod in action.pods))
+            case do.SetTurns():
+                await asyncio.gather(*(self._set_turn(pod, turn) for pod, turn in action.turns))
             case _:
                 assert_never(action)
 
@@ -148,10 +152,7 @@ class Executor:
             elif action.kind == "DBCluster" or not isinstance(error, NotFound):
                 raise
 
-    async def _ask(
-        self,
-        action: do.PushVolume | do.SetClaim | do.AskPromotion | do.AskBacktrack | do.AskFinalBackup | do.SetDatabase,
-    ) -> None:
+    async def _ask(self, action: Ask | do.PushVolume | do.SetClaim | do.SetDatabase | do.SetProxySettings) -> None:
         try:
             match action:
                 case do.PushVolume():
@@ -159,13 +160,17 @@ class Executor:
                 case do.SetClaim():
                     await self.agents.set_claim(action.pod.uid, Claim(size=action.size))
                 case do.AskPromotion():
-                    await self.agents.promote(action.pod.uid)
+                    await self.agents.promote(action.pod.uid, succeeds=action.succeeds)
+                case do.AskResignation():
+                    await self.agents.resign(action.pod.uid)
                 case do.AskBacktrack():
                     await self.agents.backtrack(action.pod.uid, action.request)
                 case do.AskFinalBackup():
                     await self.agents.finish_backup(action.pod.uid)
                 case do.SetDatabase():
                     await self.agents.set_database(action.pod.uid, action.database)
+                case do.SetProxySettings():
+                    await self.agents.proxies.set_settings(action.pod.uid, action.settings)
                 case _:
                     assert_never(action)
         except AgentError as error:
@@ -177,6 +182,12 @@ class Executor:
         except AgentError as error:
             log.warning("%s did not take its parameters: %s", pod.name, error)
 
+    async def _set_turn(self, pod: Pod, turn: Turn) -> None:
+        try:
+            await self.agents.set_turn(pod.uid, turn)
+        except AgentError as error:
+            log.warning("%s did not take its turn: %s", pod.name, error)
+
     async def _put_secret(self, secret: Manifest, live: Manifest | None) -> None:
         await (self.kube.replace(render_replacement(secret, live)) if live else self._create(secret))
 
@@ -187,7 +198,7 @@ def stands_alone(action: do.Action) -> bool:
         case do.Create() | do.Apply() | do.Replace():
             return bool(action.manifest["kind"] != "ConfigMap")  # the rest of the pass works by that configuration
         case do.Delete():
-            return action.kind in (AUTOSCALER, POLICY, BUDGET)
+            return action.kind in (AUTOSCALER, POLICY, BUDGET, "Secret", *ENDPOINT_KINDS)
         case do.MakeCertificates():
             needed = (tls_name(action.cluster.name, role) for role in action.roles if role in TLS_ROLES)
             return all(name in action.live for name in needed)  # no pod starts without these Secrets
@@ -205,10 +216,18 @@ def _written_kind(action: do.Action) -> str:
 
 
 def _blame(cluster: ClusterReference, action: do.Action, error: OperatorError) -> OperatorError:
-    """Return what to report for a refused action. Applications need the EndpointSlices and the writer's Service."""
-    if not isinstance(action, do.Create | do.Replace) or isinstance(error, NameTaken | NotFound):
+    """Return what to report for a refused action. Applications need the EndpointSlices and the writer's Service.
+
+    The cluster is ready without a custom endpoint, and without the Service of an instance.
+    """
+    if not isinstance(action, do.Create | do.Replace):
         return error
     kind, name = action.manifest["kind"], action.manifest["metadata"]["name"]
+    if kind in ENDPOINT_KINDS and name not in (writer_service(cluster.key.name), reader_service(cluster.key.name)):
+        taken = f"{kind} {name!r} exists already and is not this cluster's; remove or rename it"
+        return KubeError(f"endpoint {name} is not kept: {taken if isinstance(error, NameTaken) else error}")
+    if isinstance(error, NameTaken | NotFound):
+        return error
     if (kind, name) == ("Service", writer_service(cluster.key.name)):
         return StateBroken(f"endpoint {name} has no Service: {error}")
     if kind != "EndpointSlice":
@@ -231,7 +250,7 @@ def log_action(cluster: ClusterReference, action: do.Action) -> None:
             log.info("delete %s %s", action.kind, action.name, extra=extra)
         case do.Announce():
             log.info("%s: %s", action.reason, action.message, extra=extra)
-        case do.AskPromotion() | do.AskBacktrack() | do.AskFinalBackup() | do.SetDatabase():
+        case do.AskPromotion() | do.AskResignation() | do.AskBacktrack() | do.AskFinalBackup() | do.SetDatabase():
             log.info("%s %s", type(action).__name__, action.pod.name, extra={**extra, "node": action.pod.name})
         case do.Patch(kind="Snapshot"):
             log.info("Snapshot %s is %s", action.name, action.body["status"]["status"], extra=extra)

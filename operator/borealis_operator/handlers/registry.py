@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import kopf
 
+from borealis_operator.api.clone import find_concerned
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.errors import KubeError
 from borealis_operator.api.fields import section
@@ -62,9 +63,9 @@ def _wire_clusters(registry: kopf.OperatorRegistry, wiring: Wiring) -> None:
             await _sleep(wiring.wakeups, key, stopped, timeout=delay)
 
     @kopf.on.event(GROUP, VERSION, "dbclusters", registry=registry)
-    async def wake(namespace: str | None, name: str, body: kopf.Body, **_: Any) -> None:
-        source, clones = section(body, "status", "source").get("cluster"), section(body, "status").get("clones") or ()
-        for concerned in filter(None, (name, source, *clones)):
+    async def wake(event: kopf.RawEvent, namespace: str | None, body: kopf.Body, memo: kopf.Memo, **_: Any) -> None:
+        before, memo["source"] = memo.get("source"), dict(section(body, "status", "source"))
+        for concerned in find_concerned(body, source_before=None if event["type"] == "DELETED" else before):
             wiring.wakeups.wake(ClusterKey(namespace=namespace or "", name=concerned))
 
     @kopf.on.delete(GROUP, VERSION, "dbclusters", registry=registry)
@@ -74,6 +75,7 @@ def _wire_clusters(registry: kopf.OperatorRegistry, wiring: Wiring) -> None:
         while (delay := await remove_once(wiring, key)) is not None:
             await wiring.wakeups.wait(key, timeout=delay)
         wiring.wakeups.forget(key)
+        wiring.reconciler.writers.forget_writer(key)
         CLUSTERS.forget(key)
         log.info("%s is deleted", key)
 

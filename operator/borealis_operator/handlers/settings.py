@@ -3,6 +3,7 @@
 import kopf
 
 from borealis_operator.api.names import FINALIZER, GROUP, LABEL_MANAGED, MANAGER
+from borealis_operator.kube.client import PAGE
 
 
 class NoDiffBase(kopf.DiffBaseStorage):
@@ -28,6 +29,7 @@ def make_settings() -> kopf.OperatorSettings:
     settings.networking.connect_timeout = 5.0
     settings.networking.error_backoffs = (0.2, 0.5, 1, 2, 5)
     settings.watching.connect_timeout = 5.0
+    settings.watching.chunk_size = PAGE  # else the first list holds the pods of all clusters at once
     settings.queueing.error_delays = (0.5, 1, 2, 5, 10)
     for resource in ("v1/pods", "v1/services", "discovery.k8s.io/v1/endpointslices"):
         settings.watching.label_selectors[resource] = f"{LABEL_MANAGED}={MANAGER}"

@@ -19,6 +19,7 @@ from borealis_operator.api.errors import AlreadyExists, Conflict, KubeDown, Kube
 from borealis_operator.api.fields import Manifest, Object, section
 from borealis_operator.api.names import FIELD_MANAGER
 from borealis_operator.kube.kinds import KINDS
+from borealis_operator.kube.turns import Turns
 
 TIMEOUT_S: Final = 5.0  # of a request, without its wait for a turn
 IN_FLIGHT: Final = 8  # requests at once; each one more needs a TLS connection, and all clusters ask after a start
@@ -50,7 +51,7 @@ class ApiServer:
 
     def __init__(self, api: Any) -> None:
         self._api = api
-        self._turns = asyncio.Semaphore(IN_FLIGHT)
+        self._turns = Turns(IN_FLIGHT)
 
     async def close(self) -> None:
         """Close all connections."""
@@ -126,7 +127,7 @@ class ApiServer:
         accept: str = JSON,
     ) -> Object:
         try:
-            async with self._turns, asyncio.timeout(TIMEOUT_S):
+            async with self._turns.take(), asyncio.timeout(TIMEOUT_S):
                 request = await self._api.param_serialize(
                     method,
                     path,

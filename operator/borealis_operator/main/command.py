@@ -186,8 +186,15 @@ async def run_handlers(options: Options, catalogue: Catalogue) -> None:
     """Run kopf with the operator's handlers until a signal."""
     api = await connect()  # not the client of the Lease, whose renewal must not wait behind passes
     wakeups: Wakeups[ClusterKey] = Wakeups()
-    links = AgentLinks(wakeups.wake)
-    reconciler = Reconciler(kube=api, agents=links, catalogue=catalogue, wall=time.time, clock=time.monotonic)
+
+    def hear_change(key: ClusterKey) -> None:
+        reconciler.writers.check_writer(key, links)
+        wakeups.wake(key)
+
+    links = AgentLinks(hear_change)
+    reconciler = Reconciler(
+        kube=api, agents=links, catalogue=catalogue, wall=time.time, clock=time.monotonic, wake=wakeups.wake
+    )
     remover = Remover(kube=api, agents=links, surroundings=reconciler.surroundings)
     wiring = Wiring(wakeups=wakeups, reconciler=reconciler, remover=remover)
     try:

@@ -17,9 +17,17 @@ from borealis_operator.api.cluster import Cluster, ClusterKey
 from borealis_operator.api.errors import AgentError, KubeDown, KubeError, NameTaken, NotFound
 from borealis_operator.api.fields import Object, section
 from borealis_operator.api.forgiving import Faults
-from borealis_operator.api.labels import is_owned
+from borealis_operator.api.labels import SELECTING, is_owned
 from borealis_operator.api.live import read_secret
-from borealis_operator.api.names import cluster_selector, tls_name, volume_name
+from borealis_operator.api.names import (
+    LABEL_CLUSTER,
+    LABEL_MANAGED,
+    MANAGER,
+    PROXY,
+    cluster_selector,
+    tls_name,
+    volume_name,
+)
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.guests import find_guest_pods
@@ -100,7 +108,8 @@ async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Fa
         cluster=with_last_known_good(cluster, faults, objects, pods, instances),
         now=now,
         entropy=secrets.token_hex(16),
-        pods=pods,
+        pods=tuple(pod for pod in pods if pod.component != PROXY),
+        proxies=tuple(pod for pod in pods if pod.component == PROXY),
         instances=instances,
         volume=volume,
         remembered={} if volume else await _ask_configurations(agents, pods),
@@ -122,12 +131,13 @@ async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Fa
 
 async def list_objects(kube: Kube, key: ClusterKey) -> Objects:
     """Return all objects that the operator made for a cluster, by (kind, name); DBInstances are not among them."""
-    selector = cluster_selector(key.name)
-    lists = await asyncio.gather(*(kube.list(k, key.namespace, selector=selector) for k in OWN_KINDS))
+    selectors = dict.fromkeys(OWN_KINDS, cluster_selector(key.name)) | {"Service": f"{LABEL_CLUSTER}={key.name}"}
+    lists = await asyncio.gather(*(kube.list(k, key.namespace, selector=selectors[k]) for k in OWN_KINDS))
     return {
         (kind, o["metadata"]["name"]): {"kind": kind, **o}
         for kind, found in zip(OWN_KINDS, lists, strict=True)
         for o in found
+        if o["metadata"]["labels"].get(LABEL_MANAGED) in (MANAGER, SELECTING)
     }
 
 
@@ -170,7 +180,7 @@ async def _observe_pods(agents: Agents, cluster: Cluster, objects: Objects) -> t
             for p in pods
             if (ip := section(p, "status").get("podIP")) and section(p, "status").get("phase") == "Running"
         }
-        await agents.listen(cluster.key, credentials, addresses)
+        await agents.listen(cluster.key, credentials, addresses, max_lag_s=cluster.spec.max_lag_s)
     return tuple(read_pod(p, agents.latest(p["metadata"]["uid"])) for p in pods)
 
 

@@ -18,11 +18,23 @@ from borealis_operator.api.instance import Instance
 from borealis_operator.api.live import read_secret
 from borealis_operator.api.log_export import FIELDS as LOG_FIELDS
 from borealis_operator.api.log_export import read_log_export
-from borealis_operator.api.names import INSTANCE, MATERIALIZER, STORAGE, master_name
+from borealis_operator.api.names import (
+    INSTANCE,
+    MATERIALIZER,
+    PROXY,
+    STOPPED,
+    STOPPING,
+    STORAGE,
+    master_name,
+    proxy_settings_name,
+)
 from borealis_operator.api.pods.placement import read_placement
+from borealis_operator.api.pods.proxy import FIELD as PROXY_FIELD
+from borealis_operator.api.pods.proxy import read_proxy
 from borealis_operator.api.pods.resources import ANNOTATION_RESOURCES, Resources, read_resources
 from borealis_operator.api.pods.scratch import FIELD as SCRATCH
 from borealis_operator.api.pods.scratch import read_scratch
+from borealis_operator.api.services import CUSTOM, read_custom_endpoints
 from borealis_operator.plan.facts import Pod
 
 Objects = Mapping[tuple[str, str], Manifest]
@@ -49,6 +61,7 @@ def with_last_known_good(
         *_placement_values(STORAGE, storage_pod),
         *_placement_values(INSTANCE, _newest(objects, (pod for pod in pods if pod.component == INSTANCE))),
         *_backup_values(objects, pods),
+        *_proxy_values(cluster, objects, pods),
         *_log_values(_newest(objects, (pod for pod in pods if pod.component == INSTANCE))),
     )
     storage = restore(cluster.spec.storage, _storage_values(cluster.spec.storage, objects, storage_pod))
@@ -64,6 +77,8 @@ def _spec_values(cluster: Cluster, objects: Objects, instances: Sequence[Instanc
     generated = sum(1 for i in instances if i.generated and not i.deleting)
     for field in ("spec.readers", AUTOSCALING):
         yield field, "readers", generated - 1 if generated else None
+    yield "spec.stopped", "stopped", cluster.status.phase in (STOPPING, STOPPED)
+    yield CUSTOM, "custom_endpoints", read_custom_endpoints(cluster.status.raw.get("customEndpoints") or ())
     master = objects.get(("Secret", master_name(cluster.name)))
     if master:
         yield "spec.masterUsername", "master_username", read_secret(master, "username") or None
@@ -111,6 +126,13 @@ def _backup_values(objects: Objects, pods: Sequence[Pod]) -> Iterator[Value]:
         "spec.backupRetentionPeriod",
     ):
         yield field, "backup", backup
+
+
+def _proxy_values(cluster: Cluster, objects: Objects, pods: Sequence[Pod]) -> Iterator[Value]:
+    """Yield the proxy as it runs: a mistake must neither remove it nor change its limits."""
+    secret = objects.get(("Secret", proxy_settings_name(cluster.name)))
+    pod = _newest(objects, (pod for pod in pods if pod.component == PROXY and not pod.terminating))
+    yield PROXY_FIELD, "proxy", read_proxy(secret or {}, pod or {})
 
 
 def _log_values(pod: Manifest | None) -> Iterator[Value]:

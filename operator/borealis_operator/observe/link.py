@@ -12,7 +12,9 @@ from typing import Any, Final
 
 import aiohttp
 from borealis_engine.contract.names import CONTROL_PORT, EVENTS, STATUS
+from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.status import InstanceStatus, StorageStatus
+from borealis_engine.service.status_stream import read_statuses
 
 from borealis_operator.observe.clock import RunningClock
 from borealis_operator.observe.peer_identity import PodStatus, parse_status
@@ -23,7 +25,9 @@ log = logging.getLogger(__name__)
 
 SILENCE_S: Final = 1.0
 PROBE_S: Final = 1.0
-PAUSE_S: Final = 0.25
+PAUSE_S: Final = 0.25  # between two attempts to connect
+SHORTEST_S: Final = 0.03  # the same for a pod that has only just started
+STARTING_SHARE: Final = 1 / 8  # of the time for which a new pod has refused: the pause until the next attempt
 TURN_S: Final = 0.001  # at least between two new connections of all links
 ANSWERLESS: Final = (
     TimeoutError,
@@ -45,11 +49,13 @@ class Link:
         self.url = f"https://{host}:{CONTROL_PORT}"
         self.context = context  # for new connections; `AgentLinks` replaces it when certificates are renewed
         self.outdated = False  # its release does not know `PUT /settings`; set by `AgentLinks`
+        self.max_lag_s = 0.0  # `spec.maxReaderLag`; set by `AgentLinks`
         self.decided = asyncio.Event()  # set for good by the first status or the first failed probe
         self._session = session
         self._clock = clock
         self._turns = turns
         self._on_change = on_change
+        self._changed = asyncio.Event()  # set by each change that calls for a pass; `await_change` clears it
         self._status: PodStatus | None = None
         self._heard = clock.now
         self._role_since = clock.now
@@ -67,13 +73,19 @@ class Link:
     def agent(self) -> Agent:
         """The latest status of the pod, and whether it is suspect."""
         return Agent(
-            status=self._status,
+            status=None if isinstance(self._status, ProxyStatus) else self._status,
+            proxy=self._status if isinstance(self._status, ProxyStatus) else None,
             suspect=self._suspect,
             refused=self._refused,
             silent_for=self._clock.now - self._heard if self._suspect else 0.0,
             role_for=self._clock.now - self._role_since,
             outdated=self.outdated,
         )
+
+    async def await_change(self) -> None:
+        """Return at the next change of `agent` that calls for a pass."""
+        self._changed.clear()
+        await self._changed.wait()
 
     def is_sending(self, digest: str) -> bool:
         """Return whether a request with the settings of this digest waits for its answer."""
@@ -102,7 +114,7 @@ class Link:
             except Exception as error:  # noqa: BLE001 - no answer of a pod may end its link
                 self._log_once(error)
             await self._probe()
-            await asyncio.sleep(PAUSE_S)
+            await asyncio.sleep(decide_pause(self.agent))
 
     async def _await_turn(self) -> None:
         """Let the event loop work between two new connections.
@@ -118,9 +130,11 @@ class Link:
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=PROBE_S, sock_read=SILENCE_S)
         async with self._session.get(self.url + EVENTS, timeout=timeout, ssl=self.context) as response:
             response.raise_for_status()
-            async for line in response.content:
-                if line.strip():
-                    self._hear(parse_status(line, self.pod))
+            async for status in read_statuses(response.content, lambda line: parse_status(line, self.pod)):
+                if status is self._status:  # a heartbeat
+                    self._heard = self._clock.now
+                else:
+                    self._hear(status)
 
     async def _probe(self) -> None:
         await self._await_turn()
@@ -139,8 +153,15 @@ class Link:
         if essence(before)[:1] != essence(status)[:1]:
             self._role_since = self._clock.now
         self.decided.set()
-        if suspected or essence(before) != essence(status):
-            self._on_change()
+        if suspected or essence(before) != essence(status) or (self._lags(status) and not self._lags(before)):
+            self._tell_change()
+
+    def _tell_change(self) -> None:
+        self._changed.set()
+        self._on_change()
+
+    def _lags(self, status: PodStatus | None) -> bool:
+        return isinstance(status, InstanceStatus) and 0 < self.max_lag_s < (status.lag_seconds or 0)
 
     def _log_once(self, error: BaseException) -> None:
         """Log an answer that is wrong, once for each message. A pod that merely does not answer is not logged."""
@@ -156,7 +177,17 @@ class Link:
         self._refused = isinstance(getattr(error, "os_error", error), ConnectionRefusedError)
         self.decided.set()
         if not suspected:
-            self._on_change()
+            self._tell_change()
+
+
+def decide_pause(agent: Agent) -> float:
+    """Return the seconds until the next attempt to connect.
+
+    A new pod runs before its process listens, and a start waits until the operator hears it. A refusal costs little.
+    """
+    if agent.last is not None or not agent.refused:
+        return PAUSE_S
+    return min(PAUSE_S, max(SHORTEST_S, STARTING_SHARE * agent.silent_for))
 
 
 def essence(status: PodStatus | None) -> tuple[object, ...]:
@@ -166,7 +197,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
         parameters = (status.extensions, status.settings, status.refused, status.pending_restart)
         security = (status.tls, status.certificates, status.login_faults, status.key)
         backup = status.backup and (status.backup.snapshots, status.backup.verified_at, status.backup.key_version)
-        copy = (status.fetch_error, status.replay_error, status.differing, status.compared_at > 0)
+        copy = (status.fetch_error, status.replay_error, status.differing, status.compared_at > 0, status.warming)
         return (status.role, status.ready, status.backtrack, copy, backup, *known, *parameters, *security)
     if isinstance(status, StorageStatus):
         loan = ({image.borrows for image in status.images} - {""}, status.bytes_borrowed > 0)
@@ -179,4 +210,6 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
             status.certificates,
             loan,
         )
+    if isinstance(status, ProxyStatus):
+        return (status.ready, status.fault, status.settings, status.certificates)
     return ()

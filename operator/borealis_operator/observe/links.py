@@ -4,6 +4,7 @@ import asyncio
 import logging
 import ssl
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -14,22 +15,34 @@ from borealis_engine.contract.names import (
     DATABASE,
     FINISH,
     PROMOTE,
+    RESIGN,
     ROLE_INSTANCE,
-    ROLE_STORAGE,
     SETTINGS,
     STATUS,
+    TURN,
     VOLUME,
 )
+from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import BacktrackRequest, Claim, DatabaseSpec, InstanceStatus, StorageStatus
+from borealis_engine.contract.status import (
+    BacktrackRequest,
+    Claim,
+    DatabaseSpec,
+    InstanceStatus,
+    PromotionRequest,
+    StorageStatus,
+    Turn,
+)
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.errors import AgentDown, AgentOutdated, AgentRefused
 from borealis_operator.observe.clock import RunningClock
 from borealis_operator.observe.link import Link
-from borealis_operator.observe.peer_identity import make_context, parse_status
+from borealis_operator.observe.peer_identity import STATUS_OF, make_context, parse_status
 from borealis_operator.observe.port import Credentials, PodAddress
+from borealis_operator.observe.proxy_links import ProxyLinks
+from borealis_operator.observe.read_buffer import shrink_read_buffers
 from borealis_operator.plan.facts import Agent
 
 log = logging.getLogger(__name__)
@@ -55,12 +68,16 @@ class AgentLinks:
     """`Agents` over HTTPS; `on_change` is called when a status changes that calls for a pass."""
 
     def __init__(self, on_change: Callable[[ClusterKey], None]) -> None:
+        shrink_read_buffers()
         self._on_change = on_change
+        self.proxies = ProxyLinks(self._command)
         self._clock = RunningClock()
         self._turns = asyncio.Lock()
         self._clusters: dict[ClusterKey, _ClusterLinks] = {}
 
-    async def listen(self, key: ClusterKey, credentials: Credentials, addresses: Mapping[str, PodAddress]) -> None:
+    async def listen(
+        self, key: ClusterKey, credentials: Credentials, addresses: Mapping[str, PodAddress], *, max_lag_s: float = 0.0
+    ) -> None:
         """Listen to exactly these pods (by uid) of a cluster, and wait SETTLE_S for the first status of new ones."""
         self._clock.start()
         if key not in self._clusters:
@@ -75,6 +92,8 @@ class AgentLinks:
         fresh = [uid for uid in addresses if uid not in cluster.links]
         for uid in fresh:
             cluster.links[uid] = self._link(key, cluster, addresses[uid])
+        for link in cluster.links.values():
+            link.max_lag_s = max_lag_s
         if fresh:
             waits = [asyncio.create_task(cluster.links[uid].decided.wait()) for uid in fresh]
             _, late = await asyncio.wait(waits, timeout=SETTLE_S)
@@ -86,13 +105,24 @@ class AgentLinks:
         link = self._find(uid)
         return link.agent if link else Agent()
 
+    async def await_agent(self, uid: str, wanted: Callable[[Agent], bool], *, seconds: float) -> Agent:
+        """Return the latest status of a pod once it is as `wanted`, or after `seconds`."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while (link := self._find(uid)) and not wanted(link.agent):
+                    await link.await_change()
+        return self.latest(uid)
+
     async def read_status(self, uid: str) -> InstanceStatus | StorageStatus:
         """Ask a pod for its status now."""
         try:
             answer = await self._command("GET", uid, STATUS, "", COMMAND_S)
-            return parse_status(answer, self._find_pod(uid))
+            status = parse_status(answer, self._find_pod(uid))
         except ValueError as error:
             raise AgentRefused(f"{STATUS} of pod {uid} is not a status: {error}") from error
+        if isinstance(status, ProxyStatus):
+            raise AgentRefused(f"pod {uid} is a proxy, which knows nothing of the volume")
+        return status
 
     async def read_volume(self, uid: str) -> VolumeConfig:
         """Ask a storage node for the volume configuration that it holds."""
@@ -109,9 +139,17 @@ class AgentLinks:
         """Tell a storage node how many bytes it may use."""
         await self._command("PUT", uid, CLAIM, claim.to_json(), COMMAND_S)
 
-    async def promote(self, uid: str) -> None:
-        """Ask an instance to become the writer."""
-        await self._command("POST", uid, PROMOTE, "{}", COMMAND_S)
+    async def promote(self, uid: str, *, succeeds: int = 0) -> None:
+        """Ask an instance to become the writer; `succeeds` is that of `PromotionRequest`."""
+        await self._command("POST", uid, PROMOTE, PromotionRequest(succeeds=succeeds).to_json(), COMMAND_S)
+
+    async def set_turn(self, uid: str, turn: Turn) -> None:
+        """Tell an instance whether and when it may campaign unasked."""
+        await self._command("PUT", uid, TURN, turn.to_json(), COMMAND_S)
+
+    async def resign(self, uid: str) -> None:
+        """Ask the writer to stop its server and give up its epoch."""
+        await self._command("POST", uid, RESIGN, "{}", COMMAND_S)
 
     async def finish_backup(self, uid: str) -> None:
         """Ask a materializer to end the log and to complete the backup; its status answers."""
@@ -200,7 +238,7 @@ def _renew_contexts(cluster: _ClusterLinks, credentials: Credentials) -> None:
         return
     cluster.credentials = credentials
     try:
-        cluster.contexts = {role: make_context(credentials, role) for role in (ROLE_STORAGE, ROLE_INSTANCE)}
+        cluster.contexts = {role: make_context(credentials, role) for role in STATUS_OF}
     except (ssl.SSLError, TypeError, ValueError) as error:
         log.warning("the operator's own certificate cannot be used: %s", error)
     for link in cluster.links.values():

@@ -15,7 +15,11 @@ from borealis_operator.api.names import (
     SERVER,
     TLS_ROLES,
     ca_name,
+    custom_service,
+    instance_service,
     master_name,
+    proxy_service,
+    proxy_settings_name,
     reader_service,
     server_ca_name,
     tls_name,
@@ -65,9 +69,16 @@ def _expected(cluster: Cluster) -> Iterator[tuple[str, str]]:
         yield "Secret", secret
     for role in (*TLS_ROLES, SERVER):
         yield "Secret", tls_name(name, role)
-    for service in (writer_service(name), reader_service(name)):
+    custom = (custom_service(name, entry["name"]) for entry in status.get("customEndpoints") or ())
+    for service in (writer_service(name), reader_service(name), *custom):
         yield "Service", service
         yield "EndpointSlice", service
+    for entry in status.get("instanceEndpoints") or ():
+        yield "Service", instance_service(name, entry["name"])
+    if status.get("proxyEndpoint"):
+        yield "Service", proxy_service(name)
+        yield "Secret", proxy_settings_name(name)
+    yield from (("Pod", str(pod)) for pod in status.get("proxies") or ())
     yield POLICY, policy_name(name)
     for entry in status.get("storageNodes") or ():
         yield "Pod", entry.get("name", "")

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, Final
 
-from borealis_engine.contract.names import ENV_MEMBER_ID, ROLE_INSTANCE
+from borealis_engine.contract.names import ENV_MEMBER_ID, ROLE_GUEST, ROLE_INSTANCE
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.encryption import ENCRYPTED
@@ -20,6 +20,7 @@ from borealis_operator.api.names import (
     LABEL_ROLE,
     LABEL_ZONE,
     MATERIALIZER,
+    PROXY,
     VOLUME_KEY,
 )
 from borealis_operator.api.pods.containers import read_variable
@@ -64,7 +65,7 @@ def read_pod(raw: Object, agent: Agent) -> Pod:
 def read_address(pod: Object, address: str) -> PodAddress:
     """Return which process should answer at the address of a live Pod."""
     component = (pod["metadata"].get("labels") or {}).get(LABEL_COMPONENT, "")
-    role = ROLE_INSTANCE if component == MATERIALIZER else component  # other certificates have the component's name
+    role = {MATERIALIZER: ROLE_INSTANCE, PROXY: ROLE_GUEST}.get(component, component)  # that its certificate names
     member = read_variable(pod, ENV_MEMBER_ID)
     return PodAddress(address=address, name=pod["metadata"]["name"], role=role, member=member)
 

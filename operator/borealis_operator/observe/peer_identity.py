@@ -11,13 +11,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from borealis_engine.contract.names import ROLE_INSTANCE, ROLE_STORAGE, role_uri
+from borealis_engine.contract.names import ROLE_GUEST, ROLE_INSTANCE, ROLE_STORAGE, role_uri
+from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.status import InstanceStatus, StorageStatus
 from prometheus_client import Counter
 
 from borealis_operator.observe.port import Credentials, PodAddress
+from borealis_operator.observe.read_buffer import PodContext
 
-PodStatus = InstanceStatus | StorageStatus
+PodStatus = InstanceStatus | StorageStatus | ProxyStatus
+STATUS_OF: Final[dict[str, type[PodStatus]]] = {  # by the role that a pod's certificate names
+    ROLE_STORAGE: StorageStatus,
+    ROLE_INSTANCE: InstanceStatus,
+    ROLE_GUEST: ProxyStatus,
+}
 
 DISBELIEVED: Final = Counter(
     "borealis_operator_disbelieved", "Answers of pods that the operator rejected, by their fault.", ["reason"]
@@ -57,7 +64,7 @@ def make_context(credentials: Credentials, role: str) -> ssl.SSLContext:
             super().do_handshake()
             check(self.getpeercert())
 
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = PodContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.sslobject_class = OfTheRole
@@ -71,10 +78,10 @@ def make_context(credentials: Credentials, role: str) -> ssl.SSLContext:
 
 def parse_status(data: bytes, pod: PodAddress) -> PodStatus:
     """Parse the status of a pod; ValueError if it is not a status, WrongPeer if it is that of another pod."""
-    if pod.role not in (ROLE_STORAGE, ROLE_INSTANCE):
+    if pod.role not in STATUS_OF:
         raise WrongPeer(f"pod {pod.name} is of no role that has a status")
     try:
-        status = StorageStatus.from_json(data) if pod.role == ROLE_STORAGE else InstanceStatus.from_json(data)
+        status = STATUS_OF[pod.role].from_json(data)
     except (AttributeError, KeyError, RecursionError, TypeError, ValueError) as error:
         raise ValueError(f"no status: {error}") from error
     member = status.member if isinstance(status, StorageStatus) else ""

@@ -3,12 +3,13 @@
 Commands raise `AgentDown` if no answer comes in time, and `AgentRefused` if the agent refuses.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from borealis_engine.contract.proxy import PauseRequest, PauseResult, ProxySettings
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import BacktrackRequest, Claim, DatabaseSpec, InstanceStatus, StorageStatus
+from borealis_engine.contract.status import BacktrackRequest, Claim, DatabaseSpec, InstanceStatus, StorageStatus, Turn
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -35,15 +36,45 @@ class PodAddress:
     member: str = ""  # identity of its disk; empty for an instance
 
 
+class Proxies(Protocol):
+    """The commands to the proxies of all clusters, by uid of their pod."""
+
+    async def set_settings(self, uid: str, settings: ProxySettings) -> None:
+        """Send a proxy its settings; its status answers."""
+        ...
+
+    async def pause(self, uid: str, request: PauseRequest) -> PauseResult:
+        """Have a proxy begin no transaction, and return those that stay open."""
+        ...
+
+    async def resume(self, uid: str) -> None:
+        """End the pause of a proxy."""
+        ...
+
+
 class Agents(Protocol):
     """The agents and storage nodes of all clusters, by uid of their pod."""
 
-    async def listen(self, key: ClusterKey, credentials: Credentials, addresses: Mapping[str, PodAddress]) -> None:
-        """Listen to exactly these pods (by uid) of a cluster, and wait a moment for the first status of new ones."""
+    @property
+    def proxies(self) -> Proxies:
+        """The commands to pods of a proxy. `listen` and `latest` cover those pods too."""
+        ...
+
+    async def listen(
+        self, key: ClusterKey, credentials: Credentials, addresses: Mapping[str, PodAddress], *, max_lag_s: float = 0.0
+    ) -> None:
+        """Listen to exactly these pods (by uid) of a cluster, and wait a moment for the first status of new ones.
+
+        A reader whose lag rises above `max_lag_s` calls for a pass, unless that is 0.
+        """
         ...
 
     def latest(self, uid: str) -> Agent:
         """Return the latest status of a pod; an unheard `Agent` if nothing listens to it."""
+        ...
+
+    async def await_agent(self, uid: str, wanted: Callable[[Agent], bool], *, seconds: float) -> Agent:
+        """Return the latest status of a pod once it is as `wanted`, or after `seconds`."""
         ...
 
     async def read_status(self, uid: str) -> InstanceStatus | StorageStatus:
@@ -62,8 +93,12 @@ class Agents(Protocol):
         """Tell a storage node how many bytes it may use."""
         ...
 
-    async def promote(self, uid: str) -> None:
-        """Ask an instance to become the writer."""
+    async def promote(self, uid: str, *, succeeds: int = 0) -> None:
+        """Ask an instance to become the writer; `succeeds` is that of `PromotionRequest`."""
+        ...
+
+    async def resign(self, uid: str) -> None:
+        """Ask the writer to stop its server and give up its epoch."""
         ...
 
     async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
@@ -80,6 +115,10 @@ class Agents(Protocol):
 
     async def set_settings(self, uid: str, settings: Settings) -> None:
         """Send the engine's parameters to an instance; AgentOutdated if its release takes none."""
+        ...
+
+    async def set_turn(self, uid: str, turn: Turn) -> None:
+        """Tell an instance whether and when it may campaign unasked."""
         ...
 
     async def forget(self, key: ClusterKey) -> None:

@@ -8,6 +8,7 @@ from borealis_engine.contract.volume import OriginVolume
 
 from borealis_operator.api.backup import Backup
 from borealis_operator.api.catalogue import ENGINE_OF, Catalogue
+from borealis_operator.api.clone import is_paused
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.encryption import KeyReference
 from borealis_operator.api.engine import DEFAULT_MASTER
@@ -43,6 +44,11 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
     version = str(section(live, "status").get("engineVersion") or "")
     if not section(live, "status").get("epoch") or not version:
         raise SourceMissing(f"spec.source: DBCluster {name!r} has no database yet; this one begins once it has")
+    # Storage nodes that have restarted may not know of the last commits until an election
+    if is_paused(live) and not cluster.status.raw.get("engineVersion"):
+        raise SourceMissing(
+            f"spec.source: DBCluster {name!r} is stopped; this one begins after `borealis start {name}`"
+        )
     _require_same(cluster, asked, version=version, user=section(live, "spec").get("masterUsername", DEFAULT_MASTER))
     created = live["metadata"]["creationTimestamp"]
     if source.time and source.time.timestamp() < timestamp(created):
@@ -151,11 +157,17 @@ async def _reads_volume(kube: Kube, cluster: Cluster, snapshot: Snapshot) -> boo
     if snapshot.scheduled or snapshot.released or snapshot.namespace != cluster.key.namespace:
         return False
     try:
-        metadata = (await kube.get("DBCluster", snapshot.namespace, snapshot.cluster))["metadata"]
+        live = await kube.get("DBCluster", snapshot.namespace, snapshot.cluster)
     except NotFound:
         return False
+    if not snapshot.belongs_to(live["metadata"]["uid"]):
+        return False
+    with contextlib.suppress(NotFound):  # a restore goes on as it began, whatever becomes of the source
+        own = read_volume(await kube.get("ConfigMap", cluster.key.namespace, volume_name(cluster.name)))
+        if own and own.config.borrows:
+            return bool(own.config.origins)
     waits = snapshot.backup is None or "cluster" in section(cluster.status.raw, "source")  # a deletion, for either
-    return snapshot.belongs_to(metadata["uid"]) and (waits or not metadata.get("deletionTimestamp"))
+    return waits or not (live["metadata"].get("deletionTimestamp") or is_paused(live))
 
 
 async def _find(kube: Kube, kind: str, cluster: Cluster, name: str, field: str) -> Object:

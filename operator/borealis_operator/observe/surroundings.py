@@ -11,6 +11,7 @@ from typing import Final
 
 from borealis_operator.api.errors import KubeDown, KubeError
 from borealis_operator.kube.port import Kube
+from borealis_operator.kube.turns import hasten_task
 from borealis_operator.observe.objects import read_node, read_storage_class
 from borealis_operator.plan.facts import Node, StorageClass
 
@@ -60,6 +61,7 @@ class SurroundingsCache:
             reading.result()  # a bug crashes the pass, which reports it
 
     async def _fetch(self, kube: Kube, now: float) -> None:
+        hasten_task()  # every pass waits for it, also that of a failover
         try:
             nodes = tuple(map(read_node, await kube.list("Node", "")))
             self._latest = Surroundings(nodes=nodes, storage_classes=await _list_storage_classes(kube))

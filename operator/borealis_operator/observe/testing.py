@@ -5,7 +5,7 @@ old one, readers follow it, and a pod that is gone or unplugged does not answer.
 """
 
 import itertools
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -19,9 +19,11 @@ from borealis_engine.contract.status import (
     Claim,
     DatabaseSpec,
     InstanceStatus,
+    PromotionTimes,
     Role,
     StorageState,
     StorageStatus,
+    Turn,
 )
 from borealis_engine.contract.volume import VolumeConfig
 
@@ -34,13 +36,18 @@ from borealis_operator.api.names import (
     LABEL_HOSTNAME,
     LABEL_ZONE,
     MATERIALIZER,
+    PROXY,
     SERVER,
     STORAGE,
 )
+from borealis_operator.api.pods.containers import own_container
 from borealis_operator.api.tls.leaf import Leaf, read_leaf
 from borealis_operator.kube.testing import FakeKube
 from borealis_operator.observe.port import Credentials, PodAddress
+from borealis_operator.observe.testing_proxies import FakeProxies
 from borealis_operator.plan.facts import Agent
+
+PROMOTION = PromotionTimes(election_s=0.1, replay_s=0.02, promotion_s=0.2)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -50,6 +57,7 @@ class FakeWorld:
     kube: FakeKube
     statuses: dict[str, InstanceStatus | StorageStatus] = field(default_factory=dict)  # by pod uid
     unplugged: dict[str, float] = field(default_factory=dict)  # pod uid to seconds of silence
+    proxies: FakeProxies = field(default_factory=FakeProxies)
     epoch: int = 1
     lsn: int = 0x1000000
     asked: list[str] = field(default_factory=list)  # pods that were asked to promote
@@ -71,6 +79,7 @@ class FakeWorld:
     unmounting: set[str] = field(default_factory=set)  # pods whose kubelet updates no mounted Secret
     mounts: dict[str, dict[str, Leaf]] = field(default_factory=dict)  # by pod uid: its Secrets with certificates
     mounted_with: dict[str, Object] = field(default_factory=dict)  # by pod uid: its annotations at the last update
+    _successors: set[str] = field(default_factory=set)  # pods that campaign while the writer has its lease
     _refusing: set[str] = field(default_factory=set)  # outdated ones that were asked
     _started: dict[str, Settings] = field(default_factory=dict)  # by pod uid: with what its container was made
     _addresses: Any = field(default_factory=lambda: itertools.count(1))
@@ -90,12 +99,14 @@ class FakeWorld:
         """Start pods that have not been started, and let agents move on by one step."""
         pods = [o for (kind, _, _), o in self.kube.objects.items() if kind == "Pod"]
         for pod in pods:
-            if not (pod.get("status") or {}).get("podIP"):
+            if own_container(pod).get("name") == PROXY:
+                _run_proxy(self, pod, self._place(pod), self._addresses)
+            elif not (pod.get("status") or {}).get("podIP"):
                 self._start(pod)
             _load_certificates(self, pod)
         for uid in set(self.statuses) - {p["metadata"]["uid"] for p in pods}:
             self.statuses.pop(uid)
-        self._provision()
+        _provision(self)
         self._step()
 
     def unplug(self, uid: str, *, silent_for: float) -> None:
@@ -113,7 +124,9 @@ class FakeWorld:
         """Return the names of the pods that claim to be the writer."""
         return [s.name for s in self.statuses.values() if isinstance(s, InstanceStatus) and s.role is Role.WRITER]
 
-    async def listen(self, key: ClusterKey, credentials: Credentials, addresses: Mapping[str, PodAddress]) -> None:
+    async def listen(
+        self, key: ClusterKey, credentials: Credentials, addresses: Mapping[str, PodAddress], *, max_lag_s: float = 0.0
+    ) -> None:
         """Listen to exactly these pods (by uid)."""
         self._followed = dict(addresses)
 
@@ -122,9 +135,16 @@ class FakeWorld:
         if uid not in self._followed:
             return Agent()
         status, silent = self.statuses.get(uid), self.unplugged.get(uid)
-        if silent is None and status is not None:
-            return Agent(status=status, outdated=uid in self._refusing)
-        return Agent(status=status, suspect=True, silent_for=silent or 0.0)
+        proxy = self.proxies.statuses.get(uid)
+        if silent is None and (status or proxy):
+            return Agent(status=status, proxy=proxy, outdated=uid in self._refusing)
+        return Agent(status=status, proxy=proxy, suspect=True, silent_for=silent or 0.0)
+
+    async def await_agent(self, uid: str, wanted: Callable[[Agent], bool], *, seconds: float) -> Agent:
+        """Return the latest status of a pod, one step later unless it is as `wanted`."""
+        if not wanted(self.latest(uid)):
+            self._step()
+        return self.latest(uid)
 
     async def read_status(self, uid: str) -> InstanceStatus | StorageStatus:
         """Ask a pod for its status now."""
@@ -154,13 +174,22 @@ class FakeWorld:
         assert isinstance(status, StorageStatus)
         self.statuses[uid] = replace(status, claim=claim.size)
 
-    async def promote(self, uid: str) -> None:
-        """Elect an instance; it is the writer after the next `run`."""
+    async def promote(self, uid: str, *, succeeds: int = 0) -> None:
+        """Elect an instance; it is the writer after the next `run`. One that `succeeds` a writer waits for that one."""
         status = self._hear(uid)
         assert isinstance(status, InstanceStatus)
         self.asked.append(status.name)
-        self.epoch += 1
-        self.statuses[uid] = replace(status, role=Role.PROMOTING, ready=False, epoch=self.epoch)
+        if succeeds:
+            self._successors.add(uid)
+        else:
+            self.epoch += 1
+        self.statuses[uid] = replace(status, role=Role.PROMOTING, ready=False, epoch=0 if succeeds else self.epoch)
+
+    async def resign(self, uid: str) -> None:
+        """End a leadership; the instance attaches again."""
+        status = self._hear(uid)
+        assert isinstance(status, InstanceStatus)
+        self.statuses[uid] = replace(status, role=Role.ATTACHING, ready=False, database="", access="")
 
     async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
         """Ask the writer for a backtrack; its status answers."""
@@ -199,6 +228,13 @@ class FakeWorld:
             self._started[uid] = settings
         self.statuses[uid] = self._configured(status, settings, self._started[uid])
 
+    async def set_turn(self, uid: str, turn: Turn) -> None:
+        """Tell an instance whether and when it may campaign unasked."""
+        status = self._hear(uid)
+        assert isinstance(status, InstanceStatus)
+        assert status.turn is not None
+        self.statuses[uid] = replace(status, turn=turn)
+
     async def forget(self, key: ClusterKey) -> None:
         """Stop to listen."""
         self._followed = {}
@@ -215,18 +251,18 @@ class FakeWorld:
         generation, revision = int(config.generation), config.revision
         storage = pod["metadata"]["labels"][LABEL_COMPONENT] == STORAGE
         place = self._place(pod)
-        if (storage and self._claim(pod) is None) or not place:
+        if (storage and _claim(self, pod) is None) or not place:
             pod["status"] = {"phase": "Pending"}
             return
         pod["status"] = {"phase": "Running", "podIP": f"10.0.0.{next(self._addresses)}"}
         pod["spec"]["nodeName"] = place
         if not storage:
             makes_images = pod["metadata"]["labels"][LABEL_COMPONENT] == MATERIALIZER
-            role = Role.MATERIALIZER if makes_images else Role.STARTING
             fresh = InstanceStatus(
                 name=name,
-                role=role,
+                role=Role.MATERIALIZER if makes_images else Role.STARTING,
                 ready=makes_images,
+                turn=None if makes_images else Turn(),
                 generation=generation,
                 revision=revision,
                 protocol=names.PROTOCOL,
@@ -236,7 +272,7 @@ class FakeWorld:
             self.statuses[uid] = self._configured(fresh, settings, settings)
             return
         member = env[names.ENV_MEMBER_ID]
-        state = self._mount(pod, member, may_format=env[names.ENV_FORMAT] == "true")
+        state = _mount(self, pod, member, may_format=env[names.ENV_FORMAT] == "true")
         disk_id = f"disk-of-{member}"
         self.statuses[uid] = StorageStatus(
             name=name,
@@ -249,37 +285,6 @@ class FakeWorld:
             protocol=names.PROTOCOL,
         )
 
-    def _mount(self, pod: Object, member: str, *, may_format: bool) -> StorageState:
-        """Return the state in which a storage node starts on its disk."""
-        claim = self._claim(pod)
-        assert claim
-        metadata = claim["metadata"]
-        metadata.setdefault("annotations", {})[ANNOTATION_NODE] = pod["spec"]["nodeName"]
-        claim["status"] = {"phase": "Bound"}
-        if metadata["uid"] in self.disks:
-            return StorageState.CURRENT if self.disks[metadata["uid"]] == member else StorageState.FAILED
-        if not may_format:
-            return StorageState.DISK_LOST
-        self.disks[metadata["uid"]] = member
-        return StorageState.EMPTY
-
-    def _provision(self) -> None:
-        """Provide each claim in use with the size that it asks for, unless it is `rigid`."""
-        for (kind, _, name), claim in self.kube.objects.items():
-            status = claim.get("status") or {}
-            if kind != "PersistentVolumeClaim" or status.get("phase") != "Bound":
-                continue
-            if "capacity" in status and name in self.rigid:
-                failed = {"type": "ControllerResizeError", "status": "True", "message": self.rigid[name]}
-                status["conditions"] = [failed] if self.rigid[name] else []
-            else:
-                claim["status"] = {"phase": "Bound", "capacity": dict(claim["spec"]["resources"]["requests"])}
-
-    def _claim(self, pod: Object) -> Object | None:
-        metadata = pod["metadata"]
-        found = self.kube.objects.get(("PersistentVolumeClaim", metadata["namespace"], metadata["name"]))
-        return None if found is None or found["metadata"].get("deletionTimestamp") else found
-
     def _configured(self, status: InstanceStatus, settings: Settings, started: Settings) -> InstanceStatus:
         """Return the status of an instance that has `settings` and whose PostgreSQL was started with `started`."""
         differs = {n for n in self.restart_only if settings.parameters.get(n) != started.parameters.get(n)}
@@ -288,7 +293,7 @@ class FakeWorld:
 
     def _place(self, pod: Object) -> str:
         """Return the node of a disk that exists, else the emptiest one of the zone; empty if there is none."""
-        claim = self._claim(pod)
+        claim = _claim(self, pod)
         chosen = (claim["metadata"].get("annotations") or {}).get(ANNOTATION_NODE, "") if claim else ""
         zones = {
             name: (o["metadata"].get("labels") or {}).get(LABEL_ZONE, "")
@@ -308,6 +313,7 @@ class FakeWorld:
 
     def _step(self) -> None:
         """Let the pod with the highest epoch become the writer, and all others follow it."""
+        _end_campaigns(self, self._successors)
         epoch = max((s.epoch for s in self.statuses.values() if isinstance(s, InstanceStatus)), default=0)
         for uid, status in self.statuses.items():
             if isinstance(status, StorageStatus) and status.pages_leaving and status.name not in self.slow:
@@ -319,14 +325,72 @@ class FakeWorld:
             if not isinstance(status, InstanceStatus) or uid in self.unplugged:
                 continue
             if status.role is Role.PROMOTING and status.epoch == epoch:
-                self.statuses[uid] = replace(status, role=Role.WRITER, ready=True, durable_lsn=self.lsn)
+                self.statuses[uid] = replace(
+                    status, role=Role.WRITER, ready=True, durable_lsn=self.lsn, promoted=PROMOTION
+                )
             elif status.role is Role.WRITER and status.epoch < epoch:
                 self.statuses[uid] = replace(status, role=Role.ATTACHING, ready=False, database="", access="")
             elif self.stuck & set(self._started[uid].parameters):
                 continue
             elif status.role is Role.ATTACHING or (status.role is Role.STARTING and epoch):
-                followed = replace(status, epoch=epoch, replay_lsn=self.lsn)
+                followed = replace(status, epoch=epoch, replay_lsn=self.lsn, lag_seconds=0.0)
                 self.statuses[uid] = replace(followed, role=Role.READER, ready=True)
+
+
+def _run_proxy(world: FakeWorld, pod: Object, place: str, addresses: Iterator[int]) -> None:
+    """Start a pod of the proxy on the node `place`, or let it move on."""
+    if not (pod.get("status") or {}).get("podIP"):
+        pod["status"] = {"phase": "Running", "podIP": f"10.0.0.{next(addresses)}"} if place else {"phase": "Pending"}
+        pod["spec"]["nodeName"] = place
+    if pod["status"]["phase"] == "Running":
+        world.proxies.run_pod(world.kube, pod, remount=pod["metadata"]["uid"] not in world.unmounting)
+
+
+def _mount(world: FakeWorld, pod: Object, member: str, *, may_format: bool) -> StorageState:
+    """Return the state in which a storage node starts on its disk."""
+    claim = _claim(world, pod)
+    assert claim
+    metadata = claim["metadata"]
+    metadata.setdefault("annotations", {})[ANNOTATION_NODE] = pod["spec"]["nodeName"]
+    claim["status"] = {"phase": "Bound"}
+    if metadata["uid"] in world.disks:
+        return StorageState.CURRENT if world.disks[metadata["uid"]] == member else StorageState.FAILED
+    if not may_format:
+        return StorageState.DISK_LOST
+    world.disks[metadata["uid"]] = member
+    return StorageState.EMPTY
+
+
+def _provision(world: FakeWorld) -> None:
+    """Provide each claim in use with the size that it asks for, unless it is `rigid`."""
+    for (kind, _, name), claim in world.kube.objects.items():
+        status = claim.get("status") or {}
+        if kind != "PersistentVolumeClaim" or status.get("phase") != "Bound":
+            continue
+        if "capacity" in status and name in world.rigid:
+            failed = {"type": "ControllerResizeError", "status": "True", "message": world.rigid[name]}
+            status["conditions"] = [failed] if world.rigid[name] else []
+        else:
+            claim["status"] = {"phase": "Bound", "capacity": dict(claim["spec"]["resources"]["requests"])}
+
+
+def _claim(world: FakeWorld, pod: Object) -> Object | None:
+    metadata = pod["metadata"]
+    found = world.kube.objects.get(("PersistentVolumeClaim", metadata["namespace"], metadata["name"]))
+    return None if found is None or found["metadata"].get("deletionTimestamp") else found
+
+
+def _end_campaigns(world: FakeWorld, successors: set[str]) -> None:
+    """Elect the successor of a writer that has resigned. While the writer is there, it becomes a reader again."""
+    while successors:
+        status = world.statuses.get(uid := successors.pop())
+        if not isinstance(status, InstanceStatus) or status.role is not Role.PROMOTING:
+            continue
+        if world.writers():
+            world.statuses[uid] = replace(status, role=Role.READER, ready=True, epoch=world.epoch)
+        else:
+            world.epoch += 1
+            world.statuses[uid] = replace(status, epoch=world.epoch)
 
 
 def _load_certificates(world: FakeWorld, pod: Object) -> None:

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from borealis_engine.contract.proxy import ProxySettings
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec
+from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, Turn
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import Cluster
@@ -65,6 +66,7 @@ class MakeCertificates:
 
     cluster: Cluster
     roles: tuple[str, ...]
+    hosts: tuple[str, ...]  # for which the server's certificate is valid
     authorities: Authorities
     spec: TlsSpec  # with the lifetimes that count
     changed_at: int  # see `Leaf`
@@ -118,6 +120,14 @@ class AskPromotion:
     """Ask a pod to become the writer."""
 
     pod: Pod
+    succeeds: int = 0  # as in `PromotionRequest`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskResignation:
+    """Ask the writer to stop its server and give up its epoch."""
+
+    pod: Pod
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -152,6 +162,21 @@ class SetSettings:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetProxySettings:
+    """Send a pod of the proxy its settings."""
+
+    pod: Pod
+    settings: ProxySettings
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SetTurns:
+    """Tell several instances at once whether and when they may campaign unasked."""
+
+    turns: tuple[tuple[Pod, Turn], ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class InOrder:
     """Do several things of which each relies on the one before it, such as an event on what it reports.
 
@@ -174,9 +199,12 @@ Action: TypeAlias = (
     | PushVolume
     | SetClaim
     | AskPromotion
+    | AskResignation
     | AskBacktrack
     | AskFinalBackup
     | SetDatabase
     | SetSettings
+    | SetProxySettings
+    | SetTurns
     | InOrder
 )

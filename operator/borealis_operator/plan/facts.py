@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from borealis_engine.contract.logins import KubernetesIssuer
+from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
 from borealis_engine.contract.volume import MemberId, OriginVolume, VolumeConfig
 
@@ -62,6 +63,7 @@ class Agent:
     """The latest status of the process in a pod; seconds are of a clock that runs only while the operator runs."""
 
     status: InstanceStatus | StorageStatus | None = None
+    proxy: ProxyStatus | None = None  # in place of `status`, for a pod of the proxy
     suspect: bool = False  # its stream broke or was silent for a second, and then a probe failed
     refused: bool = False  # the last failed probe was refused: the host lives, the process does not listen
     silent_for: float = 0.0  # seconds since its last status; 0 unless it is suspect
@@ -71,7 +73,12 @@ class Agent:
     @property
     def unheard(self) -> bool:
         """Whether no status came and no probe failed yet: it may be anything, also the writer."""
-        return self.status is None and not self.suspect
+        return self.last is None and not self.suspect
+
+    @property
+    def last(self) -> InstanceStatus | StorageStatus | ProxyStatus | None:
+        """The latest status, of whichever kind."""
+        return self.status or self.proxy
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +87,7 @@ class Pod:
 
     name: str
     uid: str
-    component: str  # `storage`, `instance` or `materializer`
+    component: str  # `storage`, `instance`, `materializer` or `proxy`
     instance: str  # the name of its DBInstance; empty if it belongs to none
     node: str
     zone: str
@@ -110,6 +117,11 @@ class Pod:
         return status if isinstance(status, StorageStatus) and not self.agent.suspect else None
 
     @property
+    def proxy_status(self) -> ProxyStatus | None:
+        """The status of a proxy; None while it is suspect."""
+        return None if self.agent.suspect else self.agent.proxy
+
+    @property
     def replay_error(self) -> str:
         """Why its replay has stopped at a transaction; empty if it has not, or its agent does not answer."""
         return self.instance_status.replay_error if self.instance_status else ""
@@ -117,7 +129,7 @@ class Pod:
     @property
     def answers(self) -> bool:
         """Whether the operator hears its agent."""
-        return self.agent.status is not None and not self.agent.suspect
+        return self.agent.last is not None and not self.agent.suspect
 
     def plays(self, role: Role) -> bool:
         """Whether its agent answers and is in `role`."""
@@ -156,6 +168,16 @@ class Asked:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Blocked:
+    """The attempts at a switchover that open transactions at the proxy have put off."""
+
+    epoch: int  # of the writer that is to hand over
+    open: tuple[str, ...]  # `role in database`, at the last attempt
+    first_ago: float  # seconds since the first attempt
+    last_ago: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Waited:
     """For how many seconds the operator has waited for one storage node, in two accounts.
 
@@ -171,6 +193,7 @@ class Memory:
     """All that the operator remembers of its earlier passes over a cluster."""
 
     asked: Asked | None = None  # keeps a pass from promoting a second reader at once
+    blocked: Blocked | None = None
     waited: Mapping[MemberId, Waited] = field(default_factory=dict)  # as the last pass left it
     elapsed: float = 0.0  # seconds since the last pass, at most the usual time between two
 
@@ -184,7 +207,8 @@ class Facts:
     entropy: str  # fresh for each pass: names and identities are derived from it
     nodes: tuple[Node, ...] = ()  # may be some seconds old in a large Kubernetes cluster
     nodes_error: str = ""  # why nodes and StorageClasses are unknown; empty if they are known
-    pods: tuple[Pod, ...] = ()
+    pods: tuple[Pod, ...] = ()  # those that use the volume
+    proxies: tuple[Pod, ...] = ()  # the pods of the proxy, which are not among `pods`
     instances: tuple[Instance, ...] = ()
     volume: Volume | None = None  # None: its ConfigMap is missing or damaged
     objects: Mapping[tuple[str, str], Manifest]  # live objects by (kind, name)

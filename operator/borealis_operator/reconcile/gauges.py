@@ -13,13 +13,15 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from prometheus_client.registry import Collector
 
 from borealis_operator.api.cluster import ClusterKey
+from borealis_operator.api.failover import FailoverReason
 from borealis_operator.api.fields import Raw, section
+from borealis_operator.api.names import PAUSES
 from borealis_operator.plan.cluster.measures import Measures
 from borealis_operator.plan.cluster.phase import AVAILABLE, CREATING, DELETING, OUTAGES
 
 PREFIX: Final = "borealis_operator_cluster_"
 LABELS: Final = ("dbcluster_namespace", "dbcluster")
-PHASES: Final = (CREATING, AVAILABLE, *OUTAGES, DELETING)
+PHASES: Final = (CREATING, AVAILABLE, *OUTAGES, *PAUSES, DELETING)
 GAUGES: Final[Mapping[str, str]] = {
     "epoch": "Epoch of the last writer known.",
     "readers_ready": "Readers in service.",
@@ -39,6 +41,14 @@ GAUGES: Final[Mapping[str, str]] = {
     "certificate_expiry_timestamp_seconds": "Time at which the first of the cluster's certificates ends.",
     "last_pass_timestamp_seconds": "Time at which the last complete pass ended.",
 }
+# A stopped cluster has no other gauges, so no alert takes its missing pods for a fault
+WHILE_STOPPED: Final = (
+    "epoch",
+    "storage_nodes",
+    "storage_claimed_bytes",
+    "certificate_expiry_timestamp_seconds",
+    "last_pass_timestamp_seconds",
+)
 Numbers = dict[str, float]
 
 
@@ -54,6 +64,16 @@ class _Seen:
     replaced: int = 0  # members whose place a new one took; never falls
     down_since: float | None = None  # when this operator first saw no writer; None while there is one
 
+    @property
+    def stopped(self) -> bool:
+        """Whether the instances are not meant to run."""
+        return self.conditions.get("Ready", ("", False))[0] == "Stopped"
+
+    def shows(self, gauge: str) -> bool:
+        """Return whether a gauge has a series. Storage nodes of a stopped cluster may run, for clones or the backup."""
+        of_running = gauge == "storage_members_current" and "StorageHealthy" in self.conditions
+        return gauge in self.numbers and (not self.stopped or gauge in WHILE_STOPPED or of_running)
+
 
 class ClusterGauges(Collector):
     """The gauges of all clusters of one operator; `clock` returns seconds that never jump."""
@@ -66,7 +86,7 @@ class ClusterGauges(Collector):
         """Update the gauges of a cluster from its live DBCluster."""
         status, seen = section(raw, "status"), self._seen.setdefault(key, _Seen())
         before, epoch = seen.numbers.get("epoch", 0.0), float(status.get("epoch") or 0)
-        seen.failovers += 1 if before and epoch > before else 0
+        seen.failovers += 1 if before and epoch > before and seen.phase not in PAUSES else 0
         seen.phase = str(status.get("status") or CREATING)
         seen.conditions = {
             str(c["type"]): (str(c.get("reason", "")), c["status"] == "True") for c in status.get("conditions") or ()
@@ -79,6 +99,8 @@ class ClusterGauges(Collector):
         members = frozenset(str(node.get("id")) for node in nodes)
         seen.replaced += len(members - seen.members) if seen.members and members else 0
         seen.members = members or seen.members
+        if before and epoch > before:
+            seen.numbers |= _time_switchover(section(status, "lastFailover"), epoch)
         self._time_failover(seen, began=bool(before))
 
     def count(self, key: ClusterKey, measures: Measures, *, expiry: float | None, now: float) -> None:
@@ -113,7 +135,7 @@ class ClusterGauges(Collector):
         for name, text in GAUGES.items():
             family = GaugeMetricFamily(PREFIX + name, text, labels=LABELS)
             for key, seen in self._seen.items():
-                if name in seen.numbers:
+                if seen.shows(name):
                     family.add_metric(_of(key), seen.numbers[name])
             yield family
 
@@ -135,14 +157,23 @@ class ClusterGauges(Collector):
         """Measure a failover from the first status without a writer to the first with one.
 
         A failover that began before this operator did is not measured, nor is the creation of a cluster (`began`
-        False).
+        False), nor a stop.
         """
         _, writes = seen.conditions.get("WriterAvailable", ("", False))
-        if not writes:
+        if seen.phase in PAUSES:
+            seen.down_since = None
+        elif not writes:
             seen.down_since = self._clock() if began and seen.down_since is None else seen.down_since
         elif seen.down_since is not None:
             seen.numbers["failover_seconds"] = self._clock() - seen.down_since
             seen.down_since = None
+
+
+def _time_switchover(record: Raw, epoch: float) -> Numbers:
+    """Return the duration of the switchover that began an epoch, from its record: no status of it lacks a writer."""
+    planned = record.get("reason") != FailoverReason.WRITER_LOST and record.get("newEpoch") == epoch
+    total = section(record, "seconds").get("total")
+    return {"failover_seconds": float(total)} if planned and total is not None else {}
 
 
 def _of(key: ClusterKey) -> list[str]:

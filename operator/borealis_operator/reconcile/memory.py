@@ -1,4 +1,4 @@
-"""Keep what one pass hands to the next, for each cluster: the pod asked to become the writer, and the time waited."""
+"""Keep what one pass hands to the next, for each cluster: the pod asked to become the writer, and the waits."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -7,10 +7,12 @@ from typing import Any, Final
 from borealis_engine.contract.volume import MemberId
 
 from borealis_operator.api.cluster import ClusterKey
-from borealis_operator.plan.facts import Asked, Memory, Waited
+from borealis_operator.plan.facts import Asked, Blocked, Memory, Waited
+from borealis_operator.plan.instances.switchover import LATEST_S
 from borealis_operator.plan.storage.waiting import read_waits
 
 PASS_S: Final = 15.0  # no pass is further from the last one, unless the operator was frozen or starved
+STALE_S: Final = 2 * LATEST_S  # without an attempt for so long, the switchover was called off
 
 
 @dataclass(slots=True, kw_only=True)
@@ -19,6 +21,8 @@ class Memories:
 
     _asked: dict[ClusterKey, tuple[str, float]] = field(default_factory=dict)  # pod, when
     _waits: dict[ClusterKey, tuple[Mapping[MemberId, Waited], float]] = field(default_factory=dict)  # accounts, when
+    # epoch, open transactions, and when the first and the last attempt were
+    _blocked: dict[ClusterKey, tuple[int, tuple[str, ...], float, float]] = field(default_factory=dict)
 
     def recall(self, key: ClusterKey, status: Mapping[str, Any], *, now: float) -> Memory:
         """Return what is remembered of a cluster; after a start of the operator its `status` stands in.
@@ -28,11 +32,25 @@ class Memories:
         pod, at = self._asked.get(key, ("", 0.0))
         waited, since = self._waits.get(key, (read_waits(status), now))
         asked = Asked(pod=pod, ago=now - at) if pod else None
-        return Memory(asked=asked, waited=waited, elapsed=min(now - since, PASS_S))
+        blocked = self._recall_blocked(key, now)
+        return Memory(asked=asked, blocked=blocked, waited=waited, elapsed=min(now - since, PASS_S))
 
     def keep_asked(self, key: ClusterKey, pod: str, *, now: float) -> None:
         """Remember which pod was asked last to become the writer."""
         self._asked[key] = (pod, now)
+
+    def keep_blocked(self, key: ClusterKey, epoch: int, transactions: tuple[str, ...], *, now: float) -> None:
+        """Remember that open transactions have put a switchover off. No reader has failed, so none counts as asked."""
+        before = self._recall_blocked(key, now)
+        first = now - before.first_ago if before and before.epoch == epoch else now
+        self._blocked[key] = (epoch, transactions, first, now)
+        self._asked.pop(key, None)
+
+    def _recall_blocked(self, key: ClusterKey, now: float) -> Blocked | None:
+        epoch, transactions, first, last = self._blocked.get(key, (0, (), 0.0, 0.0))
+        if not transactions or now - last > STALE_S:
+            return None
+        return Blocked(epoch=epoch, open=transactions, first_ago=now - first, last_ago=now - last)
 
     def keep_waits(self, key: ClusterKey, waited: Mapping[MemberId, Waited], *, now: float) -> None:
         """Remember for how long a pass has waited for each storage node."""
@@ -41,3 +59,4 @@ class Memories:
     def forget_waits(self, key: ClusterKey) -> None:
         """Forget the waits of a cluster that is gone."""
         self._waits.pop(key, None)
+        self._blocked.pop(key, None)

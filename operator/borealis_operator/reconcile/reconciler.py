@@ -8,8 +8,11 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 from weakref import WeakValueDictionary
+
+from borealis_engine.contract.status import Role
 
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.cluster import Cluster, ClusterKey, parse_cluster, read_reference
@@ -18,13 +21,14 @@ from borealis_operator.api.fields import Object, section
 from borealis_operator.api.forgiving import Faults, parse_running
 from borealis_operator.execute.executor import Executor
 from borealis_operator.kube.port import Kube
+from borealis_operator.kube.turns import keep_place
 from borealis_operator.observe.cluster import observe_cluster
 from borealis_operator.observe.expiry import first_expiry
 from borealis_operator.observe.port import Agents
 from borealis_operator.observe.source import with_origin
 from borealis_operator.observe.surroundings import SurroundingsCache
 from borealis_operator.plan.actions import Action, AskPromotion
-from borealis_operator.plan.cluster.assessment import assess
+from borealis_operator.plan.cluster.assessment import Assessment, assess
 from borealis_operator.plan.cluster.deletion import (
     awaits_final_backup,
     holding_clones,
@@ -34,13 +38,19 @@ from borealis_operator.plan.cluster.deletion import (
 )
 from borealis_operator.plan.cluster.failure import failure_steps
 from borealis_operator.plan.cluster.final_backup import plan_final_backup, report_final_backup
+from borealis_operator.plan.cluster.maintenance.stop import plan_stop, report_stop
+from borealis_operator.plan.cluster.maintenance.stop_state import is_stopping
 from borealis_operator.plan.cluster.measures import measure_cluster
 from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.switchover import Switchover
+from borealis_operator.plan.storage.loans import find_new_borrowers
 from borealis_operator.reconcile import metrics
 from borealis_operator.reconcile.context import CLUSTER
+from borealis_operator.reconcile.haste import WriterWatch
 from borealis_operator.reconcile.memory import Memories
 from borealis_operator.reconcile.snapshots import take_snapshots
+from borealis_operator.reconcile.switchover import switch_over
 
 log = logging.getLogger(__name__)
 
@@ -58,8 +68,10 @@ class Reconciler:
     catalogue: Catalogue
     wall: Callable[[], float]  # seconds since 1970
     clock: Callable[[], float]  # seconds that never jump
+    wake: Callable[[ClusterKey], None] = lambda key: None  # calls for a pass of another cluster
     _memories: Memories = field(default_factory=Memories)
     surroundings: SurroundingsCache = field(default_factory=SurroundingsCache)
+    writers: WriterWatch = field(default_factory=WriterWatch)
     _crashes: dict[ClusterKey, int] = field(default_factory=dict)  # in a row; a pass that does not crash clears them
     _locks: WeakValueDictionary[ClusterKey, asyncio.Lock] = field(default_factory=WeakValueDictionary)
 
@@ -79,7 +91,8 @@ class Reconciler:
         CLUSTER.set(str(key))
         try:
             async with self._locks.setdefault(key, asyncio.Lock()):
-                delay = await self._once(key)
+                with keep_place():
+                    delay = await self._once(key)
         except Exception:  # a bug that one pass meets must not end the cluster's daemon
             metrics.PASSES.labels("crashed").inc()
             log.exception("pass of %s crashed", key, extra={"cluster": str(key)})
@@ -89,11 +102,13 @@ class Reconciler:
         return delay
 
     async def _once(self, key: ClusterKey) -> float:
+        self.writers.begin_pass(key, self.agents)
         try:
             raw = await self.kube.get("DBCluster", key.namespace, key.name)
         except NotFound:
             metrics.CLUSTERS.forget(key)
             self._memories.forget_waits(key)
+            self.writers.forget_writer(key)
             return INVALID_S
         except KubeError as error:
             metrics.PASSES.labels("failed").inc()
@@ -144,17 +159,35 @@ class Reconciler:
         ending = cluster.deleting and (stopped_for_backup(status) or not needed)
         if ending and not needed and not awaits_final_backup(raw):
             return FAILED_S  # the handler of the deletion removes it
-        assessment = assess(facts)
+        assessment, stopping = assess(facts), is_stopping(facts)
         self._memories.keep_waits(key, assessment.storage.waited, now=self.clock())
-        plan = (plan_final_backup if ending else plan_pass)(assessment)
+        if not stopping and isinstance(switchover := assessment.instances.switchover, Switchover):
+            await self._hand_over(assessment, switchover)
+            return 0.0
+        plan = (plan_final_backup if ending else plan_stop if stopping else plan_pass)(assessment)
         refusal = gone or await self._execute(cluster, plan.actions, facts.now)
-        report = (report_final_backup if ending else plan_report)(assessment, refusal=refusal)
-        refusal = await self._execute(cluster, report, facts.now) or refusal
+        self._wake_borrowers(assessment)
+        report = report_final_backup if ending else report_stop if stopping else plan_report
+        refusal = await self._execute(cluster, report(assessment, refusal=refusal), facts.now) or refusal
+        if facts.writer and facts.writer.serves(Role.WRITER):
+            self.writers.keep_writer(key, facts.writer.uid)
         expiry = first_expiry(facts.objects)
         metrics.CLUSTERS.count(key, measure_cluster(assessment), expiry=expiry, now=self.wall())
         delay = max(plan.delay, FAILED_S) if refusal else plan.delay
-        waiting = None if ending else await take_snapshots(self.executor, facts)
+        waiting = None if ending or stopping else await take_snapshots(self.executor, facts)
         return delay if waiting is None else min(delay, waiting)
+
+    def _wake_borrowers(self, a: Assessment) -> None:
+        """Wake the clones that wait for a loan of this pass. The operator watches no ConfigMap, so no event would."""
+        for name in find_new_borrowers(a.facts, a.storage.configuration.config):
+            self.wake(ClusterKey(namespace=a.facts.cluster.key.namespace, name=name))
+
+    async def _hand_over(self, a: Assessment, switchover: Switchover) -> None:
+        cluster = a.facts.cluster
+        # Remembered before any write: if one fails, the next passes do their other work
+        self._memories.keep_asked(cluster.key, switchover.successor.name, now=self.clock())
+        if blocking := await switch_over(a, switchover, self.agents, partial(self._execute, cluster, now=a.facts.now)):
+            self._memories.keep_blocked(cluster.key, switchover.epoch, blocking, now=self.clock())
 
     def _parse(self, raw: Object) -> tuple[Cluster, Faults]:
         """Parse a DBCluster: strictly before it has had a writer, then without the fields that are wrong.

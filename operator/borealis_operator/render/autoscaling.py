@@ -12,6 +12,7 @@ from borealis_operator.api.names import API_VERSION
 from borealis_operator.render.metadata import render_metadata
 
 AUTOSCALER: Final = "HorizontalPodAutoscaler"
+CONNECTIONS: Final = "borealis_instance_connections"  # of the agents; an adapter serves its sum over all states
 
 
 def autoscaler_name(cluster: str) -> str:
@@ -36,7 +37,8 @@ def render_autoscaler(cluster: Cluster, scaling: Autoscaling) -> Object:
                         "name": "cpu",
                         "target": {"type": "Utilization", "averageUtilization": scaling.target_cpu},
                     },
-                }
+                },
+                *([_render_connections(scaling.target_connections)] if scaling.target_connections else []),
             ],
             "behavior": {
                 "scaleUp": {"stabilizationWindowSeconds": scaling.scale_out_s},
@@ -44,3 +46,10 @@ def render_autoscaler(cluster: Cluster, scaling: Autoscaling) -> Object:
             },
         },
     }
+
+
+def _render_connections(target: int) -> Object:
+    """Return the metric of connections. The API server stores 2000 as 2k, which must not look like a change."""
+    value = str(target) if target % 1000 else f"{target // 1000}k"
+    pods = {"metric": {"name": CONNECTIONS}, "target": {"type": "AverageValue", "averageValue": value}}
+    return {"type": "Pods", "pods": pods}

@@ -1,4 +1,4 @@
-"""Render the PodDisruptionBudgets of a cluster: one for its storage pods, one for its instances.
+"""Render the PodDisruptionBudgets of a cluster: one each for its storage pods, its instances and its proxy.
 
 `minAvailable` is always a number. For a percentage or `maxUnavailable`, Kubernetes would take the number of pods from
 the scale subresource of their owner, which counts readers.

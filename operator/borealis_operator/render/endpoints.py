@@ -1,25 +1,35 @@
-"""Render the two endpoints: Services without selectors, and the EndpointSlices that the operator writes for them.
+"""Render the endpoints: Services without selectors with the operator's EndpointSlices, and Services of instances.
 
-A slice names the epoch in which it holds, and is only ever replaced by compare-and-swap.
+A slice of the operator names the epoch in which it holds, and is only ever replaced by compare-and-swap.
 """
 
 from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Any, Final
 
+from borealis_engine.contract.names import CONTROL_PORT
+
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.fields import Object
+from borealis_operator.api.labels import SELECTING
 from borealis_operator.api.names import (
     ANNOTATION_EPOCH,
     FIELD_MANAGER,
     GROUP,
+    INSTANCE,
+    LABEL_CLUSTER,
+    LABEL_COMPONENT,
+    LABEL_INSTANCE,
+    LABEL_MANAGED,
     LABEL_SERVICE,
     LABEL_SLICE_MANAGED,
+    instance_service,
 )
 from borealis_operator.api.services import Service
 from borealis_operator.render.metadata import render_metadata
 
 ANNOTATION_ASKED: Final = f"{GROUP}/annotations"  # on a Service: the names of its annotations that are from the spec
+ENDPOINT_KINDS: Final = ("EndpointSlice", "Service")
 
 
 def render_service(cluster: Cluster, name: str, asked: Service) -> Object:
@@ -36,12 +46,24 @@ def render_service(cluster: Cluster, name: str, asked: Service) -> Object:
     }
 
 
+def render_instance_service(cluster: Cluster, instance: str) -> Object:
+    """Return the Service of a DBInstance. Kubernetes has it lead to the ready pod, also while no operator runs."""
+    selector = {LABEL_CLUSTER: cluster.name, LABEL_COMPONENT: INSTANCE, LABEL_INSTANCE: instance}
+    service = render_service(cluster, instance_service(cluster.name, instance), Service())
+    service["metadata"]["labels"] |= {LABEL_MANAGED: SELECTING, LABEL_INSTANCE: instance}
+    service["spec"]["selector"] = selector
+    if cluster.spec.proxy.enabled:  # by this port a proxy finds a pod whose address has changed while no operator runs
+        control = {"name": "control", "port": CONTROL_PORT, "protocol": "TCP", "targetPort": CONTROL_PORT}
+        service["spec"]["ports"].append(control)
+    return service
+
+
 def render_slice(
-    cluster: Cluster, name: str, addresses: tuple[str, ...], epoch: int, *, live: Mapping[str, Any] | None
+    cluster: Cluster, name: str, addresses: tuple[str, ...], epoch: int, *, live: Mapping[str, Any] | None, pod_ip: str
 ) -> Object:
     """Return the EndpointSlice of one endpoint, which replaces `live` if there is one.
 
-    Kubernetes does not let the address family change, so it stays that of `live`.
+    Kubernetes does not let the address family change, so it stays that of `live`. A new one has that of `pod_ip`.
     """
     labels = {LABEL_SERVICE: name, LABEL_SLICE_MANAGED: FIELD_MANAGER}
     metadata = render_metadata(cluster, name, labels=labels, annotations={ANNOTATION_EPOCH: str(epoch)})
@@ -51,7 +73,7 @@ def render_slice(
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
         "metadata": metadata,
-        "addressType": live["addressType"] if live else f"IPv{ip_address(addresses[0]).version}",
+        "addressType": live["addressType"] if live else f"IPv{ip_address(pod_ip).version}",
         "endpoints": [
             {"addresses": [a], "conditions": {"ready": True, "serving": True, "terminating": False}} for a in addresses
         ],

@@ -34,11 +34,16 @@ def place_pod(pod: Object, placement: Placement, position: PodPosition, *, sprea
         metadata["annotations"][ANNOTATION_PLACEMENT] = json.dumps(fields, sort_keys=True, ensure_ascii=False)
     for key in ("labels", "annotations"):
         metadata[key] = {**fields.pop(key, {}), **metadata[key]}
-    affinity = fields.setdefault("affinity", {})
-    _narrow_nodes(affinity, position)
-    peers = {"matchLabels": {LABEL_CLUSTER: metadata["labels"][LABEL_CLUSTER], LABEL_COMPONENT: spread_from}}
-    _prefer(affinity, "podAntiAffinity", podAffinityTerm={"topologyKey": LABEL_HOSTNAME, "labelSelector": peers})
+    _narrow_nodes(fields.setdefault("affinity", {}), position)
     pod["spec"].update(fields)
+    spread_pod(pod, spread_from)
+
+
+def spread_pod(pod: Object, component: str) -> None:
+    """Have a placed pod keep off the Kubernetes nodes with the cluster's pods of a component, if it can."""
+    peers = {"matchLabels": {LABEL_CLUSTER: pod["metadata"]["labels"][LABEL_CLUSTER], LABEL_COMPONENT: component}}
+    term = {"topologyKey": LABEL_HOSTNAME, "labelSelector": peers}
+    _prefer(pod["spec"]["affinity"], "podAntiAffinity", podAffinityTerm=term)
 
 
 def _narrow_nodes(affinity: Object, position: PodPosition) -> None:

@@ -6,7 +6,7 @@ All pods are restricted in the sense of the Pod Security Standards, and get ever
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from borealis_engine.contract import names
+from borealis_engine.contract import names, proxy
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.engines import DEFAULT_ENGINE
 from borealis_engine.contract.volume import Member, VolumeConfig
@@ -25,11 +25,13 @@ from borealis_operator.api.names import (
     LABEL_COMPONENT,
     LABEL_INSTANCE,
     MATERIALIZER,
+    PROXY,
     STORAGE,
     origin_label,
     tls_name,
 )
 from borealis_operator.api.pods.containers import own_container
+from borealis_operator.api.pods.maintenance import ANNOTATION_IMAGE
 from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import ANNOTATION_DIGEST, PodRequest
 from borealis_operator.api.pods.resources import ANNOTATION_RESOURCES, DEFAULT_CPU, Resources, describe_resources
@@ -50,8 +52,8 @@ DATA_PATH: Final = "/var/lib/borealis"
 RUN_PATH: Final = "/run/borealis"
 TMP_PATH: Final = "/tmp"
 SHM_PATH: Final = "/dev/shm"  # PostgreSQL's dynamic shared memory; a container's own is 64 MiB
-GRACE_S: Final = {STORAGE: 15, INSTANCE: 30, MATERIALIZER: 10}
-STORAGE_MEMORY: Final = "128Mi"  # requested if the spec names none, and no limit
+GRACE_S: Final = {STORAGE: 15, INSTANCE: 30, MATERIALIZER: 10, PROXY: proxy.GRACE_S}
+STORAGE_MEMORY: Final = "128Mi"  # requested if the spec names none, and no limit; also for a proxy
 HINTS: Final = {  # annotations for other tools; the user's come before them
     "prometheus.io/scrape": "true",
     "prometheus.io/port": str(names.PROBE_PORT),
@@ -106,10 +108,10 @@ def render_storage_pod(
         _secret_volume(cluster, names.ROLE_STORAGE),
         {"name": "tmp", "emptyDir": {}},
     ]
-    container = _container(cluster, STORAGE, "borealis-storage", env)
+    container = render_container(cluster, STORAGE, "borealis-storage", env)
     container["ports"].append({"name": "log", "containerPort": names.LOG_PORT})
     position = PodPosition(zone=member.zone, pinned=pinned, avoid=avoid, apart=apart)
-    return _pod(cluster, member.name, container, volumes, request_storage_pod(cluster), position)
+    return assemble_pod(cluster, member.name, container, volumes, request_storage_pod(cluster), position)
 
 
 def request_storage_pod(cluster: Cluster) -> PodRequest:
@@ -133,7 +135,7 @@ def render_instance_pod(
         cluster, INSTANCE, "borealis-agent", config, position.zone, request.scratch
     )
     container["ports"].append({"name": cluster.spec.engine.name, "containerPort": cluster.spec.engine.port})
-    pod = _pod(cluster, name, container, volumes, request, position)
+    pod = assemble_pod(cluster, name, container, volumes, request, position)
     pod["metadata"]["labels"][LABEL_INSTANCE] = instance
     if (origin := cluster.spec.origin) is not None:
         container["env"] += _describe_origin(cluster, origin)
@@ -188,7 +190,7 @@ def render_materializer_pod(
     container, volumes = _database_container(
         cluster, MATERIALIZER, "borealis-materializer", config, position.zone, scratch
     )
-    pod = _pod(cluster, name, container, volumes, request, position)
+    pod = assemble_pod(cluster, name, container, volumes, request, position)
     _let_read(pod, config)
     if (backup := cluster.spec.backup) is not None:
         place = BackupPlace(
@@ -216,7 +218,7 @@ def _database_container(
         names.ENV_ENGINE_VERSION: cluster.spec.engine_version,
         **({} if scratch.size else {names.ENV_DATA_SHARED: "true"}),
     }
-    container = _container(cluster, name, command, env)
+    container = render_container(cluster, name, command, env)
     container["volumeMounts"] += [
         {"name": "run", "mountPath": RUN_PATH},
         {"name": "shm", "mountPath": SHM_PATH},
@@ -263,7 +265,8 @@ def _common_env(cluster: Cluster, zone: str, config: VolumeConfig) -> dict[str, 
     }
 
 
-def _container(cluster: Cluster, name: str, command: str, env: Mapping[str, str]) -> Object:
+def render_container(cluster: Cluster, name: str, command: str, env: Mapping[str, str]) -> Object:
+    """Return a restricted container of the engine image, with its probes and its control port."""
     variables: list[Object] = [{"name": key, "value": value} for key, value in env.items()]
     for key, path in (
         (names.ENV_POD_NAME, "metadata.name"),
@@ -308,18 +311,19 @@ def _secret_volume(cluster: Cluster, role: str) -> Object:
     return {"name": "tls", "secret": {"secretName": tls_name(cluster.name, role), "defaultMode": 0o440}}
 
 
-def _pod(
+def assemble_pod(
     cluster: Cluster, name: str, container: Object, volumes: list[Object], request: PodRequest, position: PodPosition
 ) -> Object:
     """Return a pod of the component after which its container is named."""
     component = container["name"]
-    memory = STORAGE_MEMORY if component == STORAGE else NEEDS[cluster.spec.engine].request
+    memory = STORAGE_MEMORY if component in (STORAGE, PROXY) else NEEDS[cluster.spec.engine].request
     container["resources"] = _resources(request.resources, memory)
     annotations = {
         **{key: value for key, value in HINTS.items() if key not in request.placement.annotations},
         ANNOTATION_ZONE: position.zone,
         ANNOTATION_RESOURCES: describe_resources(request.resources),
         ANNOTATION_DIGEST: request.digest,
+        ANNOTATION_IMAGE: cluster.spec.image,
     }
     # OpenShift's restricted-v2 refuses every user and group outside the namespace's range, and fills them in itself
     user = {} if cluster.spec.openshift else {"runAsUser": USER, "runAsGroup": USER, "fsGroup": USER}

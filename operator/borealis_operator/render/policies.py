@@ -12,7 +12,7 @@ from borealis_engine.contract.names import CONTROL_PORT, LOG_PORT, PROBE_PORT
 from borealis_operator.api.clients import Peer
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.fields import Object
-from borealis_operator.api.names import LABEL_CLUSTER, origin_label
+from borealis_operator.api.names import LABEL_CLUSTER, LABEL_COMPONENT, PROXY, origin_label
 from borealis_operator.render.metadata import render_metadata
 
 POLICY: Final = "NetworkPolicy"
@@ -40,6 +40,9 @@ def render_policy(cluster: Cluster, operator: Mapping[str, Any], clients: Sequen
         rules.append({"ports": [_port(cluster.spec.engine.port)]})
     elif clients:
         rules.append({"from": [dict(peer) for peer in clients], "ports": [_port(cluster.spec.engine.port)]})
+    if clients is not None and cluster.spec.proxy.enabled:
+        proxies = {"podSelector": {"matchLabels": {LABEL_CLUSTER: cluster.name, LABEL_COMPONENT: PROXY}}}
+        rules.append({"from": [proxies], "ports": [_port(cluster.spec.engine.port)]})
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": POLICY,

@@ -2,34 +2,56 @@
 
 import base64
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
 from urllib.parse import quote
 
+from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import DatabaseSpec
 
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.extensions import Extensions
 from borealis_operator.api.fields import Object
-from borealis_operator.api.names import master_name, reader_service, writer_service
+from borealis_operator.api.names import custom_service, master_name, reader_service, writer_service
 from borealis_operator.render.metadata import render_metadata
 
-
-def writer_host(cluster: Cluster) -> str:
-    """Return the DNS name of the writer endpoint, as it resolves in any namespace."""
-    return f"{writer_service(cluster.name)}.{cluster.key.namespace}.svc"
+PROXY_URI: Final = "proxy-uri"  # a key of the master Secret, while there is a proxy
+CONNECT_S: Final = 3  # after which a client of a multi-host URI tries the next host
 
 
-def server_hosts(cluster: Cluster) -> tuple[str, ...]:
-    """Return the DNS names of both endpoints in all forms that Kubernetes resolves, the writer's full one first."""
-    namespace = cluster.key.namespace
+def service_host(cluster: Cluster, service: str) -> str:
+    """Return the DNS name of one of the cluster's Services, as it resolves in any namespace."""
+    return f"{service}.{cluster.key.namespace}.svc"
+
+
+def server_hosts(cluster: Cluster, more: Iterable[str] = ()) -> tuple[str, ...]:
+    """Return the DNS names of the writer, reader and custom endpoints, and of `more` Services.
+
+    Each comes in all forms that Kubernetes resolves, and the writer's full one is the first.
+    """
+    namespace, custom = (
+        cluster.key.namespace,
+        (custom_service(cluster.name, e.name) for e in cluster.spec.custom_endpoints),
+    )
+    services = dict.fromkeys((writer_service(cluster.name), reader_service(cluster.name), *custom, *more))
     forms = (f".{namespace}.svc", f".{namespace}.svc.cluster.local", f".{namespace}", "")
-    return tuple(f"{s}{form}" for s in (writer_service(cluster.name), reader_service(cluster.name)) for form in forms)
+    return tuple(f"{s}{form}" for s in services for form in forms)
 
 
-def render_master(cluster: Cluster, password: str, ca: str = "") -> Object:
-    """Return the Secret by which applications connect as the master user; `ca`, PEM, is empty until there is one."""
-    engine, user, host = cluster.spec.engine, cluster.spec.master_username, writer_host(cluster)
+def render_master(
+    cluster: Cluster, password: str, ca: str = "", instances: Sequence[str] = (), proxy: str = ""
+) -> Object:
+    """Return the Secret by which applications connect as the master user.
+
+    `ca`, PEM, is empty until there is one. `instances` are names of their Services. `proxy` is a host name,
+    or empty.
+    """
+    engine, user = cluster.spec.engine, cluster.spec.master_username
     dbname = cluster.spec.database_name or engine.default_database
+    # The writer endpoint is right whenever an operator runs, also for a client whose list of instances is old
+    host, *_ = hosts = [service_host(cluster, service) for service in (writer_service(cluster.name), *instances)]
+    places = ",".join(f"{each}:{engine.port}" for each in hosts)
+    login = f"{engine.scheme}://{user}:{quote(password, safe='')}"
     return render_secret(
         cluster,
         master_name(cluster.name),
@@ -40,13 +62,32 @@ def render_master(cluster: Cluster, password: str, ca: str = "") -> Object:
             "user": user,
             "password": password,
             "dbname": dbname,
-            "uri": f"{engine.scheme}://{user}:{quote(password, safe='')}@{host}:{engine.port}/{dbname}",
+            "uri": f"{login}@{host}:{engine.port}/{dbname}",
+            **({PROXY_URI: f"{login}@{proxy}:{engine.port}/{dbname}"} if proxy else {}),
+            "hosts": ",".join(hosts),
+            **(_render_multi_host(user, password, f"{places}/{dbname}") if engine is POSTGRESQL else {}),
             **({"ca.crt": ca} if ca else {}),
         },
     )
 
 
-def render_database(cluster: Cluster, password: str) -> DatabaseSpec:
+def _render_multi_host(user: str, password: str, place: str) -> dict[str, str]:
+    """Return the URIs by which PostgreSQL's drivers choose the writer among several hosts. MySQL's drivers cannot.
+
+    `read-write` would miss a writer that is read-only because its volume is full. asyncpg would send `connect_timeout`
+    to the server, which refuses it. JDBC would skip a new writer that it has lately seen as a reader.
+    """
+    quoted = quote(password, safe="")
+    uri = f"{POSTGRESQL.scheme}://{user}:{quoted}@{place}?target_session_attrs=primary"
+    options = f"targetServerType=primary&hostRecheckSeconds=0&connectTimeout={CONNECT_S}"
+    return {
+        "multi-host-uri": f"{uri}&connect_timeout={CONNECT_S}",
+        "multi-host-uri-asyncpg": uri,
+        "multi-host-uri-jdbc": f"jdbc:{POSTGRESQL.scheme}://{place}?{options}&user={user}&password={quoted}",
+    }
+
+
+def render_database(cluster: Cluster, password: str, proxy_password: str = "") -> DatabaseSpec:
     """Return what the writer must set up in SQL; the digest changes when anything in it does."""
     spec, extensions = cluster.spec, render_extensions(cluster)
     parts = (
@@ -55,6 +96,7 @@ def render_database(cluster: Cluster, password: str) -> DatabaseSpec:
         password,
         spec.database_name,
         *([repr(extensions)] if extensions else []),
+        *([proxy_password] if proxy_password else []),
     )
     return DatabaseSpec(
         master_username=spec.master_username,
@@ -62,6 +104,7 @@ def render_database(cluster: Cluster, password: str) -> DatabaseSpec:
         database_name=spec.database_name,
         digest=hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32],
         extensions=extensions,
+        proxy_password=proxy_password,
     )
 
 

@@ -4,12 +4,13 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import yaml
 from borealis_local.machinery import cel, schema
 from borealis_operator.api.catalogue import ENGINE_OF, Catalogue
 
+from tests.repository import load_crds
+
 ROOT = Path(__file__).parents[3]
-CRDS = {c["spec"]["names"]["kind"]: c for c in (yaml.safe_load(p.read_text()) for p in (ROOT / "crds").glob("*.yaml"))}
+CRDS = {crd["spec"]["names"]["kind"]: crd for crd in load_crds()}
 CATALOGUE = Catalogue(images={major: f"engine:{major}" for major in ENGINE_OF})
 
 

@@ -11,6 +11,7 @@ from borealis_engine.core.history import epoch_of
 from borealis_engine.sql_engine.values import ReplayProgress
 
 SILENCE_S: Final = 5.0  # seconds without a message from any storage node, after which the lag is unknown
+REST_S: Final = 1.0  # seconds between two questions to a server that has replayed all log
 UNKNOWN: Final = ReplayProgress(receive=Lsn(0), replay=Lsn(0), epoch=Epoch(0), connected=False)
 
 
@@ -23,6 +24,8 @@ class Following:
         self.stall = Stall()
         self._lag = Lag()
         self._watch: Watch | None = None
+        # What the server had replayed at the last `observe`, and when that was; None if it had more to do
+        self._replayed: tuple[tuple[Epoch, Lsn, Lsn], float] | None = None
 
     @property
     def caught_up(self) -> bool:
@@ -33,13 +36,24 @@ class Following:
         """Remember the present D as the position to reach."""
         self._watch = Watch(records.durable, epoch_of(records.history))
 
+    def is_at_rest(self, records: RecordStream, now: float) -> bool:
+        """Return whether the server need not be asked: it had replayed all log just now, and none has come since."""
+        if self._replayed is None or records.gone:
+            return False
+        end, at = self._replayed
+        return end == _find_end(records) and now - at < REST_S
+
     def observe(self, progress: ReplayProgress, records: RecordStream, now: float) -> None:
         """Take the progress at a time of the monotonic clock. Raise AttachFailed if the server does not follow."""
+        records.learn_lent()  # else the server may seem to have replayed log above D
         self.progress = progress
         lag = self._lag.observe(target=records.whole, replay=progress.replay, now=now)
         self.lag_seconds = None if now - records.heard_at > SILENCE_S else lag
         if self._watch is not None:
             self._watch.observe(sight(records, progress), now=now)
+        follows = self.caught_up and progress.connected and progress.epoch == epoch_of(records.begun)
+        is_done = follows and not progress.error and progress.replay >= max(records.whole, records.durable)
+        self._replayed = (_find_end(records), now) if is_done else None
         self.stall.observe(
             ReplayState(
                 at=now, durable=records.durable, scanned=records.scanned, whole=records.whole,
@@ -47,3 +61,7 @@ class Following:
                 error=progress.error,
             )
         )  # fmt: skip
+
+
+def _find_end(records: RecordStream) -> tuple[Epoch, Lsn, Lsn]:
+    return epoch_of(records.history), records.durable, records.whole

@@ -51,16 +51,24 @@ async def find_committed_end(
         await asyncio.sleep(PAUSE_S)
 
 
+async def ask_pre_vote(connections: Connections, member: Member) -> PreVoteReply | None:
+    """Return a member's position, and whether it hears a leader; None, after a pause, if it does not answer."""
+    try:
+        async with asyncio.timeout(ANSWER_S), connections.conversation(member) as conversation:
+            await conversation.send(NOBODY)
+            return expect(await conversation.receive(), PreVoteReply)
+    except (NetError, TimeoutError):
+        await asyncio.sleep(PAUSE_S)
+        return None
+
+
+async def knows_more(connections: Connections, member: Member, known: tuple[Epoch, Lsn]) -> bool:
+    """Return whether a member answers, and knows a higher (epoch, D). The connection stays for the next question."""
+    reply = await ask_pre_vote(connections, member)
+    return reply is not None and reply.position.known > known
+
+
 async def _ask_all(connections: Connections, members: Iterable[Member]) -> list[Position]:
     """Return the log position of each member that answers."""
-
-    async def ask(member: Member) -> Position | None:
-        try:
-            async with asyncio.timeout(ANSWER_S), connections.conversation(member) as conversation:
-                await conversation.send(NOBODY)
-                return expect(await conversation.receive(), PreVoteReply).position
-        except (NetError, TimeoutError):
-            await asyncio.sleep(PAUSE_S)
-            return None
-
-    return [position for position in await asyncio.gather(*map(ask, members)) if position is not None]
+    replies = await asyncio.gather(*(ask_pre_vote(connections, member) for member in members))
+    return [reply.position for reply in replies if reply is not None]

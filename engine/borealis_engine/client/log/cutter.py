@@ -72,6 +72,22 @@ class Cutter:
         """Return whether a record has become whole whose bytes were dropped. Then `resume` is needed to go on."""
         return self._dropped and self.whole > self.passed
 
+    @property
+    def between_records(self) -> bool:
+        """Return whether the reader has all log that was scanned, and a record ends there."""
+        return self.passed == self.whole == self.scanned
+
+    def skip(self, passed: Lsn, lsn: Lsn, data: bytes) -> None:
+        """Go on after another has passed the log from `between_records` on, up to the record end `passed`.
+
+        `data` is the log at `lsn`, and has no later record whole. `lsn` is `scanned`, or the start of a page.
+        """
+        if lsn != self.scanned:
+            self.start, self._scanner = lsn, self._log.scan_records(lsn)
+        self._scanner.receive_data(data)
+        self.passed = self.whole = passed
+        self._held = bytearray(data[passed - lsn :])
+
     def receive(self, feed: Feed) -> RecordPiece:
         """Take log from a storage node and return the part for the reader. Raise FeedBroken if bytes are missing."""
         if not feed.data:

@@ -18,6 +18,7 @@ from borealis_engine.client.log.alarm import Alarm
 from borealis_engine.client.log.leader_lender import LeaderLender
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.log_stream import LogStream
+from borealis_engine.client.log.ticker import Ticker
 from borealis_engine.client.members import Members
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig
 from borealis_engine.core import effects as fx
@@ -74,7 +75,7 @@ class Leadership(LeadershipState):
     def __init__(
         self, *, config: VolumeConfig, tls: Tls, lease: float, log: LogFormat,
         make_image: Callable[[], Awaitable[Image]], known: Epoch = NOBODY, backtrack: BacktrackMark | None = None,
-        keys: KeyRing | None = None,
+        keys: KeyRing | None = None, eager: bool = False,
     ) -> None:  # fmt: skip
         """Raise KeyMissing if the volume is encrypted and there are no `keys`: this leader would write plain log."""
         if config.encrypted and keys is None:
@@ -93,6 +94,7 @@ class Leadership(LeadershipState):
             backtrack=backtrack,
             salt=draw_salt(),
             cipher=self._cipher,
+            eager=eager,
         )
         self._drain = Drain(self._core.effects, self._carry_out)
         self.elected: asyncio.Future[fx.Elected] = self._loop.create_future()
@@ -103,7 +105,7 @@ class Leadership(LeadershipState):
         self.tasks = Tasks(self.end)  # run beside the leadership; an error in one of them ends it
         self.creating = False  # this leadership creates the volume
         self.creation = Creation(make_image, self._members, self)
-        self._timer: asyncio.TimerHandle | None = None
+        self.ticker = Ticker(self._core, self._tick)
         self._announcer = Alarm(
             lambda: self._input(lambda now: self._core.announce())
         )  # sends D to members that lack it
@@ -183,6 +185,7 @@ class Leadership(LeadershipState):
         self.take_back()
         self._core.configure(config)
         self._members.configure(config)
+        self.ticker.review()
 
     def end(self, reason: str, cause: Cause = Cause.OTHER) -> None:
         """End the candidacy or the leadership: `ended` fails with the reason. A second call does nothing."""
@@ -203,8 +206,7 @@ class Leadership(LeadershipState):
             await asyncio.sleep(FAREWELL_S)
         self._closed = True
         self._announcer.close()
-        if self._timer is not None:
-            self._timer.cancel()
+        self.ticker.close()
         await self.tasks.aclose()
         await self._members.aclose()
 
@@ -250,11 +252,12 @@ class Leadership(LeadershipState):
     def _tick(self) -> None:
         self._input(self._core.tick)
         if not self._closed:
-            self._timer = self._loop.call_at(self._core.next_deadline(), self._tick)
+            self.ticker.schedule()
 
     def _carry_on(self) -> None:
         """Carry out the core's effects, and schedule the next lending and the announcement of D."""
         self._drain.run()
+        self.ticker.review()
         if self._lender is not None and self._lend_timer is None:
             self._lend_timer = self._loop.call_soon(self._lend)
         announce_at = self._core.announce_at

@@ -14,8 +14,9 @@ from typing import Protocol, TypeAlias
 
 from borealis_engine.client.errors import FeedBroken, LogGone
 from borealis_engine.client.members import Members
+from borealis_engine.client.requests import OnOpen
 from borealis_engine.contract.volume import Lsn, Member
-from borealis_engine.core.messages import Feed, History, Reason
+from borealis_engine.core.messages import EpochStart, Feed, History, Reason
 from borealis_engine.encryption.log import LogCipher
 from borealis_engine.transport.errors import NetError, RequestRefused
 
@@ -49,7 +50,7 @@ class NearestLogSource:
 
     def __init__(self, members: Members, *, zone: str, batched: bool = False) -> None:
         """`batched` is that of `core.messages.Subscribe`."""
-        self._batched = batched
+        self.batched = batched
         self._mute = set[str]()  # members that gave no answer to the last request for a batched feed; they may be older
         self._members = members
         self._zone = zone
@@ -67,17 +68,22 @@ class NearestLogSource:
         """Ask this member last for FORGIVE_S."""
         self._demoted[member.id] = time.monotonic()
 
-    async def follow_log(self, member: Member, start: Lsn) -> Feeds:
+    def derive_key(self, entry: EpochStart) -> bytes:
+        """Return the key of an encrypted epoch's log; KeyMissing if the ring lacks it."""
+        return LogCipher(self._members.keys).derive_key(entry)
+
+    async def follow_log(self, member: Member, start: Lsn, on_open: OnOpen | None = None) -> Feeds:
         """Follow the log at one member; FeedBroken at the end of the connection, however it ended.
 
         LogGone if log from `start` on was given up there. KeyMissing if the ring lacks the log's key.
         """
-        batched, answered = self._batched and member.id not in self._mute, False
+        batched, answered = self.batched and member.id not in self._mute, False
         self._mute.discard(member.id)
         cipher = LogCipher(self._members.keys)
         history: History = ()  # the member's own history says whose bytes it sends
         try:
-            async with aclosing(self._members.subscribe(member.id, start=start, batched=batched)) as feeds:
+            feeds = self._members.subscribe(member.id, start=start, batched=batched, on_open=on_open)
+            async with aclosing(feeds):
                 async for feed in feeds:
                     answered, history = True, history if feed.history is None else feed.history
                     plain = cipher.crypt(history, feed.lsn, feed.data)

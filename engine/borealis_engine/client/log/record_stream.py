@@ -5,17 +5,20 @@ Invariant: the stream has no gap, and has only records that are whole at or belo
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import AbstractContextManager, aclosing, asynccontextmanager, suppress
+from functools import partial
 from typing import Final
 
 from borealis_engine.client.errors import FeedBroken, LogGone
 from borealis_engine.client.log.cutter import Cutter, RecordPiece
+from borealis_engine.client.log.feed_lender import FeedLender, ReplicaStream, open_lender
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.log_source import RETRY_S, LogSource
 from borealis_engine.contract.volume import Epoch, Lsn, Member
 from borealis_engine.core.history import branch_start, epoch_of
 from borealis_engine.core.messages import Feed, History
+from borealis_engine.fastpath.layout import FollowerState
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 IMPATIENCE_S: Final = 0.5  # seconds until the stream leaves a node that lags
@@ -36,7 +39,10 @@ class RecordStream:
         self.scanned = Lsn(0)  # end of the log that was scanned for records
         self.heard_at = time.monotonic()  # when a storage node last sent anything (monotonic clock)
         self.gone = ""  # why the reader can never follow again: its log was given up, or left by a backtrack
+        # Says cheaply whether a member knows more than an (epoch, D). Without it, each second opinion is a new feed
+        self.knows_more: Callable[[Member, tuple[Epoch, Lsn]], Awaitable[bool]] | None = None
         self._source = source
+        self._lender: FeedLender | None = None  # the one that has run last
         self._goal = Lsn(0)  # see `expect`
         self._before, self._changed_at = epoch_of(history), float("-inf")  # the previous epoch, and when it ended
         self._asked = 0  # number of second opinions so far; each comes from another node than the one before
@@ -78,11 +84,22 @@ class RecordStream:
         """Return the newest epoch as it was `seconds` ago. Only the last two epochs are remembered."""
         return self._before if time.monotonic() - self._changed_at < seconds else epoch_of(self.history)
 
-    async def pieces(self, start: Lsn) -> AsyncGenerator[RecordPiece, None]:
+    def open_lender(self, replica: ReplicaStream) -> AbstractContextManager[FeedLender | None]:
+        """Return the lender for `pieces` that go to `replica`, for the time of a block; None if there can be none."""
+        return open_lender(self._source, replica, self.log)
+
+    def learn_lent(self) -> None:
+        """Bring the fields up to all that the replica has got from the native library."""
+        if self._lender is not None:
+            self._lender.report_now()
+
+    async def pieces(self, start: Lsn, lender: FeedLender | None = None) -> AsyncGenerator[RecordPiece, None]:
         """Yield the log from `start` on without end, cut at record ends.
 
         An empty piece says that the storage node is alive. Raise LogGone if no node gives log from there on, and one of
         them says that the volume has dropped that log.
+
+        With a `lender`, the native library passes on log between two pieces. The fields then follow it within LOOK_S.
         """
         cutter = Cutter(passed=start, log=self.log, whole=self.whole)
         while True:
@@ -91,7 +108,7 @@ class RecordStream:
                 again = True
                 while again:
                     try:
-                        async with aclosing(self._pieces_of(member, cutter)) as pieces:
+                        async with aclosing(self._pieces_of(member, cutter, lender)) as pieces:
                             async for piece in pieces:
                                 gone = None
                                 yield piece
@@ -104,11 +121,14 @@ class RecordStream:
                 raise gone
             await asyncio.sleep(RETRY_S)
 
-    async def _pieces_of(self, member: Member, cutter: Cutter) -> AsyncGenerator[RecordPiece, None]:
+    async def _pieces_of(
+        self, member: Member, cutter: Cutter, lender: FeedLender | None
+    ) -> AsyncGenerator[RecordPiece, None]:
         """Yield pieces for as long as one member serves. Raise LogGone if it has given the log up."""
+        source = lender or self._source
         try:
-            async with self._doubting(member), aclosing(self._source.follow_log(member, cutter.start)) as feeds:
-                async for piece in self._patiently(feeds, cutter):
+            async with self._doubting(member), aclosing(source.follow_log(member, cutter.start)) as feeds:
+                async for piece in self._patiently(feeds, cutter, lender):
                     yield piece
             if not cutter.again:
                 self._source.demote(member)
@@ -117,7 +137,9 @@ class RecordStream:
         except FeedBroken:
             pass  # the caller asks the next member
 
-    async def _patiently(self, feeds: AsyncIterator[Feed], cutter: Cutter) -> AsyncGenerator[RecordPiece, None]:
+    async def _patiently(
+        self, feeds: AsyncIterator[Feed], cutter: Cutter, lender: FeedLender | None
+    ) -> AsyncGenerator[RecordPiece, None]:
         """Yield pieces until the node sends nothing although its D is below the highest known D.
 
         Stop also when a long record has become whole whose bytes must be read again.
@@ -140,6 +162,17 @@ class RecordStream:
             elif clock() - progress > IMPATIENCE_S:
                 return
             yield piece
+            if lender is not None and sent.data and cutter.scanned >= sent.durable:
+                self._lender = lender
+                await lender.run(cutter, history[-1], self.durable, partial(self._learn_progress, history))
+                progress = clock()
+
+    def _learn_progress(self, history: History, state: FollowerState) -> bool:
+        """Store what the library has passed on from a node with this history. Return whether it is still the newest."""
+        self.learn_durable(history, Lsn(state.durable))
+        self.passed, self.whole = max(self.passed, Lsn(state.passed)), max(self.whole, Lsn(state.passed))
+        self.scanned = max(self.scanned, Lsn(state.scanned))
+        return epoch_of(history) == epoch_of(self.history)
 
     @asynccontextmanager
     async def _doubting(self, followed: Member) -> AsyncIterator[None]:
@@ -161,7 +194,9 @@ class RecordStream:
             others = sorted((m for m in self._source.order() if m.id != followed.id), key=lambda m: m.id)
             if others and self._known == known:
                 self._asked += 1
-                await self._ask(others[self._asked % len(others)])
+                member = others[self._asked % len(others)]
+                if self.knows_more is None or await self.knows_more(member, known):
+                    await self._ask(member)
 
     async def _ask(self, member: Member) -> None:
         with suppress(FeedBroken, TimeoutError):

@@ -27,6 +27,7 @@ from borealis_engine.core.quorum import Sixes, blocks, elects, joiner, sixes, vo
 ROUND_S: Final = 1.0  # seconds that members have to answer in a round
 SETTLE_S: Final = 0.2  # seconds that the other members have to answer before four empty logs make a new volume
 POLL_S: Final = 0.2  # seconds between rounds without enough pre-votes; the pause grows with each lost prepare round
+EAGER_S: Final = 0.02  # the same after refused pre-votes, if the leader is about to resign
 FIRST_EPOCH: Final = 2  # epoch 1 belongs to the image
 
 
@@ -52,10 +53,11 @@ class Campaign:
         now: float,
         lease: float,
         known: Epoch = NOBODY,
+        eager: bool = False,
     ) -> None:
         """Start a campaign against the leader of epoch `known`, which is thought dead; 0 stands for any epoch.
 
-        `lease` is in seconds.
+        `lease` is in seconds. `eager`: that leader lives, and is about to resign.
         """
         self.stage = CampaignStage.PAUSED
         self.epoch = NOBODY  # the epoch for which promises were asked last
@@ -72,6 +74,7 @@ class Campaign:
         self._refusals: dict[MemberId, str] = {}  # why members refused in this round
         self._deadline = now  # of the round or of the pause
         self._lease, self._known, self._round = lease, known, now  # `_round`: when it began
+        self._poll = EAGER_S if eager else POLL_S  # the pause after refused pre-votes
         self._leased: dict[MemberId, float] = {}  # since when each member refuses because it hears a leader
         self._living = set[MemberId]()  # members that hear a living leader, not the one thought dead
         self._lost = 0  # prepare rounds lost so far; never reset
@@ -239,7 +242,7 @@ class Campaign:
                 self._judge(now)
             return
         if self.stage is CampaignStage.PRE_VOTE:
-            self._pause(f"no pre-vote{self._why()}", now, POLL_S)
+            self._pause(f"no pre-vote{self._why()}", now, self._poll)
         elif self.stage is CampaignStage.PREPARE:
             self.abandon(f"no promise{self._why()}", now, void=True)
 

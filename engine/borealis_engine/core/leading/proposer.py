@@ -16,12 +16,13 @@ from borealis_engine.core.errors import Misuse
 from borealis_engine.core.history import extend
 from borealis_engine.core.journal import NOBODY, NOWHERE
 from borealis_engine.core.leading import leader_fastpath
-from borealis_engine.core.leading.campaign import Campaign, CampaignStage
+from borealis_engine.core.leading.campaign import EAGER_S, Campaign, CampaignStage
 from borealis_engine.core.leading.fault_detection import FaultDetector, MemberHealth
 from borealis_engine.core.leading.leader import Leader
 from borealis_engine.core.leading.leader_fastpath import LeaderProgress, LentLeader
 from borealis_engine.core.leading.peer import Peer
 from borealis_engine.core.leading.recovery import Recovery, choose_donor
+from borealis_engine.core.leading.rest import find_rest
 from borealis_engine.core.retention import Retention
 from borealis_engine.core.tail import LogEnd, Scan
 
@@ -38,6 +39,8 @@ class ProposerState:
     _peers: dict[MemberId, Peer]
     _over: bool  # the proposer is of no more use
     _lateness: FaultDetector
+    _lease: float
+    _effects: list[fx.ProposerEffect]
 
     @property
     def epoch(self) -> Epoch:
@@ -95,6 +98,13 @@ class ProposerState:
         """When D should be sent alone; None if an append has announced it."""
         return self._leader.announce_at if self._leader is not None and not self._over else None
 
+    @property
+    def rests_until(self) -> float | None:
+        """Until when `tick` has nothing to do, unless an input comes; None if that may be at `next_deadline()`."""
+        if self._leader is None or self._over or self._effects:
+            return None
+        return find_rest(self._leader, lease=self._lease)
+
 
 class Proposer(ProposerState):
     """A candidate, later the leader of an epoch. All times are seconds of one monotonic clock."""
@@ -102,21 +112,23 @@ class Proposer(ProposerState):
     def __init__(
         self, *, config: VolumeConfig, owner: str, lease: float, scan: Scan, now: float, window: int = WINDOW,
         known: Epoch = NOBODY, backtrack: m.BacktrackMark | None = None, salt: str = "",
-        cipher: EpochCipher | None = None,
+        cipher: EpochCipher | None = None, eager: bool = False,
     ) -> None:  # fmt: skip
         """Begin the campaign. `scan` finds the last record end in a piece of log; `window` bounds the memory, in bytes.
 
         `lease` is in seconds. `known` is the epoch whose leader is thought dead, or 0. `backtrack` marks the new epoch.
         `salt` must be new, like `owner`: of all epochs that this proposer may win, only one writes log.
+        `eager` is that of `Campaign`.
         """
         self.config, self._backtrack, self._salt, self._cipher = config, backtrack, salt, cipher or NoCipher()
         self._owner, self._lease, self._scan, self._limit = owner, lease, scan, window
         self._peers = {member.id: Peer(id=member.id) for member in config.everyone}
-        self._effects: list[fx.ProposerEffect] = []
+        self._effects = []
         emit = self._effects.append
         self._campaign = Campaign(
-            owner=owner, config=config, peers=self._peers, emit=emit, now=now, lease=lease, known=known
+            owner=owner, config=config, peers=self._peers, emit=emit, now=now, lease=lease, known=known, eager=eager
         )
+        self._campaign_tick = EAGER_S if eager else TICK_S
         self._recovery: Recovery | None = None
         self._leader: Leader | None = None
         self.won_under = config  # the configuration whose quorum elected this proposer, once it is elected
@@ -296,8 +308,10 @@ class Proposer(ProposerState):
     def next_deadline(self) -> float:
         """Return when `tick` has something to do. It is never later than the end of the lease."""
         due = self._ticked + TICK_S
-        if self._over or self._leader is None:
+        if self._over:
             return due
+        if self._leader is None:
+            return self._ticked + self._campaign_tick
         soon = self._leader.announce_at
         return max(self._ticked, min(due, self._leader.lease_until, due if soon is None else soon))
 

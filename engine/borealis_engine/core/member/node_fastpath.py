@@ -77,3 +77,13 @@ class NodeFastPath:
             self._mark.rise(durable, heard_at)
         self._beats[self.holder[0]] = beat
         return after
+
+    def take_announced(self, durable: Lsn, now: float) -> None:
+        """Take a D that came alone to the native library, after `take_back`; SafetyViolated as there.
+
+        It has no beat, so the leader's lease does not rest on it, and it renews none here.
+        """
+        if self.holder is None or durable > self._pipe.held.flush:
+            raise SafetyViolated(f"D {durable} was taken for nobody, or lies above the log")
+        if durable > self._mark.lsn:
+            self._mark.rise(durable, now)

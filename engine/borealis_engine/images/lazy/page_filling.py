@@ -28,12 +28,16 @@ def stays_sparse(faults: PageFaults, config: VolumeConfig) -> bool:
 
 async def warm_up(
     faults: PageFaults, choice: ImageChoice, members: Members, serving: asyncio.Event, *,
-    history: Callable[[], History], halt: Callable[[], Awaitable[None]],
+    history: Callable[[], History], halt: Callable[[], Awaitable[None]], on_warm: Callable[[], None],
 ) -> None:  # fmt: skip
-    """Fetch the hot pages, and then all that are missing, unless the disk is small or a clone copies on write."""
+    """Fetch the hot pages, and then all that are missing, unless the disk is small or a clone copies on write.
+
+    `on_warm` is called between the two, also if the hot pages could not be had.
+    """
     await serving.wait()  # until then, replay needs the CPU and the storage nodes
     with suppress(BlobUnavailable, ManifestMalformed, OSError):  # The server asks for them if it needs them
         await faults.fetch_hot(parse_hot_pages(await recall_hot_pages(members)))
+    on_warm()
     if not stays_sparse(faults, members.config):
         await fill_pages(faults, choice, history=history, halt=halt)
 

@@ -5,24 +5,13 @@ the word `password` in a comment hides nothing behind it. A failed statement may
 """
 
 import re
-from collections.abc import Iterator
 from typing import Final
 
+from borealis_engine.postgres.formats.lexer import split_tokens
 from borealis_engine.postgres.serverlog import hide_passwords, may_have_password
 
 HIDDEN: Final = "[hidden]"
 DEEPEST: Final = 4  # constants within constants; a deeper one is hidden as a whole
-_TOKEN: Final = re.compile(  # parser/scan.l
-    r"""(?xs)
-      (?P<comment> --[^\n\r]* | /\* )
-    | (?P<constant> [eE]'(?:[^'\\]|''|\\.)*+'? | (?:[uU]&|[nN])?'(?:[^']|'')*+'?
-                  | (?P<tag> \$(?!\d)[\w\x80-\U0010ffff]*+\$ ) .*? (?:(?P=tag)|\Z) )
-    | (?P<word> "(?:[^"]|"")*+"? | [\w$\x80-\U0010ffff]+ )
-    | (?P<space> \s+ )
-    | (?P<sign> . )
-    """
-)
-_COMMENT_MARK: Final = re.compile(r"/\*|\*/")
 # In a constant whose password follows in another one: format('... PASSWORD %L', 'x'), or '... PASSWORD ' || 'x'
 _ANNOUNCED: Final = re.compile(r"(?i)password[\s='\\]*+(?:%|\$\D|\Z)")
 # In a connection string a backslash escapes a quote, which it does not in SQL (conninfo_parse, fe-connect.c)
@@ -38,7 +27,7 @@ def hide_in_statement(statement: str, depth: int = 0) -> str:
         return statement
     parts = list[str]()
     expected = announced = False  # the next constant is a password; any constant up to the semicolon may be one
-    for kind, text in _split_tokens(statement):
+    for kind, text in split_tokens(statement):
         if kind == "constant":
             parts.append(HIDDEN if expected or announced else _hide_in_constant(text, depth))
             announced = announced or bool(_ANNOUNCED.search(text))
@@ -61,25 +50,6 @@ def hide_in_message(message: str, statement: str) -> str:
     if " at or near " in message and hide_in_failure(statement) != statement:
         message = _NEAR.sub(f" at or near {HIDDEN}", message)
     return hide_passwords(hide_in_statement(message))
-
-
-def _split_tokens(statement: str) -> Iterator[tuple[str, str]]:
-    """Yield the kind and the text of each token. The texts add up to the statement."""
-    at = 0
-    while token := _TOKEN.match(statement, at):
-        end = _find_comment_end(statement, at) if token[0] == "/*" else token.end()
-        yield str(token.lastgroup), statement[at:end]
-        at = end
-
-
-def _find_comment_end(statement: str, begin: int) -> int:
-    """Return the position behind a comment, which may have comments in it."""
-    depth = 0
-    for mark in _COMMENT_MARK.finditer(statement, begin):
-        depth += 1 if mark[0] == "/*" else -1
-        if not depth:
-            return mark.end()
-    return len(statement)
 
 
 def _hide_in_constant(constant: str, depth: int) -> str:

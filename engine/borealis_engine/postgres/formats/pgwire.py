@@ -81,6 +81,11 @@ class Inbox:
         """Add bytes in the order in which they came."""
         self._data += data
 
+    @property
+    def empty(self) -> bool:
+        """Whether all bytes were taken as packets."""
+        return not self._data
+
     def surrender(self) -> bytes:
         """Return and forget the bytes that are not a complete packet yet."""
         data = bytes(self._data)

@@ -84,6 +84,11 @@ class WalSender:
         self._outbox = bytearray()
         self._server_version = server_version
 
+    @property
+    def between_messages(self) -> bool:
+        """Whether a copy is under way, and no message has come in part or waits to be sent."""
+        return self.phase is SenderPhase.COPY and self._inbox.empty and not self._outbox
+
     def receive_data(self, data: bytes) -> list[Event]:
         """Return what the receiver asks in `data`. WireError if it breaks the protocol."""
         self._inbox.receive_data(data)

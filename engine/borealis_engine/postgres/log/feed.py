@@ -1,17 +1,19 @@
 """The feed: a walsender on a unix socket that serves the volume's log to this instance's PostgreSQL.
 
-PostgreSQL sees an ordinary primary. Invariants: only bytes that the `RecordStream` has yielded are
-sent, and each timeline ends for the receiver exactly where the next one forks off.
+PostgreSQL sees an ordinary primary. Invariants: only bytes that the `RecordStream` has passed are
+sent, and each timeline ends for the receiver exactly where the next one forks off. While commits keep coming, the
+native library sends them (`client.log.feed_lender`).
 """
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, SupportsIndex, cast
 
 from borealis_engine.client.errors import FeedBroken
+from borealis_engine.client.log.cutter import RecordPiece
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.postgres.formats import timelines
@@ -53,7 +55,7 @@ class FeedServer:
         """Listen beside PostgreSQL's socket during the block. Any user that can enter `sockets` may connect."""
         path = sockets / f".s.PGSQL.{FEED_PORT}"
         path.unlink(missing_ok=True)
-        server = await asyncio.start_unix_server(self._accept, path)
+        server = await asyncio.get_running_loop().create_unix_server(self._make_protocol, path)
         path.chmod(0o666)
         try:
             yield
@@ -63,7 +65,11 @@ class FeedServer:
                 task.cancel()
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def _make_protocol(self) -> asyncio.StreamReaderProtocol:
+        reader = _CountingReader()
+        return asyncio.StreamReaderProtocol(reader, lambda _, writer: self._accept(reader, writer))
+
+    async def _accept(self, reader: "_CountingReader", writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
         assert task is not None
         self._tasks.add(task)
@@ -75,12 +81,26 @@ class FeedServer:
             writer.transport.abort()
 
 
-class _FeedConnection:
-    """One connection of a walreceiver."""
+class _CountingReader(asyncio.StreamReader):
+    """Counts what has come, so that a connection is lent only when all of it was answered."""
 
-    def __init__(self, feed: FeedServer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    unanswered = 0  # bytes; whoever reads them subtracts them
+
+    def feed_data(self, data: Iterable[SupportsIndex]) -> None:
+        """Count bytes, and keep them for `read`."""
+        data = bytes(data)
+        self.unanswered += len(data)
+        super().feed_data(data)
+
+
+class _FeedConnection:
+    """One connection of a walreceiver. It is a `ReplicaStream`."""
+
+    def __init__(self, feed: FeedServer, reader: _CountingReader, writer: asyncio.StreamWriter) -> None:
         self._feed, self._records, self._reader, self._writer = feed, feed.records, reader, writer
+        self._transport = cast(asyncio.Transport, writer.transport)
         self._sender = WalSender(feed.version)
+        self._timeline = Epoch(0)  # of the last copy
         self._pump: asyncio.Task[None] | None = None
         # Next timeline and its switchpoint, from the end of the copy until the receiver confirms it
         self._following: tuple[Epoch, Lsn] | None = None
@@ -107,8 +127,36 @@ class _FeedConnection:
                         case Gone():
                             return
                 await self._flush()
+                self._reader.unanswered -= len(data)
         finally:
             await self._stop_pump()
+
+    @property
+    def lendable(self) -> bool:
+        """Whether the receiver streams the newest timeline, and no message from it or to it is under way."""
+        reader, transport = self._reader, self._transport
+        if reader.unanswered or reader.at_eof() or not transport.is_reading() or transport.get_write_buffer_size():
+            return False
+        return self._sender.between_messages and timelines.limit(self._records.history, self._timeline) is None
+
+    @property
+    def fileno(self) -> int:
+        """The descriptor of the socket."""
+        return int(self._transport.get_extra_info("socket").fileno())
+
+    def lend(self) -> None:
+        """Leave the socket to the library."""
+        self._transport.pause_reading()
+
+    def note_applied(self, applied: Lsn) -> None:
+        """Take what the receiver has told the library of replay."""
+        self._feed.applied = applied
+
+    def take_back(self, unsent: bytes, rest: bytes) -> None:
+        """Go on: `unsent` is the end of a message to the receiver, `rest` what it sent and nothing has parsed."""
+        self._reader.feed_data(rest)
+        self._transport.write(unsent)
+        self._transport.resume_reading()
 
     async def _identify(self) -> None:
         records = self._records
@@ -127,7 +175,7 @@ class _FeedConnection:
         if following is not None and asked.lsn >= following[1]:
             self._sender.end_of_timeline(following)
             return
-        self._feed.timeline = timeline
+        self._feed.timeline = self._timeline = timeline
         self._sender.start_copy()
         self._pump = start_task(self._stream(asked.lsn, timeline), "the feed of log")
 
@@ -136,24 +184,28 @@ class _FeedConnection:
 
         After a failure the connection is closed, and the receiver connects again.
         """
-        records, sender = self._records, self._sender
         try:
-            async with aclosing(records.pieces(start)) as pieces:
-                async for piece in pieces:
-                    following = timelines.following(records.begun, timeline)
-                    end = timelines.limit(records.history, timeline)
-                    part = piece if end is None else piece.clipped(end)
-                    sender.wal(part.lsn, part.data, records.durable, time.time())
-                    if following is not None and piece.end >= following[1]:
-                        self._following = following
-                        sender.end_copy()
-                        await self._flush()
-                        return
-                    if not part.data:
-                        sender.keepalive(records.durable, time.time())
-                    await self._flush()
+            with self._records.open_lender(self) as lender:
+                async with aclosing(self._records.pieces(start, lender)) as pieces:
+                    await self._send(pieces, timeline)
         except (FeedBroken, KeyError, ValueError, ConnectionError):
             self._writer.transport.abort()
+
+    async def _send(self, pieces: AsyncIterator[RecordPiece], timeline: Epoch) -> None:
+        records, sender = self._records, self._sender
+        async for piece in pieces:
+            following = timelines.following(records.begun, timeline)
+            end = timelines.limit(records.history, timeline)
+            part = piece if end is None else piece.clipped(end)
+            sender.wal(part.lsn, part.data, records.durable, time.time())
+            if following is not None and piece.end >= following[1]:
+                self._following = following
+                sender.end_copy()
+                await self._flush()
+                return
+            if not part.data:
+                sender.keepalive(records.durable, time.time())
+            await self._flush()
 
     async def _end(self) -> None:
         if self._sender.phase is SenderPhase.COPY_DONE:

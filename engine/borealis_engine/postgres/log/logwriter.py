@@ -2,7 +2,7 @@
 
 Invariant: it reports D and no other position, so only a quorum of storage nodes releases a COMMIT. It reports at each
 advance of D, and every STATUS_S seconds besides. The latter is for a walsender that starts to stream after the last
-advance, and would otherwise release no commit (walsender.c).
+advance, and would otherwise release no commit (walsender.c). Once D stands still, a report every REST_S is enough.
 
 The commits of many clients share an append (`group_commit`), because a few large appends cost the volume less than many
 small ones.
@@ -26,6 +26,8 @@ from borealis_engine.postgres.settings import STANDBY_NAME
 from borealis_engine.postgres.sql.session import SqlAddress
 
 STATUS_S: Final = 0.1  # seconds
+REPEATS: Final = 10  # reports of the same D to a streaming walsender, after which the next ones are rare
+REST_S: Final = 2.0  # seconds
 
 
 class Sink(Protocol):
@@ -79,6 +81,7 @@ class LogWriter(asyncio.Protocol):
         self._socket = -1  # descriptor of the connection, for the native library; -1 if there is none
         self._broken = False  # the native library has read the end of the connection; never lent again
         self._timer: asyncio.TimerHandle | None = None
+        self._repeated = (start, 0)  # the D of the last tick, and how many ticks in a row have reported it
         # The oldest transaction that readers need, or 0; see `standby_feedback`. PostgreSQL is told when it changes
         self._xmin = self._told_xmin = 0
 
@@ -96,8 +99,11 @@ class LogWriter(asyncio.Protocol):
         return not self.ended.done()
 
     def hold_back(self, xmin: int) -> None:
-        """Keep PostgreSQL from removing rows that transaction `xmin` sees, from the next report on. 0 ends that."""
-        self._xmin = xmin
+        """Keep PostgreSQL from removing rows that transaction `xmin` sees. 0 ends that."""
+        before, self._xmin = self._xmin, xmin
+        if xmin != before and self._timer is not None and not self.ended.done():
+            self._timer.cancel()
+            self._tick()
 
     def release(self) -> None:
         """Request WAL from PostgreSQL."""
@@ -251,7 +257,10 @@ class LogWriter(asyncio.Protocol):
         if self._xmin != self._told_xmin and self._receiver.feedback(self._xmin, time.time()):
             self._told_xmin = self._xmin
         self._report()
-        self._timer = asyncio.get_running_loop().call_later(STATUS_S, self._tick)
+        durable, times = self._repeated
+        times = times + 1 if durable == self._durable and self._receiver.phase is ReceiverPhase.STREAMING else 0
+        self._repeated = self._durable, times
+        self._timer = asyncio.get_running_loop().call_later(STATUS_S if times < REPEATS else REST_S, self._tick)
 
     def _flush(self) -> None:
         if self._transport is None or self._transport.is_closing():

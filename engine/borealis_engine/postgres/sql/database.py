@@ -20,6 +20,7 @@ from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.host.errors import SpecInvalid
 from borealis_engine.postgres.sql.escalation import close_ways_out
 from borealis_engine.postgres.sql.master_role import find_barriers, keep_memberships, keep_role
+from borealis_engine.postgres.sql.proxy_role import keep_proxy_role
 from borealis_engine.postgres.sql.replication import keep_replicators
 from borealis_engine.postgres.sql.session import Session, SqlAddress, rows, session
 
@@ -63,6 +64,7 @@ async def apply_spec(sql_address: SqlAddress, spec: DatabaseSpec) -> None:
             await keep_role(connection, spec)
         await keep_memberships(connection, spec)
         await keep_replicators(connection, sql_address.major, spec.master_username)
+        await keep_proxy_role(connection, spec.proxy_password)
         if mark == (CREATED,):
             return
         if not spec.database_name:
@@ -81,6 +83,8 @@ async def keep_master(sql_address: SqlAddress, spec: DatabaseSpec, verified: str
     async with _patient(sql_address, spec) as connection:
         verified = await keep_role(connection, spec, verified)
         await keep_replicators(connection, sql_address.major, spec.master_username)
+        if spec.proxy_password:
+            await keep_proxy_role(connection, spec.proxy_password)
         database = spec.database_name or HOME
         admits = await _one(connection, _ADMITS, spec.master_username, database)
         if admits is None:

@@ -29,7 +29,7 @@ _ROLE: Final = """
 _REMEDIES: Final = (sql.SQL("login"), sql.SQL("valid until 'infinity'"), sql.SQL("connection limit -1"))
 # Each would put a statement's text into the log, pg_stat_activity or pg_stat_statements. Reports of deadlocks and of
 # crashes quote pg_stat_activity. `sql.SqlAddress.options` has turned the logging of sound statements off.
-_DISCREET: Final = """
+DISCREET: Final = """
     set log_min_error_statement = panic; set track_activities = off; set pg_stat_statements.track = none;
     set debug_print_parse = off; set debug_print_rewritten = off; set debug_print_plan = off
 """
@@ -62,7 +62,7 @@ async def keep_role(connection: Session, spec: DatabaseSpec, verified: str = "")
         password, user = spec.master_password.encode(), spec.master_username.encode()
         verifier = connection.pgconn.encrypt_password(password, user, b"scram-sha-256").decode()
         changes += [ATTRIBUTES, sql.SQL("password {}").format(sql.Literal(verifier))]
-        await connection.execute(_DISCREET)
+        await connection.execute(DISCREET)
     if changes:
         await connection.execute(sql.SQL("alter role {} {}").format(name, sql.SQL(" ").join(changes)))
     for database, setting in await find_barriers(connection, spec.master_username):

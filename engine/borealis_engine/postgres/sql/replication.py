@@ -17,7 +17,7 @@ from typing import Final
 import psycopg
 from psycopg import sql
 
-from borealis_engine.contract.names import REPLICATION
+from borealis_engine.contract.names import REPLICATION, SUPERUSER
 from borealis_engine.postgres.settings import STANDBY_NAME, PostgresConfiguration
 from borealis_engine.postgres.sql.session import Session, SqlAddress, again_and_again, rows
 
@@ -43,6 +43,10 @@ _END_FORBIDDEN: Final = """
         and not exists (select from pg_replication_slots s where s.active_pid = r.pid and s.slot_type = 'logical')
     ))
 """  # sessions of roles that may no longer replicate, and physical replication
+_ANY_OTHERS: Final = f"""
+    select exists (select from pg_replication_slots where slot_name <> '{STANDBY_NAME}' or pg_is_in_recovery())
+        or exists (select from pg_stat_replication where usename is distinct from '{SUPERUSER}')
+"""  # whether there is a slot or a walsender beside the log writer's; most clusters never have one
 _SLOTS: Final = "select slot_name from pg_replication_slots"
 _LARGE: Final = """
     select slot_name from pg_replication_slots
@@ -86,10 +90,21 @@ class Slots:
     def __init__(self, sql_address: SqlAddress, configuration: Callable[[], PostgresConfiguration]) -> None:
         self._sql_address, self._configuration = sql_address, configuration
         self._lock = asyncio.Lock()  # keeps the limit and a promotion apart
+        self._connection: Session | None = None  # in which `keep_bounded` has looked last
+
+    @property
+    def standing_session(self) -> "Session | None":
+        """Return the session of `keep_bounded`, in which other tasks may run short queries; None if it has none now."""
+        return None if self._connection is None or self._connection.closed else self._connection
 
     async def keep_bounded(self) -> None:
         """Call `drop_excess` every EVERY_S seconds until cancelled. A lost session is opened again."""
-        await again_and_again(self._sql_address, self.drop_excess, EVERY_S)
+
+        async def look(connection: Session) -> None:
+            self._connection = connection
+            await self.drop_excess(connection)
+
+        await again_and_again(self._sql_address, look, EVERY_S)
 
     async def drop_excess(self, connection: Session) -> None:
         """End physical replication, and drop slots that keep too much log.
@@ -97,6 +112,8 @@ class Slots:
         On a reader drop every slot, except during a promotion.
         """
         async with self._lock:
+            if await rows(connection, _ANY_OTHERS) == [(False,)]:
+                return
             await connection.execute(_END_FORBIDDEN)
             configuration = self._configuration()
             if await rows(connection, "select pg_is_in_recovery()") != [(True,)]:

@@ -1,11 +1,14 @@
 """What all actors of one simulated world share."""
 
 from dataclasses import dataclass
+from typing import Final
 
 from borealis_engine.contract.volume import VolumeConfig
 from borealis_engine.simulator.model.clockwork import Clockwork
 from borealis_engine.simulator.model.network import Network
 from borealis_engine.simulator.model.oracle import Oracle
+
+LEASE: Final = 0.8  # seconds
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,6 +15,7 @@ from borealis_engine.simulator.schedules.disk_scripts import DISKS
 from borealis_engine.simulator.schedules.retention_scripts import RETENTION
 from borealis_engine.simulator.schedules.scene import Scene
 from borealis_engine.simulator.schedules.staging import NEVER, calm, cut, replace_first
+from borealis_engine.simulator.schedules.unattended_scripts import UNATTENDED
 
 
 def _late_begin(scene: Scene) -> None:
@@ -300,4 +301,5 @@ SCRIPTS: Final[dict[str, Callable[[Scene], None]]] = {
     "new three": _new_three,
     "two generations": _two_generations,
     "clone": _clone,
+    **UNATTENDED,
 }

@@ -27,6 +27,7 @@ log = logging.getLogger(__name__)
 
 STEP_S: Final = 2.0  # seconds that one look may spend dropping blobs
 TRUST: Final = 3  # looks at the lists that may fail in a row before nothing is dropped any more
+REST: Final = 6  # looks at the lists of which a node at rest takes only one
 SHARE: Final = 0.3  # of the time that dropping may take
 
 
@@ -62,6 +63,7 @@ class PageKeeper:
         pages.inventory.grace_s = pace.grace_s
         self._thread = Background("pages", Pace(share=SHARE), busy=lambda: shell.syncing, failed=shell.fail)
         self._learnt_at = float("-inf")  # when this node last knew all images, by time.monotonic
+        self._learnt_up_to = Lsn(0)  # the end of its log then
         self._log_start: Lsn | None = None  # what the core knows of the newest complete image
         self.view: PageView | None = None  # of the last look; None until this node has known all images once
         self._trouble = ""  # why the last look was not finished; empty if it was
@@ -101,7 +103,8 @@ class PageKeeper:
         """Do what is due, the most urgent first. A node that is out of service changes nothing on its disk."""
         if self._shell.node.unfit:
             return
-        if time.monotonic() - self._learnt_at >= self._pace.learn_s:
+        rests = self._is_at_rest()
+        if not rests and time.monotonic() - self._learnt_at >= self._pace.learn_s:
             self._learn()
         for image in self._inventory.forget_images():
             log.info("forgot image %s, which the volume does not keep", image[:12])
@@ -113,6 +116,20 @@ class PageKeeper:
         if time.monotonic() - self._learnt_at < TRUST * self._pace.learn_s:
             self.view = view
             self._drop(view)
+        elif rests:
+            self.view = view  # if it shows work, the next look asks the members first
+
+    def _is_at_rest(self) -> bool:
+        """Return whether the members need not be asked: nothing is to be fetched or dropped, and nothing has happened.
+
+        An image that this node has missed ends the rest as soon as the leader names it.
+        """
+        node, inventory = self._shell.node, self._inventory
+        if inventory.followed is None or time.monotonic() - self._learnt_at >= REST * self._pace.learn_s:
+            return False
+        complete = {name for name, image in inventory.blobs.images.items() if image.complete}
+        is_whole = self.view == PageView(version=node.config.version) and complete.issuperset(inventory.followed.images)
+        return is_whole and node.durable.flush == self._learnt_up_to
 
     def _tell_core(self) -> None:
         """Say where the log of the newest complete image begins: the node may give up older log."""
@@ -138,7 +155,7 @@ class PageKeeper:
         known = [self._learn_image(image) for image in useful if self._inventory.wants(image)]
         # Four members know an image that counts, so one of any three does. This node is none of them while it is new.
         if all(known) and len(lists) >= READ_QUORUM:
-            self._learnt_at = time.monotonic()
+            self._learnt_at, self._learnt_up_to = time.monotonic(), self._shell.node.durable.flush
 
     def _learn_image(self, image: HeldImage) -> bool:
         """Get a manifest and know the image; return False if that did not work.

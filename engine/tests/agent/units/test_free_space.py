@@ -1,7 +1,7 @@
 """When writing must stop for lack of space, and when it may start again."""
 
 import pytest
-from borealis_engine.agent.free_space import BACK, HEADROOM, LOOK_S, MEMORY_S, REACTION_S, Brake
+from borealis_engine.agent.free_space import BACK, FASTEST, HEADROOM, LOOK_S, MEMORY_S, REACTION_S, REST_S, Brake
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.room import MIB
 from hypothesis import given, settings
@@ -75,3 +75,28 @@ def test_it_stays_stopped_until_there_is_clearly_room_and_nobody_was_fast_lately
     assert stopped(50.0, HEADROOM - 1)
     assert stopped(100.0, int(BACK * HEADROOM) - 1)
     assert not stopped(150.0, int(BACK * HEADROOM))
+
+
+def rested(room: int) -> Brake:
+    """Return a brake that has seen the log stand still, with `room` MiB left."""
+    brake = Brake()
+    for number in range(10):
+        brake.observe(number * LOOK_S, Lsn(START), Lsn(START + room * MIB))
+    return brake
+
+
+def test_checks_are_rare_only_while_the_log_stands_still_and_the_room_is_known() -> None:
+    brake, horizon = rested(2000), Lsn(START + 2000 * MIB)
+    assert (brake.choose_rest(horizon), brake.choose_rest(None)) == (REST_S, LOOK_S)
+    for number in range(3):
+        brake.observe(2.0 + number * LOOK_S, Lsn(START + 1), horizon)
+        assert brake.choose_rest(horizon) == LOOK_S
+
+
+@pytest.mark.parametrize("room", range(1000, 1700, 100))
+def test_the_fastest_writer_that_begins_with_a_rest_is_stopped_in_time(room: int) -> None:
+    brake, horizon, began = rested(room), Lsn(START + room * MIB), 9 * LOOK_S
+    now = began + brake.choose_rest(horizon)
+    while not brake.observe(now, Lsn(START + int(FASTEST * (now - began))), horizon):
+        now += brake.choose_rest(horizon)
+    assert START + FASTEST * (now - began + REACTION_S - LOOK_S) <= horizon

@@ -77,6 +77,18 @@ async def test_incarnations_that_served_do_not_count_and_a_surprise_ends_the_pro
     assert instance.roles[-1] is Role.STOPPED
 
 
+async def test_no_pause_comes_before_the_switch_of_a_backtrack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(supervisor, "AGAIN_S", 2 * DEADLINE_S)
+    stopping = asyncio.Event()
+
+    async def lead(instance: ScriptedInstance, number: int) -> None:
+        if number == 2:
+            stopping.set()
+        raise LeadershipEnded("backtrack", Cause.BACKTRACK)
+
+    assert await ScriptedInstance(tmp_path, lead).spend(stopping)
+
+
 @pytest.mark.parametrize("between", [True, False], ids=["between two incarnations", "within one"])
 async def test_whoever_is_asked_to_stop_begins_no_other_incarnation(tmp_path: Path, between: bool) -> None:
     stopping = asyncio.Event()
@@ -148,6 +160,25 @@ async def test_each_incarnation_begins_with_nothing_of_the_last(tmp_path: Path) 
     assert await instance.spend(stopping)
     assert instance.attachment.counters.leaderships_ended == {Cause.FENCED: 2, Cause.STOPPED: 1}
     assert not instance.want_promotion()  # it has stopped for good
+
+
+async def test_after_sigterm_a_writer_serves_until_it_is_asked_to_resign(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("borealis_engine.agent.instance.SWITCHOVER_S", DEADLINE_S)
+    monkeypatch.setattr("borealis_engine.agent.instance.LINGER_S", 0)
+    stopping = asyncio.Event()
+
+    async def lead(instance: ScriptedInstance, number: int) -> None:
+        instance._state.become(Role.WRITER, "", ready=True)
+        stopping.set()
+        await asyncio.sleep(0.05)  # the operator's time
+        assert instance._state.ready
+        raise LeadershipEnded("asked to resign", Cause.RESIGNED)
+
+    instance = ScriptedInstance(tmp_path, lead)
+    assert await instance.spend(stopping)
+    assert instance.attachment.counters.leaderships_ended == {Cause.RESIGNED: 1}
 
 
 async def test_a_specification_that_outlasts_its_leadership_is_not_called_true(tmp_path: Path) -> None:

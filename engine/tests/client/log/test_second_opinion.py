@@ -33,6 +33,7 @@ class Nodes:
         self.durable, self.histories = durable, histories
         self.begun: list[str] = []  # names in the order in which the nodes were asked
         self.left: list[str] = []
+        self.questions = 0  # calls of `knows_more`
 
     def order(self) -> list[Member]:
         return sorted(MEMBERS, key=lambda m: (m.name in self.left, m.name))
@@ -53,6 +54,10 @@ class Nodes:
             at, told = upto, True
             await asyncio.sleep(BEAT_S)
 
+    async def knows_more(self, member: Member, known: tuple[Epoch, Lsn]) -> bool:
+        self.questions += 1
+        return (1, self.durable[MEMBERS.index(member)]) > known
+
     async def find_durable(self, start: Lsn = BEGINNING) -> tuple[History, Lsn]:
         return FIRST, Lsn(self.durable[0])
 
@@ -63,10 +68,11 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(record_stream, "IMPATIENCE_S", 0.05)
 
 
-async def read(nodes: Nodes, until: Callable[[RecordStream], bool]) -> RecordStream:
-    """Read the feed until the condition holds."""
+async def read(nodes: Nodes, until: Callable[[RecordStream], bool], *, cheaply: bool = False) -> RecordStream:
+    """Read the feed until the condition holds. `cheaply` lets the stream ask for D without a feed."""
     log = WalFormat(SEGMENT)
     following = RecordStream(nodes, log, history=FIRST, durable=Lsn(nodes.durable[0]))
+    following.knows_more = nodes.knows_more if cheaply else None
     async with asyncio.timeout(DEADLINE_S), aclosing(following.pieces(Lsn(LOG.start))) as pieces:
         async for _ in pieces:
             if until(following):
@@ -99,3 +105,13 @@ async def test_on_an_idle_volume_the_reader_stays_and_asks_one_at_a_time() -> No
     assert "n0" not in nodes.left
     assert max(asked.values()) - min(asked[name] for name in ("n1", "n2", "n3")) <= 1
     assert all(one != other for one, other in itertools.pairwise(nodes.begun))
+
+
+async def test_no_feed_is_opened_to_a_node_until_it_knows_more() -> None:
+    middle, end = LOG.ends[9], LOG.ends[-1]
+    nodes = Nodes([middle] * 4, {})
+    await read(nodes, lambda each: nodes.questions >= 3, cheaply=True)
+    assert nodes.begun == ["n0"]
+    nodes.durable[2] = end
+    await read(nodes, lambda each: each.passed == end, cheaply=True)
+    assert "n0" in nodes.left

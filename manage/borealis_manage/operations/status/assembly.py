@@ -7,9 +7,20 @@ from borealis_engine.contract.volume import MEMBERS, WRITE_QUORUM, format_lsn
 
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations import clusters, problems
+from borealis_manage.operations.maintenance.restarts import list_pending
 from borealis_manage.operations.status.findings import OUTAGES, list_findings
 from borealis_manage.operations.status.observation import Observation, observe
-from borealis_manage.operations.status.overview import Finding, Health, Overview, Quorum, Restorable, Zone
+from borealis_manage.operations.status.overview import (
+    STOPPED,
+    CustomEndpointSummary,
+    Finding,
+    Health,
+    Overview,
+    PendingRestart,
+    Quorum,
+    Restorable,
+    Zone,
+)
 from borealis_manage.operations.status.zones import find_durable_lsn, sort_into_zones
 from borealis_manage.operations.times import render_time
 
@@ -36,19 +47,21 @@ def assemble(seen: Observation) -> Overview:
     phase = "deleting" if clusters.is_deleted(seen.cluster) else status.get("status") or "new"
     engine = spec.get("engine") or DEFAULT_ENGINE.name
     return Overview(
-        name=seen.cluster["metadata"]["name"],
-        namespace=seen.cluster["metadata"]["namespace"],
+        name=seen.cluster["metadata"]["name"], namespace=seen.cluster["metadata"]["namespace"],
         time=render_time(seen.now.replace(microsecond=0)),
-        status=phase,
-        health=_judge(phase, findings),
+        status=phase, health=_judge(phase, findings),
         engine=ENGINES[engine].title if engine in ENGINES else engine,
         engine_version=status.get("engineVersion") or spec.get("engineVersion") or "",
-        endpoint=_render_endpoint(seen, "endpoint"),
-        reader_endpoint=_render_endpoint(seen, "readerEndpoint"),
+        endpoint=_add_port(seen, status.get("endpoint") or ""),
+        reader_endpoint=_add_port(seen, status.get("readerEndpoint") or ""),
+        proxy_endpoint=_add_port(seen, status.get("proxyEndpoint") or ""),
+        proxy_state=next((c["reason"] for c in status.get("conditions") or () if c["type"] == "ProxyReady"), ""),
+        custom_endpoints=_list_custom_endpoints(seen),
         writer=status.get("writer") or "",
         epoch=status.get("epoch") or 0,
         readers=status.get("readers") or 0,
         readers_wanted=clusters.wanted_readers(seen.cluster),
+        readers_lagging=tuple(each["pod"] for each in status.get("laggingReaders") or ()),
         zones=zones,
         quorum=quorum,
         volume_size=(status.get("volume") or {}).get("size") or "",
@@ -61,16 +74,18 @@ def assemble(seen: Observation) -> Overview:
         key_version=(status.get("encryption") or {}).get("keyVersion") or "",
         snapshots=_list_snapshots(seen),
         source=_name_source(seen),
+        maintenance_window=spec.get("preferredMaintenanceWindow") or "",
+        pending_maintenance=_list_restarts(seen),
         findings=findings,
         notes=seen.notes,
-    )
+    )  # fmt: skip
 
 
 def _judge(phase: str, findings: Sequence[Finding]) -> Health:
     """Return FAILED only if queries fail. A zone that is down is no failure of the cluster."""
     if any(each.health is Health.FAILED and each.subject in (*OUTAGES, "Quorum") for each in findings):
         return Health.FAILED
-    return Health.OK if phase == "available" and not findings else Health.WARNING
+    return Health.OK if phase in ("available", STOPPED) and not findings else Health.WARNING
 
 
 def _count_quorum(seen: Observation, zones: Sequence[Zone]) -> Quorum:
@@ -84,8 +99,15 @@ def _count_quorum(seen: Observation, zones: Sequence[Zone]) -> Quorum:
     return Quorum(current=current, copies=MEMBERS, needed=WRITE_QUORUM, survives_zone=survives)
 
 
-def _render_endpoint(seen: Observation, field: str) -> str:
-    host, port = seen.status.get(field) or "", seen.status.get("port")
+def _list_custom_endpoints(seen: Observation) -> tuple[CustomEndpointSummary, ...]:
+    return tuple(
+        CustomEndpointSummary(name=e["name"], endpoint=_add_port(seen, e["endpoint"]), members=tuple(e["members"]))
+        for e in seen.status.get("customEndpoints") or ()
+    )
+
+
+def _add_port(seen: Observation, host: str) -> str:
+    port = seen.status.get("port")
     return f"{host}:{port}" if host and port else host
 
 
@@ -113,6 +135,13 @@ def _list_snapshots(seen: Observation) -> tuple[str, ...] | None:
     available = [each for each in seen.snapshots if (each.get("status") or {}).get("status") == "available"]
     return tuple(
         each["metadata"]["name"] for each in sorted(available, key=lambda each: each["status"].get("time", ""))
+    )
+
+
+def _list_restarts(seen: Observation) -> tuple[PendingRestart, ...]:
+    return tuple(
+        PendingRestart(description=each["description"], state=each["state"], apply_time=each.get("applyTime", ""))
+        for each in list_pending(seen.cluster)
     )
 
 

@@ -10,6 +10,7 @@ from typing import Final
 from borealis_manage.operations import clusters, problems
 from borealis_manage.operations.status.observation import SILENT, Observation
 from borealis_manage.operations.status.overview import (
+    STOPPED,
     Finding,
     Health,
     InstanceSummary,
@@ -21,13 +22,21 @@ from borealis_manage.operations.status.zones import NOT_READY
 
 OUTAGES: Final = ("Ready", "WriterAvailable", "PagesAvailable")  # conditions without which queries fail
 BY_NODE: Final = ("Degraded", "NoWriteQuorum")  # reasons of StorageHealthy
-ROUTINE: Final = ("Creating", "Making", "Pending", "Waiting", "KeyPending")  # reasons of a new cluster for a while
+ROUTINE: Final = (
+    "Creating",
+    "Making",
+    "Pending",
+    "Waiting",
+    "KeyPending",
+    "NoPodReady",
+)  # of a new cluster, for a while
 SAYS_ALL: Final = ("ConfigInvalid", "Deleting")  # reasons to whose message no log adds anything
 WHOSE_LOG: Final = {  # by condition, for those whose message may have no remedy
     "Ready": "instances",
     "WriterAvailable": "instances",
     "PagesAvailable": "instances",
     "TasksRunning": "all",
+    "ProxyReady": "proxy",
     "BackupReady": "materializer",
     "BackupVerified": "materializer",
     "Reconciled": "operator",
@@ -40,7 +49,7 @@ def list_findings(seen: Observation, zones: Sequence[Zone], quorum: Quorum) -> t
     by_node = bool(seen.storage_nodes and seen.status.get("epoch")) and not clusters.is_deleted(seen.cluster)
     if by_node:
         up = [zone for zone in zones if not zone.down]
-        found += _check_quorum(quorum)
+        found += () if all(each.get("state") == STOPPED for each in seen.storage_nodes) else _check_quorum(quorum)
         found += (_describe_outage(seen, zone, quorum) for zone in zones if zone.down)
         found += _check_nodes(seen, [node for zone in up for node in (*zone.copies, *zone.page_nodes)])
         found += _check_instances(seen, [instance for zone in up for instance in zone.instances])

@@ -6,7 +6,9 @@ Times are RFC 3339. An empty text or None means that the value is not known, or 
 import re
 from dataclasses import asdict, dataclass
 from enum import StrEnum
-from typing import Any
+from typing import Any, Final
+
+STOPPED: Final = "stopped"  # of a cluster, and of an instance or storage node that is not meant to run
 
 
 class Health(StrEnum):
@@ -58,6 +60,15 @@ class Zone:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CustomEndpointSummary:
+    """One of spec.customEndpoints."""
+
+    name: str
+    endpoint: str  # host and port
+    members: tuple[str, ...]  # the instances to which it leads now
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Quorum:
     """The copies of the log."""
 
@@ -74,6 +85,15 @@ class Restorable:
     earliest: str
     latest: str
     retention_hours: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PendingRestart:
+    """An entry of the DBCluster's status.pendingMaintenance."""
+
+    description: str
+    state: str  # `available`, `scheduled` or `applying`
+    apply_time: str  # when the window opens for which it waits
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,10 +120,14 @@ class Overview:
     engine_version: str
     endpoint: str  # host and port
     reader_endpoint: str
+    proxy_endpoint: str  # empty without spec.proxy
+    proxy_state: str  # the reason of condition ProxyReady
+    custom_endpoints: tuple[CustomEndpointSummary, ...]
     writer: str  # its pod
     epoch: int
     readers: int
     readers_wanted: int
+    readers_lagging: tuple[str, ...]  # pods that the reader endpoint leaves out because of spec.maxReaderLag
     zones: tuple[Zone, ...]
     quorum: Quorum
     volume_size: str  # of one copy
@@ -116,6 +140,8 @@ class Overview:
     key_version: str  # of that key, under which the data keys are wrapped
     snapshots: tuple[str, ...] | None  # names of the available ones, oldest first
     source: str  # the cluster or backup on which a clone or a restored cluster still depends
+    maintenance_window: str
+    pending_maintenance: tuple[PendingRestart, ...]
     findings: tuple[Finding, ...]  # the worst first
     notes: tuple[str, ...]  # what could not be read, and why
 

@@ -14,7 +14,7 @@ from borealis_engine.contract.volume import MEMBERS
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, pods
 from borealis_manage.operations.status.observation import SILENT, Observation
-from borealis_manage.operations.status.overview import Health, InstanceSummary, StorageNodeSummary, Zone
+from borealis_manage.operations.status.overview import STOPPED, Health, InstanceSummary, StorageNodeSummary, Zone
 
 NOT_READY: Final = "not-ready"
 UNREADY_S: Final = 15.0  # a working operator has reported the pod long before
@@ -63,6 +63,8 @@ def _summarize_node(seen: Observation, entry: Object, *, joining: bool) -> Stora
         health = Health.WARNING if message else Health.OK
         if _is_disproved(seen, name):
             state, health = NOT_READY, Health.FAILED
+    elif state == STOPPED:
+        health = Health.WARNING if message else Health.OK
     else:
         health = Health.WARNING if state in ON_ITS_WAY or (state in SILENT and not begun) else Health.FAILED
     durable, flushed = find_durable_lsn(seen), seen.gauges.get(name, {}).get("borealis_storage_flush_lsn")
@@ -102,6 +104,8 @@ def _summarize_instance(seen: Observation, metadata: Object, status: Object) -> 
     message = ready.get("message", "") if ready.get("reason") != "Available" else ""
     if "deletionTimestamp" in metadata:
         state, health, message = "deleting", Health.WARNING, ""
+    elif state == STOPPED:
+        health, message = Health.OK, ""
     elif state != "available":
         health = Health.FAILED if state in SILENT else Health.WARNING
     elif _is_disproved(seen, name):

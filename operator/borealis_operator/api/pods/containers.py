@@ -3,13 +3,14 @@
 from typing import Any
 
 from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import INSTANCE, MATERIALIZER, STORAGE
+from borealis_operator.api.names import INSTANCE, MATERIALIZER, PROXY, STORAGE
 
 
 def own_container(pod: Raw) -> dict[str, Any]:
     """Return the container that is named after the pod's component; empty if there is none."""
-    containers = section(pod, "spec").get("containers") or ()
-    return next((each for each in containers if each.get("name") in (STORAGE, INSTANCE, MATERIALIZER)), {})
+    containers = {each.get("name"): each for each in section(pod, "spec").get("containers") or ()}
+    components = (STORAGE, INSTANCE, MATERIALIZER, PROXY)  # the last one is also a likely name of a sidecar
+    return next((containers[name] for name in components if name in containers), {})
 
 
 def read_variable(pod: Raw, name: str) -> str:

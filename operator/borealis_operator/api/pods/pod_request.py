@@ -31,7 +31,7 @@ class PodRequest:
     resources: Resources = field(default_factory=Resources)
     placement: Placement = field(default_factory=Placement)
     scratch: Scratch = field(default_factory=Scratch)
-    image: str = ""  # of the materializer alone: a new image restarts no instance and no storage node
+    image: str = ""  # of the materializer alone: other pods take a new image only if the user asks
     backup: Backup | None = None  # of the materializer alone
     log_export: LogExport | None = None  # of instances alone
 

@@ -1,4 +1,4 @@
-"""Decide where the two endpoints lead: the writer endpoint to one address at most, and never back to an older epoch.
+"""Decide where the endpoints lead: the writer endpoint to one address at most, and never back to an older epoch.
 
 An operator that was frozen and still believes in an old writer finds a higher epoch on the live slice, and leaves the
 slice alone.
@@ -9,9 +9,10 @@ from dataclasses import dataclass
 
 from borealis_engine.contract.status import Role
 
-from borealis_operator.api.fields import Manifest
 from borealis_operator.api.live import read_slice
-from borealis_operator.api.names import reader_service, writer_service
+from borealis_operator.api.names import custom_service, reader_service, writer_service
+from borealis_operator.api.services import ANY, CustomEndpoint
+from borealis_operator.plan.access.reader_lag import find_lagging
 from borealis_operator.plan.actions import Action, Create, Replace
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.cut_off import is_cut_off
@@ -48,38 +49,69 @@ def decide_writer_endpoint(live: Endpoint | None, writer: Pod | None, pods: Sequ
 
 
 def decide_reader_endpoint(
-    live: Endpoint | None, writer: Endpoint, pods: Sequence[Pod], *, leaving: Collection[str] = ()
+    live: Endpoint | None,
+    writer: Endpoint,
+    pods: Sequence[Pod],
+    *,
+    leaving: Collection[str] = (),
+    lagging: Collection[str] = (),
 ) -> Endpoint:
     """Return the reader endpoint: every ready reader that follows, or where the writer endpoint leads if there is none.
 
-    `leaving` are names of pods that are about to be deleted.
+    `leaving` are names of pods that are about to be deleted. The `lagging` ones serve only if nothing else does.
     """
     if live and live.epoch > heard_epoch(pods) > 0:
         return live
-    there = [p for p in pods if p.ip and not p.terminating and p.name not in leaving]
-    ready = sorted(p.ip for p in there if p.serves(Role.READER) and not is_cut_off(p, pods) and not p.replay_error)
-    return Endpoint(addresses=tuple(ready) or writer.addresses, epoch=writer.epoch)
+    readers = _find_readers(pods, leaving)
+    current = tuple(p.ip for p in readers if p.name not in lagging)
+    return Endpoint(addresses=current or writer.addresses or tuple(p.ip for p in readers), epoch=writer.epoch)
+
+
+def decide_custom_endpoint(
+    live: Endpoint | None, writer: Endpoint, pods: Sequence[Pod], asked: CustomEndpoint, *, leaving: Collection[str]
+) -> Endpoint:
+    """Return a custom endpoint: its members that serve, whatever their lag. No other instance stands in for them."""
+    if live and live.epoch > heard_epoch(pods) > 0:
+        return live
+    writing = [p for p in pods if asked.type == ANY and p.ip in writer.addresses and not p.over]
+    members = {p.ip for p in (*_find_readers(pods, leaving), *writing) if asked.admits(p.instance)}
+    return Endpoint(addresses=tuple(sorted(members)), epoch=writer.epoch)
+
+
+def _find_readers(pods: Sequence[Pod], leaving: Collection[str]) -> list[Pod]:
+    """Return the readers that may get clients, by address."""
+    there = sorted((p for p in pods if p.ip and not p.terminating and p.name not in leaving), key=lambda p: p.ip)
+    return [p for p in there if p.serves(Role.READER) and not is_cut_off(p, pods) and not p.replay_error]
 
 
 def endpoint_steps(facts: Facts, *, leaving: Collection[str]) -> Iterator[Action]:
-    """Write the EndpointSlices that lead elsewhere than they should.
+    """Write the EndpointSlices that lead elsewhere than they should, the writer's first."""
+    cluster, pods, lagging = facts.cluster, facts.instance_pods, [each.pod for each in find_lagging(facts)]
+    name = writer_service(cluster.name)
+    writer = decide_writer_endpoint(_read_endpoint(facts, name), facts.writer, pods)
+    yield from _write_slice(facts, name, writer)
+    name = reader_service(cluster.name)
+    readers = decide_reader_endpoint(_read_endpoint(facts, name), writer, pods, leaving=leaving, lagging=lagging)
+    yield from _write_slice(facts, name, readers)
+    for asked in cluster.spec.custom_endpoints:
+        name = custom_service(cluster.name, asked.name)
+        members = decide_custom_endpoint(_read_endpoint(facts, name), writer, pods, asked, leaving=leaving)
+        yield from _write_slice(facts, name, members, like=writer.addresses)
+
+
+def _write_slice(facts: Facts, name: str, wanted: Endpoint, *, like: Sequence[str] = ()) -> Iterator[Action]:
+    """Write a slice that differs. A new one takes its address family from its own addresses, or else from `like`.
 
     A slice is made only for the cluster's own Service: it would add the database to any Service of that name.
     """
-    names = (writer_service(facts.cluster.name), reader_service(facts.cluster.name))
-    live = [_read_endpoint(facts.live("EndpointSlice", name)) for name in names]
-    to_writer = decide_writer_endpoint(live[0], facts.writer, facts.instance_pods)
-    to_readers = decide_reader_endpoint(live[1], to_writer, facts.instance_pods, leaving=leaving)
-    for name, before, after in zip(names, live, (to_writer, to_readers), strict=True):
-        if after == before or (before is None and not (after.addresses and facts.live("Service", name))):
-            continue
-        old = facts.live("EndpointSlice", name)
-        manifest = render_slice(facts.cluster, name, after.addresses, after.epoch, live=old)
-        yield Replace(manifest=manifest) if old else Create(manifest=manifest)
+    live, pod_ip = facts.live("EndpointSlice", name), next(iter((*wanted.addresses, *like)), "")
+    if wanted != _read_endpoint(facts, name) and (live or (pod_ip and facts.live("Service", name))):
+        manifest = render_slice(facts.cluster, name, wanted.addresses, wanted.epoch, live=live, pod_ip=pod_ip)
+        yield Replace(manifest=manifest) if live else Create(manifest=manifest)
 
 
-def _read_endpoint(live: Manifest | None) -> Endpoint | None:
-    if live is None:
+def _read_endpoint(facts: Facts, name: str) -> Endpoint | None:
+    if (live := facts.live("EndpointSlice", name)) is None:
         return None
     addresses, epoch = read_slice(live)
     return Endpoint(addresses=tuple(sorted(addresses)), epoch=epoch)

@@ -4,15 +4,21 @@ from collections.abc import Iterator
 
 from borealis_operator.plan.access.assessment import AccessAssessment
 from borealis_operator.plan.access.collations import collations_conditions
+from borealis_operator.plan.access.custom_endpoints import custom_endpoint_conditions
 from borealis_operator.plan.access.extensions import extensions_conditions
 from borealis_operator.plan.access.password import password_condition
+from borealis_operator.plan.access.proxy.report import proxy_conditions
+from borealis_operator.plan.access.reader_lag import lag_conditions
 from borealis_operator.plan.access.tls.report import tls_conditions
 from borealis_operator.plan.conditions import Condition
 
 
 def access_conditions(a: AccessAssessment) -> Iterator[Condition]:
-    """Report on the password, the extensions, the collations, and on certificates."""
+    """Report on the password, the extensions, the collations, certificates and endpoints."""
     yield password_condition(a.facts)
     yield from extensions_conditions(a.facts)
     yield from collations_conditions(a.facts)
     yield from tls_conditions(a.tls)
+    yield from proxy_conditions(a.proxy)
+    yield from lag_conditions(a.facts, a.lagging)
+    yield from custom_endpoint_conditions(a.tls)

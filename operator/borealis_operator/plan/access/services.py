@@ -1,8 +1,8 @@
-"""Keep the Services of the two endpoints as `spec.services` says. Annotations that others have added stay."""
+"""Keep the Services of the writer and reader endpoints as `spec.services` says. Others' annotations stay."""
 
 from collections.abc import Iterator
 
-from borealis_operator.api.fields import section
+from borealis_operator.api.fields import Manifest, section
 from borealis_operator.api.names import reader_service, writer_service
 from borealis_operator.api.services import FIELD, Service
 from borealis_operator.plan.actions import Action, Create, Patch
@@ -21,17 +21,22 @@ def service_steps(facts: Facts) -> Iterator[Action]:
 def _keep_service(facts: Facts, name: str, asked: Service) -> Iterator[Action]:
     """While `spec.services` has a fault, a Service stays as it is, and a new one is not exposed.
 
-    The wrong field may hold the annotation that keeps a load balancer internal. A change is a patch, because the pass
-    goes on if the API refuses a patch, as it does when a quota allows no further load balancer.
+    The wrong field may hold the annotation that keeps a load balancer internal.
     """
-    live, unread = facts.live("Service", name), any(field.startswith(FIELD) for field in facts.cluster.wrong_fields)
-    wanted = render_service(facts.cluster, name, Service() if unread else asked)
-    if live is None:
+    unread = any(field.startswith(FIELD) for field in facts.cluster.wrong_fields)
+    if not (unread and facts.live("Service", name)):
+        yield from ensure_service(facts, render_service(facts.cluster, name, Service() if unread else asked))
+
+
+def ensure_service(facts: Facts, wanted: Manifest) -> Iterator[Action]:
+    """Create or correct a Service. A change is a patch, which also takes away a port that another client has added."""
+    name = wanted["metadata"]["name"]
+    if (live := facts.live("Service", name)) is None:
         yield Create(manifest=wanted)
         return
     before, now = section(live, "metadata", "annotations"), section(wanted, "metadata", "annotations")
     ours = (ANNOTATION_ASKED, *before.get(ANNOTATION_ASKED, "").split(","))
     dropped = {key: None for key in ours if key in before and key not in now}
-    if not unread and (dropped or not holds(live, wanted)):
+    if dropped or not holds(live, wanted):
         metadata = {**wanted["metadata"], "annotations": {**dropped, **now}}
         yield Patch(kind="Service", name=name, body={"metadata": metadata, "spec": wanted["spec"]})

@@ -51,6 +51,12 @@ def abandoned_backtrack_steps(facts: Facts) -> Iterator[Action]:
             yield from _fail(backtrack, message, facts)
 
 
+def refused_backtrack_steps(facts: Facts) -> Iterator[Action]:
+    """Write that the Backtracks of a stopped cluster have failed. One that waited would surprise at the start."""
+    for backtrack in (each for each in facts.backtracks if each.is_open):
+        yield from _fail(backtrack, "the cluster is stopped; start it, and make another Backtrack", facts)
+
+
 def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
     try:
         _require_possible(backtrack, facts)

@@ -4,13 +4,13 @@ Kubernetes refuses every eviction of a pod that two budgets select. So a budget 
 operator's.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.fields import Manifest, section
-from borealis_operator.api.names import INSTANCE, STORAGE
+from borealis_operator.api.names import INSTANCE, PROXY, STORAGE
 from borealis_operator.api.pods.placement import requirement_holds
 from borealis_operator.plan.actions import Action, Delete, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
@@ -19,14 +19,18 @@ from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.failover import Promote
+from borealis_operator.plan.instances.switchover import Switchover, awaits_successor
 from borealis_operator.plan.storage.eviction import Allowance, allow_storage_evictions
 from borealis_operator.render.budgets import BUDGET, LABEL_EVICTABLE, budget_name, render_budget
 
 BUDGETS_READY: Final = "DisruptionBudgetsReady"
 
 
-def budget_steps(a: Assessment) -> Iterator[Action]:
-    """Create, correct or delete the budgets. These steps must come before a pass makes any pod."""
+def budget_steps(a: Assessment, *, idle: Collection[str] = ()) -> Iterator[Action]:
+    """Create, correct or delete the budgets. These steps must come before a pass makes any pod.
+
+    Components whose pods are not meant to run (`idle`) have no budget.
+    """
     facts = a.facts
     if facts.budgets_error or not _has_data(facts):
         return
@@ -34,7 +38,7 @@ def budget_steps(a: Assessment) -> Iterator[Action]:
     storage = allowances[STORAGE]
     yield from _label_exempt(facts, storage.exempt)
     for component, allowed in allowances.items():
-        if allowed.min_available and not _find_rival(facts, component):
+        if allowed.min_available and component not in idle and not _find_rival(facts, component):
             wanted = render_budget(
                 facts.cluster, component, min_available=allowed.min_available, evicts_unready=allowed.evicts_unready
             )
@@ -77,15 +81,19 @@ def budget_conditions(a: Assessment) -> Iterator[Condition]:
 def allow_instance_evictions(a: InstancesAssessment) -> Allowance:
     """Decide which instances may be evicted: one at a time while all are ready, and none during a promotion.
 
+    The writer hands over when it is evicted. So all stay while no reader is near enough to take over.
     The only instance of a cluster without readers may always go. No other could take over, so a drain would never end.
     """
     pods = [pod for pod in a.facts.instance_pods if not pod.terminating]
     count = max(sum(1 for each in a.entitlements if each.gets_pod), len(pods))
     if count < 2:
         return Allowance(min_available=0)
-    if isinstance(a.succession, Promote) or any(pod.plays(Role.PROMOTING) for pod in pods):
+    asked = isinstance(a.succession, Promote) or isinstance(a.switchover, Switchover)
+    if asked or any(pod.plays(Role.PROMOTING) for pod in pods):
         return Allowance(min_available=count, waits_for="one of them is being promoted")  # which is not ready then
     ready = sum(1 for pod in pods if pod.serves(Role.WRITER, Role.READER))
+    if ready == count and awaits_successor(a.facts):
+        return Allowance(min_available=count, evicts_unready=True, waits_for="no reader has caught up and is warm")
     waits_for = f"only {ready} of {count} are ready" if ready < count else ""
     return Allowance(min_available=count - 1, evicts_unready=True, waits_for=waits_for)
 
@@ -96,7 +104,11 @@ def _has_data(facts: Facts) -> bool:
 
 
 def _allow_evictions(a: Assessment) -> Mapping[str, Allowance]:
-    return {STORAGE: allow_storage_evictions(a.storage), INSTANCE: allow_instance_evictions(a.instances)}
+    return {
+        STORAGE: allow_storage_evictions(a.storage),
+        INSTANCE: allow_instance_evictions(a.instances),
+        PROXY: Allowance(min_available=1 if a.facts.cluster.spec.proxy.enabled else 0, evicts_unready=True),
+    }
 
 
 def _label_exempt(facts: Facts, exempt: frozenset[str]) -> Iterator[Action]:
@@ -112,7 +124,7 @@ def _find_own(facts: Facts, component: str) -> Manifest | None:
 
 def _find_rival(facts: Facts, component: str) -> str:
     """Return the name of another budget that selects a pod of a component, or has our name; empty if none does."""
-    pods = [_labels_of(facts, pod.name) for pod in facts.pods if pod.component == component]
+    pods = [_labels_of(facts, pod.name) for pod in (*facts.pods, *facts.proxies) if pod.component == component]
     for budget in facts.other_budgets:
         name, selector = str(budget["metadata"]["name"]), section(budget, "spec").get("selector")
         chosen = selector is not None and any(_selects(selector, labels) for labels in pods)

@@ -3,6 +3,9 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from borealis_operator.plan.access.custom_endpoints import CUSTOM_PENDING, CUSTOM_READY
+from borealis_operator.plan.access.proxy.report import LOGIN_FAILED, NO_POD_READY, PROXY_READY
+from borealis_operator.plan.access.reader_lag import READERS_CURRENT
 from borealis_operator.plan.access.tls.report import CERTIFICATES_READY
 from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.cluster.deletion import CLONES, INCOMPLETE, WAITS
@@ -14,15 +17,20 @@ from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, 
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE
+from borealis_operator.plan.restarts import UPGRADE_HEALTHY
 
 GOOD: Final[Mapping[str, str]] = {
     "PodsRunning": "True",
     COMPATIBLE: "True",
+    UPGRADE_HEALTHY: "True",
     TASKS_RUNNING: "True",
     KEY_AVAILABLE: "True",
     PAGES_AVAILABLE: "True",
     REPLAY_RUNNING: "True",
     COPIES_EQUAL: "True",
+    READERS_CURRENT: "True",
+    CUSTOM_READY: "True",
+    PROXY_READY: "True",
     "StorageSpace": "True",
     "LogTrimmed": "True",
     READY: "True",
@@ -43,6 +51,9 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     PAGES_AVAILABLE: PAGES_AVAILABLE,
     REPLAY_RUNNING: REPLAY_RUNNING,
     COPIES_EQUAL: COPIES_EQUAL,
+    READERS_CURRENT: READERS_CURRENT,
+    CUSTOM_READY: CUSTOM_READY,
+    PROXY_READY: PROXY_READY,
     "StorageSpace": "StorageSpaceEnough",
     "LogTrimmed": "LogTrimmed",
     READY: READY,
@@ -52,7 +63,7 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     CERTIFICATES_READY: CERTIFICATES_READY,
 }
 # A condition that is not good yet for these reasons is not announced
-NO_NEWS: Final = (PENDING, UNVERIFIED, KEY_PENDING, EXPORT_PENDING, NOT_COMPARED)
+NO_NEWS: Final = (PENDING, UNVERIFIED, KEY_PENDING, EXPORT_PENDING, NOT_COMPARED, CUSTOM_PENDING)
 
 
 def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condition]) -> Iterator[Announce]:
@@ -64,6 +75,7 @@ def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condit
         if (
             kind not in GOOD
             or new["reason"] in NO_NEWS
+            or (kind == PROXY_READY and _is_proxy_starting(new, served=kind in old and was == "True"))
             or (was == new["status"] and (was == GOOD[kind] or why == new["reason"]))
         ):
             continue
@@ -72,10 +84,17 @@ def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condit
         yield Announce(reason=reason, message=new["message"], warning=not good)
 
 
+def _is_proxy_starting(new: Condition, *, served: bool) -> bool:
+    """Return whether the proxy is not ready only because its objects and pods are being made."""
+    return new["status"] == "False" and new["reason"] != LOGIN_FAILED and not (served and new["reason"] == NO_POD_READY)
+
+
 def _event_reason(kind: str, reason: str) -> str:
     """Return the reason of the event for a condition that is bad for `reason`."""
     if kind == CERTIFICATES_READY:
         return "CertificatesNotReady"
+    if kind == PROXY_READY:
+        return "ProxyNotReady"
     if kind == "CertificateAuthority":
         return f"{kind}{reason}"
     return (

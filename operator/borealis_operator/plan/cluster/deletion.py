@@ -98,8 +98,8 @@ def deletion_conditions(facts: Facts) -> Iterator[Condition]:
     shown, more = " ".join(names[:SHOWN]), len(names) - SHOWN
     message = (
         f"the deletion waits for {len(names)} Snapshot{'s' if len(names) > 1 else ''} of this cluster, and the "
-        f"database is served until they are gone: kubectl -n {cluster.key.namespace} delete snapshot {shown}"
-        + (f" (and {more} more)" if more > 0 else "")
+        f"{'disks stay' if cluster.spec.stopped else 'database is served'} until they are gone: "
+        f"kubectl -n {cluster.key.namespace} delete snapshot {shown}" + (f" (and {more} more)" if more > 0 else "")
     )
     yield condition(WAITS, True, WAITS, message)
 

@@ -13,6 +13,7 @@ from borealis_engine.contract.versions import Level
 
 from borealis_operator.api.errors import OperatorError
 from borealis_operator.plan.access.endpoints import endpoint_steps
+from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps
 from borealis_operator.plan.actions import Action, AskFinalBackup, Delete, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
@@ -22,6 +23,7 @@ from borealis_operator.plan.cluster.condition_events import condition_events
 from borealis_operator.plan.cluster.deletion import CLONES, INCOMPLETE, SKIP_BACKUP, stopped_for_backup
 from borealis_operator.plan.cluster.pass_plan import BUSY_S, URGENT_S, PassPlan
 from borealis_operator.plan.cluster.status import render_status, status_patch
+from borealis_operator.plan.cluster.turns import revoke_turns
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts
@@ -44,13 +46,15 @@ def plan_final_backup(a: Assessment) -> PassPlan:
         return PassPlan(actions=(), delay=URGENT_S)
     pods = a.facts.instance_pods
     actions = (
+        *revoke_turns(a.facts),
         *(Delete(kind="Pod", name=pod.name, uid=pod.uid) for pod in pods if not pod.terminating),
-        *_ask_materializers(a),
+        *ask_materializers(a),
         *endpoint_steps(a.facts, leaving={pod.name for pod in pods}),
         *budget_steps(a),
         *access_steps(a.access),
+        *proxy_steps(a.access.proxy, idle=True),
         *storage_steps(a.storage),
-        *materializer_steps(a.instances),
+        *materializer_steps(a.instances, final=True),
     )
     return PassPlan(actions=actions, delay=BUSY_S)
 
@@ -67,23 +71,23 @@ def report_final_backup(a: Assessment, *, refusal: OperatorError | None) -> tupl
     return (
         *condition_events(cluster.status.conditions, conditions),
         *([Patch(kind="DBCluster", name=cluster.name, body={"status": patch}, status=True)] if patch else []),
-        *_report_instances(a.facts),
+        *report_ended_instances(a.facts, fresh[0], phase=WAITING),
         *abandoned_backtrack_steps(a.facts),
     )
 
 
-def _report_instances(facts: Facts) -> Iterator[Patch]:
-    """Write into each DBInstance that it serves no more."""
-    fresh, now = [condition("Ready", False, "Deleting", STOPPED)], rfc3339(facts.now)
+def report_ended_instances(facts: Facts, ready: Condition, *, phase: str) -> Iterator[Patch]:
+    """Write into each DBInstance that it serves no more; condition `ready` says why."""
+    fresh, now = [ready], rfc3339(facts.now)
     for instance in facts.instances:
         before = instance.status.get("conditions") or ()
         conditions = stamp_conditions(fresh, before, generation=instance.generation, now=now)
-        status = {"status": WAITING, "role": Role.STOPPED.value, "pod": "", "conditions": conditions}
+        status = {"status": phase, "role": Role.STOPPED.value, "pod": "", "conditions": conditions}
         if {key: instance.status.get(key) for key in status} != status:
             yield Patch(kind="DBInstance", name=instance.name, body={"status": status}, status=True, optional=True)
 
 
-def _ask_materializers(a: Assessment) -> Iterator[AskFinalBackup]:
+def ask_materializers(a: Assessment) -> Iterator[AskFinalBackup]:
     """Ask each materializer that does not know yet; a new process has forgotten the request."""
     for pod in a.facts.materializer_pods:
         status = pod.instance_status
@@ -97,18 +101,23 @@ def _judge(a: Assessment) -> Condition:
     url = cluster.spec.backup.url if cluster.spec.backup else "the backup"
     if reached and reached.final:
         return condition(INCOMPLETE, False, "BackupComplete", f"{url} has every commit")
-    if reached is None:
-        reason, cause = "BackupHeldUp", "spec.backup is wrong, see condition Reconciled"
-    elif older := find_older(a.facts.materializer_pods, Level.EXTENSIBLE):
-        remedy = "name this release's image in engine.images of the chart, and delete that pod"
-        reason, cause = "BackupHeldUp", f"{older[0]} is of an earlier release, which cannot finish a backup; {remedy}"
-    elif reached.trouble:
-        reason, cause = "BackupHeldUp", reached.trouble[:500]
-    else:
-        reason, cause = "Copying", describe_maker(a.facts, a.storage.pages)[:500]
+    reason, cause = explain_backup_wait(a)
     skip = f"kubectl -n {cluster.key.namespace} annotate dbcluster {cluster.name} {SKIP_BACKUP}=true"
     message = (
         f"the deletion waits until {url} has every commit: {cause}; if that lasts, see conditions {READY} and "
         f"StorageHealthy. To delete now and lose the commits that the backup lacks: {skip}"
     )
     return condition(INCOMPLETE, True, reason, message)
+
+
+def explain_backup_wait(a: Assessment) -> tuple[str, str]:
+    """Return the reason why a backup is not final yet, and the cause in words."""
+    reached = a.instances.backup
+    if reached is None:
+        return "BackupHeldUp", "spec.backup is wrong, see condition Reconciled"
+    if older := find_older(a.facts.materializer_pods, Level.EXTENSIBLE):
+        remedy = "name this release's image in engine.images of the chart, and delete that pod"
+        return "BackupHeldUp", f"{older[0]} is of an earlier release, which cannot finish a backup; {remedy}"
+    if reached.trouble:
+        return "BackupHeldUp", reached.trouble[:500]
+    return "Copying", describe_maker(a.facts, a.storage.pages)[:500]

@@ -11,18 +11,25 @@ from typing import Final
 
 from borealis_operator.api.errors import OperatorError, StateBroken
 from borealis_operator.plan.access.endpoints import endpoint_steps
-from borealis_operator.plan.access.steps import access_steps, database_steps
+from borealis_operator.plan.access.proxy.steps import proxy_steps
+from borealis_operator.plan.access.steps import access_steps, database_steps, further_service_steps
 from borealis_operator.plan.actions import Action, Announce, AskPromotion, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.condition_events import condition_events
 from borealis_operator.plan.cluster.encryption import key_secret_steps
+from borealis_operator.plan.cluster.last_failover import last_failover_steps
+from borealis_operator.plan.cluster.maintenance.pending import request_steps
+from borealis_operator.plan.cluster.maintenance.stop_state import start_steps
+from borealis_operator.plan.cluster.maintenance.upgrade import withdrawal_steps
 from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, OUTAGES, begin_failover, failover_events
 from borealis_operator.plan.cluster.snapshot_schedule import schedule_steps
+from borealis_operator.plan.cluster.snapshots import log_start_steps
 from borealis_operator.plan.cluster.status import render_status, status_patch
 from borealis_operator.plan.cluster.storage_rollout import storage_rollout_steps
 from borealis_operator.plan.cluster.stored_snapshots import stored_snapshot_steps
+from borealis_operator.plan.cluster.turns import turn_steps
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.failover import Promote
@@ -30,6 +37,7 @@ from borealis_operator.plan.instances.materializer import materializer_steps
 from borealis_operator.plan.instances.report import instance_events, instance_statuses
 from borealis_operator.plan.instances.settings import push_settings
 from borealis_operator.plan.instances.steps import instance_steps
+from borealis_operator.plan.instances.switchover import Postponement
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.report import storage_events
 from borealis_operator.plan.storage.steps import storage_steps
@@ -50,6 +58,7 @@ class PassPlan:
 def plan_pass(a: Assessment) -> PassPlan:
     """Plan the work of a pass over a cluster that is not being removed; `plan_report` comes after it."""
     actions = (
+        *start_steps(a.facts),
         *_promote(a),
         *endpoint_steps(a.facts, leaving=a.instances.leaving),
         *_restore_labels(a.facts),
@@ -60,8 +69,12 @@ def plan_pass(a: Assessment) -> PassPlan:
         *instance_steps(a.instances),
         *storage_rollout_steps(a.storage),
         *materializer_steps(a.instances),
+        *withdrawal_steps(a),
         *autoscaler_steps(a.facts),
         *schedule_steps(a.facts, a.instances.backup),
+        *request_steps(a),
+        *further_service_steps(a.access),
+        *proxy_steps(a.access.proxy),
     )
     return PassPlan(actions=actions, delay=_decide_delay(a, acted=bool(actions or [*database_steps(a.access)])))
 
@@ -76,14 +89,17 @@ def plan_report(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action
     patch = status_patch(cluster.status.raw, status, now=a.facts.now, refresh=not cluster.deleting)
     return (
         *failover_events(a),
+        *last_failover_steps(a),
         *storage_events(a.storage),
         *instance_events(a.instances),
         *condition_events(cluster.status.conditions, status["conditions"]),
         *([Patch(kind="DBCluster", name=cluster.name, body={"status": patch}, status=True)] if patch else []),
         *instance_statuses(a.instances),
         *stored_snapshot_steps(a.facts, a.instances.backup),
+        *log_start_steps(a.facts),
         *push_settings(a.facts, a.instances.settings),
         *database_steps(a.access),
+        *turn_steps(a),
         *backtrack_steps(a.facts),
     )
 
@@ -110,6 +126,8 @@ def _decide_delay(a: Assessment, *, acted: bool) -> float:
     if facts.writer is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
         return URGENT_S
     if any(backtrack.is_open for backtrack in facts.backtracks):
+        return BUSY_S
+    if isinstance(a.instances.switchover, Postponement) and a.instances.switchover.brief:
         return BUSY_S
     if a.storage.joining or any(health.fate is Fate.AILING for health in a.storage.members):
         return BUSY_S

@@ -6,6 +6,7 @@ from typing import Final
 from borealis_engine.contract.encryption import INACCESSIBLE
 
 from borealis_operator.api.backtrack import APPLYING
+from borealis_operator.api.names import PAUSES, STARTING
 from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.encryption import is_locked_out
@@ -33,10 +34,12 @@ def decide_phase(before: str, epoch: int, writer: Pod | None, *, database_set: b
     A writer whose pod is about to end in a switchover does not make the cluster available again.
     """
     status = writer.instance_status if writer else None
-    leaving = writer is not None and writer.terminating and before in OUTAGES
+    leaving = writer is not None and writer.terminating and before in (*OUTAGES, *PAUSES)
     ready = status is not None and status.ready and not leaving
     if before in ("", CREATING):
         return AVAILABLE if ready and database_set else CREATING
+    if before in PAUSES and outage != INACCESSIBLE:
+        return AVAILABLE if ready else STARTING
     return AVAILABLE if ready else outage if epoch else CREATING
 
 
@@ -60,6 +63,8 @@ def failover_events(a: Assessment) -> Iterator[Announce]:
     message = f"{writer.name} writes in epoch {status.epoch}"
     if before.epoch == 0:
         yield Announce(reason="WriterElected", message=message)
+    elif before.phase in PAUSES and not writer.terminating:
+        yield Announce(reason="ClusterStarted", message=message)
     elif status.epoch > before.epoch:
         yield Announce(reason="FailoverCompleted", message=f"{message}, after epoch {before.epoch}")
     elif before.phase in OUTAGES and not writer.terminating:

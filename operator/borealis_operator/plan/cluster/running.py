@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from borealis_operator.api.fields import Manifest, section, timestamp
-from borealis_operator.api.names import ANNOTATION_NODE, LABEL_COMPONENT, STORAGE
+from borealis_operator.api.names import ANNOTATION_NODE, LABEL_COMPONENT, PROXY, STORAGE
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.architecture import describe_mismatch
@@ -23,7 +23,8 @@ SHORT_BACK_OFF: Final = "back-off 10s "  # the kubelet's first one, which an age
 PULL: Final = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull", "ImageInspectError")
 USUAL: Final = ("ContainerCreating", "PodInitializing", "")
 OF_CLAIMS: Final = re.compile(r"persistent ?volume|storage ?class", re.IGNORECASE)  # what the scheduler says of them
-REASONS: Final = ("ImagePullFailed", "CrashLooping", "NotStarting", "ClaimPending", "Unschedulable")  # worst first
+OF_CONTAINERS: Final = ("ImagePullFailed", "CrashLooping", "NotStarting")
+REASONS: Final = (*OF_CONTAINERS, "ClaimPending", "Unschedulable")  # worst first
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +43,7 @@ def pods_condition(facts: Facts) -> Condition:
     A problem that was reported before stays reported while any pod is too young to tell, or has not become ready again.
     """
     pods = [p for (kind, _), p in facts.objects.items() if kind == "Pod" and not p["metadata"].get("deletionTimestamp")]
-    ailments = [found for p in pods if (found := _find_ailment(p, facts))]
+    ailments = [found for p in pods if (found := find_ailment(p, facts))]
     if ailments:
         return _report_worst(ailments)
     before = facts.cluster.status.condition("PodsRunning")
@@ -51,7 +52,7 @@ def pods_condition(facts: Facts) -> Condition:
     return condition("PodsRunning", True, "AllRunning", "no pod of the cluster is held up")
 
 
-def _find_ailment(pod: Manifest, facts: Facts) -> PodAilment | None:
+def find_ailment(pod: Manifest, facts: Facts) -> PodAilment | None:
     """Return why a pod does not run; None if it runs, or is too young to tell."""
     if _age(pod, facts.now) < YOUNG_S:
         return None
@@ -70,11 +71,15 @@ def _scheduling(pod: Manifest, facts: Facts) -> PodAilment | None:
         return _claim_ailment(pod, waiting, message)
     if scheduled.get("reason") != "Unschedulable":
         return None
-    storage = section(pod, "metadata", "labels").get(LABEL_COMPONENT) == STORAGE
+    component = section(pod, "metadata", "labels").get(LABEL_COMPONENT)
+    storage = component == STORAGE
+    size = (
+        f"spec.{component}.resources" if component in (STORAGE, PROXY) else "spec.instance.resources or dbInstanceClass"
+    )
     part = "spec.storage" if storage else "spec.instance"
     remedy = (describe_misplacement(facts, _name(pod)) if storage else describe_mismatch(facts)) or (
         f"add a Kubernetes node to its zone, make room there, set tolerations, nodeSelector or affinity in {part}, or "
-        f"ask for less by {part}.resources{'' if storage else ' or dbInstanceClass'}"
+        f"ask for less by {size}"
     )
     cause = f"no Kubernetes node takes it ({message or 'the scheduler gives no reason'})"
     return PodAilment(pod=_name(pod), reason="Unschedulable", cause=cause, remedy=remedy)

@@ -130,6 +130,26 @@ def orphan_steps(snapshot: Snapshot, *, removed: bool, now: float) -> Iterator[P
     yield from write_snapshot_status(snapshot, _conditions(snapshot, phase, reason, message, now=rfc3339(now)))
 
 
+def postponed_snapshot_steps(facts: Facts) -> Iterator[Patch]:
+    """Write that the Snapshots which wait to be taken do so until their cluster is started."""
+    stopped = Unpinned(reason="ClusterStopped", message="its DBCluster is stopped; it is taken after the start")
+    for snapshot in due_snapshots(facts.snapshots):
+        yield from write_snapshot_status(snapshot, _render(snapshot, stopped, facts))
+
+
+def log_start_steps(facts: Facts) -> Iterator[Patch]:
+    """Write that a Snapshot needs less log, because an image that was under way when it was taken is complete now."""
+    statuses = (pod.storage_status for pod in facts.member_pods)
+    images = {image for status in statuses if status for image in status.images if image.complete}
+    for snapshot in facts.snapshots:
+        lsn, needed = pinned_position(snapshot), snapshot.status.get("logBytes")
+        if lsn is None or snapshot.deleting or snapshot.released or not isinstance(needed, int):
+            continue
+        start = max((image.redo_lsn for image in images if image.end_lsn <= lsn), default=0)
+        if snapshot.status.get("status") == AVAILABLE and lsn - start < needed:
+            yield from write_snapshot_status(snapshot, {"status": AVAILABLE, **_render_log(Kept(lsn=lsn, start=start))})
+
+
 def write_snapshot_status(snapshot: Snapshot, status: SnapshotStatus) -> Iterator[Patch]:
     """Write a status that differs from the live one, unless another client wrote since it was read.
 
@@ -155,16 +175,16 @@ def _render(snapshot: Snapshot, found: Position | Kept | Unpinned, facts: Facts)
                 **_render_key(facts.volume),
             }
         case Kept():
-            start = format_lsn(found.start)
-            kept = {"logStart": start, "logBytes": max(found.lsn - found.start, 0)} if found.start else {}
-            message = f"pinned at {format_lsn(found.lsn)}" + (
-                f"; the volume keeps the log from {start} to there" if kept else ""
-            )
-            return _conditions(snapshot, AVAILABLE, "Available", message, now=now) | kept
+            message = f"pinned at {format_lsn(found.lsn)}"
+            return _conditions(snapshot, AVAILABLE, "Available", message, now=now) | _render_log(found)
         case Unpinned():
             return _conditions(snapshot, CREATING, found.reason, found.message, now=now)
         case _:
             assert_never(found)
+
+
+def _render_log(kept: Kept) -> SnapshotStatus:
+    return {"logStart": format_lsn(kept.start), "logBytes": max(kept.lsn - kept.start, 0)} if kept.start else {}
 
 
 def _render_key(volume: Volume | None) -> SnapshotStatus:

@@ -8,7 +8,11 @@ from borealis_engine.contract.volume import MEMBERS, format_lsn
 
 from borealis_operator.api.errors import NameTaken, OperatorError, StateBroken
 from borealis_operator.api.fields import timestamp
-from borealis_operator.api.names import master_name, reader_service, readers_selector, writer_service
+from borealis_operator.api.names import PAUSES, master_name, reader_service, readers_selector, writer_service
+from borealis_operator.plan.access.custom_endpoints import CUSTOM_READY, render_custom_endpoints
+from borealis_operator.plan.access.instance_endpoints import render_instance_endpoints
+from borealis_operator.plan.access.proxy.report import PROXY_READY
+from borealis_operator.plan.access.reader_lag import READERS_CURRENT, render_lagging
 from borealis_operator.plan.access.report import access_conditions
 from borealis_operator.plan.cluster.admission import explain_error
 from borealis_operator.plan.cluster.assessment import Assessment
@@ -20,6 +24,9 @@ from borealis_operator.plan.cluster.encryption import (
     encryption_conditions,
     render_encryption_status,
 )
+from borealis_operator.plan.cluster.maintenance.pending import render_pending
+from borealis_operator.plan.cluster.maintenance.stop_state import STOP, delay_conditions
+from borealis_operator.plan.cluster.maintenance.upgrade import find_proven_image, upgrade_conditions
 from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, OUTAGES, decide_phase, name_outage
 from borealis_operator.plan.cluster.running import pods_condition
 from borealis_operator.plan.cluster.storage_rollout import STORAGE_UP_TO_DATE, storage_rollout_condition
@@ -39,16 +46,22 @@ from borealis_operator.plan.instances.backup import (
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORTED, log_conditions
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
+from borealis_operator.plan.instances.switchover import SWITCHOVER_READY
+from borealis_operator.plan.restarts import UPGRADE_HEALTHY
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
 from borealis_operator.plan.storage.report import render_storage_nodes, storage_conditions
 from borealis_operator.render.objects import rfc3339
+from borealis_operator.render.secrets import service_host
 
 MOVING_EVERY_S: Final = 60.0  # what moves with every commit is refreshed this often, unless more has changed
-RECENT_FIELDS: Final = ("architecture", "members")  # the CRD of the last release drops them, and Helm upgrades no CRD
+# The CRD of the last release drops these, and Helm upgrades no CRD
+RECENT_FIELDS: Final = ("architecture", "members", "engineImage", "pendingMaintenance", "instanceEndpoints")
 ORDER: Final = (  # of the conditions in the status: those that matter most to applications come first
     "Ready",
+    STOP,
     WRITER_AVAILABLE,
+    SWITCHOVER_READY,
     KEY_AVAILABLE,
     PAGES_AVAILABLE,
     REPLAY_RUNNING,
@@ -58,9 +71,13 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "ThreeZones",
     "MasterUserSecretReady",
     "LoginsReady",
+    PROXY_READY,
+    READERS_CURRENT,
+    CUSTOM_READY,
     "ParametersApplied",
     "ExtensionsReady",
     "CollationsCurrent",
+    UPGRADE_HEALTHY,
     "InstancesUpToDate",
     STORAGE_UP_TO_DATE,
     "PodsRunning",
@@ -95,10 +112,10 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         "status": DELETING if cluster.deleting else phase,
         "observedGeneration": cluster.generation,
         "engineVersion": cluster.spec.engine_version,
+        "engineImage": find_proven_image(facts) or None,
+        "pendingMaintenance": render_pending(a),
         "architecture": render_architecture(facts),
-        "endpoint": f"{writer_service(cluster.name)}.{cluster.key.namespace}.svc",
-        "readerEndpoint": f"{reader_service(cluster.name)}.{cluster.key.namespace}.svc",
-        "port": cluster.spec.engine.port,
+        **_render_endpoints(a),
         "masterUserSecret": {"name": master_name(cluster.name)},
         "writer": writer.name if writer else "",
         "materializer": next((pod.name for pod in facts.materializer_pods if not pod.terminating), ""),
@@ -122,6 +139,20 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
     }
 
 
+def _render_endpoints(a: Assessment) -> dict[str, Any]:
+    cluster = a.facts.cluster
+    return {
+        "endpoint": service_host(cluster, writer_service(cluster.name)),
+        "readerEndpoint": service_host(cluster, reader_service(cluster.name)),
+        "laggingReaders": render_lagging(a.access.lagging),
+        "customEndpoints": render_custom_endpoints(a.facts),
+        "instanceEndpoints": render_instance_endpoints(a.facts, a.access.named),
+        "proxyEndpoint": a.access.proxy.host or None,
+        "proxies": sorted(pod.name for pod in a.facts.proxies if not pod.terminating) or None,
+        "port": cluster.spec.engine.port,
+    }
+
+
 def _render_members(a: Assessment) -> list[dict[str, str]]:
     """Return the deprecated `status.members`."""
     return [
@@ -137,6 +168,8 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
     yield from instances
     yield from storage_conditions(a.storage)
     yield storage_rollout_condition(a.storage)
+    yield from upgrade_conditions(a.facts)
+    yield from delay_conditions(a.facts)
     yield from access_conditions(a.access)
     yield from encryption_conditions(a.facts)
     yield from log_conditions(a.facts)
@@ -153,7 +186,7 @@ def _ready_condition(a: Assessment, writer: Condition) -> Condition:
     """Say whether applications can connect as the master user and write."""
     if writer["status"] == "False":
         return condition("Ready", False, writer["reason"], writer["message"])
-    was_up = a.facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING)
+    was_up = a.facts.cluster.status.phase in (AVAILABLE, *OUTAGES, *PAUSES, DELETING)
     if not a.access.database_set and not was_up:
         status = a.facts.writer.instance_status if a.facts.writer else None
         fault = f": {status.access}" if status and status.access else ""

@@ -1,4 +1,4 @@
-"""Plan the rolling restart of storage nodes whose pod differs from the spec. `plan.storage.steps` makes the new pods.
+"""Plan the rolling restart of storage nodes for the spec or a new image. `plan.storage.steps` makes the new pods.
 
 The invariant: a pod that serves is deleted only while all other storage nodes are current and have their pages. So a
 change with which a pod does not come up costs one copy and stops there.
@@ -13,12 +13,14 @@ from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Pod
 from borealis_operator.plan.instances.rollout import find_freeze
+from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_stall, describe_upgrade
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.eviction import allow_storage_evictions
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.render.pods import request_storage_pod
 
 STORAGE_UP_TO_DATE: Final = "StorageUpToDate"
+SPEC_CHANGED: Final = "spec.storage has changed"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,25 +30,37 @@ class StorageRollout:
     due: tuple[Pod, ...] = ()
     restarted: tuple[Pod, ...] = ()
     obstacle: str = ""  # what must come before the next restart
+    held: bool = False  # that is the maintenance window
 
 
 def plan_storage_rollout(a: StorageAssessment) -> StorageRollout:
     """Find the pods that must be made anew, and those whose turn it is."""
-    facts, request = a.facts, request_storage_pod(a.facts.cluster)
-    nodes = (*a.members, a.joining, *a.page_nodes)
-    lasting = {node.member.name for node in nodes if node and node.fate is not Fate.LOST}
-    own = (pod for pod in facts.storage_pods if pod.name in lasting and not pod.terminating and not pod.over)
-    due = tuple(pod for pod in own if not request.is_met_by(facts.live("Pod", pod.name) or {}))
+    facts, changed, hold = a.facts, find_changed(a), describe_hold(a.facts)
+    due = tuple(pod for pod in _list_lasting(a) if pod in changed or describe_upgrade(facts, pod))
     if not due:
         begun = facts.cluster.status.condition(STORAGE_UP_TO_DATE).get("status") == "False"
         return StorageRollout(obstacle=_find_unrest(a) if begun else "")
     if freeze := find_freeze(facts):
         return StorageRollout(due=due, obstacle=freeze)
-    if idle := _find_idle(a, due):
+    if idle := _find_idle(a, changed if hold else due):
         return StorageRollout(due=due, restarted=idle)
+    if hold:
+        return StorageRollout(due=due, obstacle=hold, held=True)
     first = min(due, key=lambda pod: pod.name)
-    obstacle = _find_unrest(a) or _find_cordon(a, first)
+    obstacle = _find_unrest(a) or _find_cordon(a, first) or describe_stall(facts)
     return StorageRollout(due=due, restarted=() if obstacle else (first,), obstacle=obstacle)
+
+
+def find_changed(a: StorageAssessment) -> tuple[Pod, ...]:
+    """Return the pods that differ from `spec.storage`."""
+    request = request_storage_pod(a.facts.cluster)
+    return tuple(pod for pod in _list_lasting(a) if not request.is_met_by(a.facts.live("Pod", pod.name) or {}))
+
+
+def _list_lasting(a: StorageAssessment) -> list[Pod]:
+    nodes = (*a.members, a.joining, *a.page_nodes)
+    lasting = {node.member.name for node in nodes if node and node.fate is not Fate.LOST}
+    return [pod for pod in a.facts.storage_pods if pod.name in lasting and not pod.terminating and not pod.over]
 
 
 def _find_idle(a: StorageAssessment, due: tuple[Pod, ...]) -> tuple[Pod, ...]:
@@ -76,7 +90,8 @@ def _find_cordon(a: StorageAssessment, pod: Pod) -> str:
 def storage_rollout_steps(a: StorageAssessment) -> Iterator[InOrder]:
     """Delete the pods whose turn it is."""
     for pod in plan_storage_rollout(a).restarted:
-        event = Announce(reason="StorageRestarting", message=f"{pod.name} is restarted: spec.storage has changed")
+        cause = describe_upgrade(a.facts, pod) or SPEC_CHANGED
+        event = Announce(reason="StorageRestarting", message=f"{pod.name} is restarted: {cause}")
         yield InOrder(parts=(Delete(kind="Pod", name=pod.name, uid=pod.uid), event))
 
 
@@ -84,6 +99,8 @@ def storage_rollout_condition(a: StorageAssessment) -> Condition:
     """Say whether every storage node runs as specified, and if not, which are due or what the rollout waits for."""
     rollout = plan_storage_rollout(a)
     names = ", ".join(pod.name for pod in rollout.due)
+    if rollout.held:
+        return condition(STORAGE_UP_TO_DATE, False, SCHEDULED, f"the restart of {names} {rollout.obstacle}")
     if rollout.obstacle:
         left = f"to be restarted: {names}" if names else "the last one was restarted"
         return condition(STORAGE_UP_TO_DATE, False, "Waiting", f"{rollout.obstacle}; {left}")

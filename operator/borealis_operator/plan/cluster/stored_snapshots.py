@@ -4,7 +4,7 @@ Invariant: a Snapshot lets go of its cluster, or of the volume, only by the writ
 follows the report of a materializer that has found its hold, its image and its log in the store.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from borealis_engine.contract.status import BackupStatus
 
@@ -36,6 +36,12 @@ def stored_snapshot_steps(facts: Facts, reached: BackupStatus | None) -> Iterato
             yield from write_snapshot_status(snapshot, _render(facts, snapshot, _explain(snapshot, asked, reached)))
         else:
             yield from restorable_steps(snapshot, now=facts.now)
+
+
+def find_unstored(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
+    """Return the Snapshots that are taken, and that the backup has yet to keep."""
+    taken = (s for s in snapshots if not s.deleting and s.status.get("status") == AVAILABLE and s.backup is None)
+    return [s for s in taken if all(each["reason"] != "BeforeBackup" for each in s.status.get("conditions") or ())]
 
 
 def restorable_steps(snapshot: Snapshot, *, now: float) -> Iterator[Patch]:

@@ -12,9 +12,12 @@ from borealis_operator.plan.instances.failover import Hold, Promote, decide_succ
 from borealis_operator.plan.instances.instance_set import InstanceSet, leaving_pods, plan_instances
 from borealis_operator.plan.instances.logins import LoginPlan, plan_logins
 from borealis_operator.plan.instances.quota import Entitlement, entitle_instances
-from borealis_operator.plan.instances.rollout import Rollout, plan_rollout
+from borealis_operator.plan.instances.rollout import Rollout, find_relieved, plan_rollout
 from borealis_operator.plan.instances.settings import render_settings
+from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
+from borealis_operator.plan.restarts import await_volume
 from borealis_operator.plan.storage.assessment import StorageAssessment
+from borealis_operator.plan.storage.eviction import allow_storage_evictions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,14 +31,17 @@ class InstancesAssessment:
     logins: LoginPlan
     settings: Settings  # that every instance should have now
     rollout: Rollout
+    due: frozenset[str]  # names of the pods that are to be restarted, and so come after the others as successors
     succession: Promote | Hold
+    switchover: Switchover | Postponement | None  # None: the writer is to stay, or there is none
     backup: BackupStatus | None  # how far the backup reaches; None if none is asked for
 
     @property
     def leaving(self) -> frozenset[str]:
         """Names of the pods that are about to be deleted: the reader endpoint must not lead to them any more."""
         restarted = {self.rollout.next.pod.name} if self.rollout.next else set()
-        return leaving_pods(self.facts, self.planned) | restarted
+        relieved = {pod.name} if (pod := find_relieved(self.facts)) else set()
+        return leaving_pods(self.facts, self.planned) | restarted | relieved
 
     @property
     def vacancy(self) -> str:
@@ -51,22 +57,32 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
     spec, writer = facts.cluster.spec, facts.writer
     entitlements = entitle_instances(facts)
     logins = plan_logins(facts)
-    settings = render_settings(spec.engine, spec.parameters, read_only=storage.space.full, logins=logins.policy)
-    rollout = plan_rollout(facts, settings, entitlements, heard=storage.heard)
+    settings = render_settings(
+        spec.engine, spec.parameters, read_only=storage.space.full, logins=logins.policy, insights=spec.insights
+    )
+    turn = await_volume(facts, behind=allow_storage_evictions(storage).waits_for)
+    rollout = plan_rollout(facts, settings, entitlements, heard=storage.heard, turn=turn)
+    planned = plan_instances(
+        facts.cluster.name,
+        spec.wanted_readers,
+        facts.instances,
+        writer=writer.instance if writer else "",
+        taken=facts.taken,
+    )
+    due = {due.pod.name for due in rollout.due} | find_strays(facts)
+    restart = (rollout.next.pod, rollout.next.reason) if rollout.next else None
     return InstancesAssessment(
         facts=facts,
         storage=storage,
         entitlements=entitlements,
-        planned=plan_instances(
-            facts.cluster.name,
-            spec.wanted_readers,
-            facts.instances,
-            writer=writer.instance if writer else "",
-            taken=facts.taken,
-        ),
+        planned=planned,
         logins=logins,
         settings=settings,
         rollout=rollout,
-        succession=decide_succession(facts, due={due.pod.name for due in rollout.due} | find_strays(facts)),
+        due=frozenset(due),
+        succession=decide_succession(facts, due=due),
+        switchover=decide_switchover(
+            facts, restart=restart, due=due, leaving=leaving_pods(facts, planned), heard=storage.heard
+        ),
         backup=judge_backup(facts),
     )

@@ -13,17 +13,24 @@ from borealis_operator.plan.actions import Action, Delete
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
-from borealis_operator.render.autoscaling import AUTOSCALER, autoscaler_name, render_autoscaler
+from borealis_operator.render.autoscaling import AUTOSCALER, CONNECTIONS, autoscaler_name, render_autoscaler
 
 ACTIVE: Final = "AutoscalingActive"
 REMEDIES: Final[Mapping[str, str]] = {
     "FailedGetResourceMetric": "install metrics-server if there is none, and see that this works: kubectl top pods",
+    "FailedGetPodsMetric": (
+        f"{FIELD}.targetConnections needs Prometheus, and an adapter such as prometheus-adapter that serves the pods' "
+        f"{CONNECTIONS} at custom.metrics.k8s.io; install them, or leave the field out"
+    ),
 }
 
 
-def autoscaler_steps(facts: Facts) -> Iterator[Action]:
-    """Create, correct or delete the HorizontalPodAutoscaler; leave it as it is while its section cannot be read."""
-    cluster, scaling = facts.cluster, facts.cluster.spec.autoscaling
+def autoscaler_steps(facts: Facts, *, idle: bool = False) -> Iterator[Action]:
+    """Create, correct or delete the HorizontalPodAutoscaler; leave it as it is while its section cannot be read.
+
+    A cluster whose instances are not meant to run (`idle`) has none.
+    """
+    cluster, scaling = facts.cluster, None if idle else facts.cluster.spec.autoscaling
     live = facts.live(AUTOSCALER, autoscaler_name(cluster.name))
     if any(fault.field.startswith(FIELD) for fault in facts.faults):
         return
@@ -49,12 +56,18 @@ def _judge_autoscaler(name: str, live: Manifest | None, scaling: Autoscaling) ->
     for kind in ("AbleToScale", "ScalingActive"):
         if found.get(kind, {}).get("status") == "False":
             return condition(ACTIVE, False, *_describe_trouble(found[kind]))
+    read = [metric.get("type") for metric in section(live, "status").get("currentMetrics") or ()]
+    if scaling.target_connections and "Pods" not in read:  # it calls itself active while CPU alone keeps the readers
+        message = f"HorizontalPodAutoscaler {name} reads no connections; {REMEDIES['FailedGetPodsMetric']}"
+        return condition(ACTIVE, False, "FailedGetPodsMetric", message)
     limited = found.get("ScalingLimited", {})
     if limited.get("status") == "True" and limited.get("reason") == "TooManyReplicas":
         message = f"the load calls for more than {scaling.max_readers} readers; raise {FIELD}.maxReaders to allow them"
         return condition(ACTIVE, True, "TooManyReaders", message)
     bounds = f"{scaling.min_readers} to {scaling.max_readers} readers"
-    return condition(ACTIVE, True, "Active", f"{bounds}, aiming at {scaling.target_cpu} % of the processors requested")
+    aim = f"aiming at {scaling.target_cpu} % of the processors requested"
+    also = f", and at {scaling.target_connections} connections each" if scaling.target_connections else ""
+    return condition(ACTIVE, True, "Active", f"{bounds}, {aim}{also}")
 
 
 def _describe_trouble(found: Mapping[str, Any]) -> tuple[str, str]:

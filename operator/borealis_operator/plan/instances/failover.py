@@ -82,6 +82,12 @@ def decide_promotion(
     return Promote(pod=chosen, reason=f"{reason}, although its rows differ" if _differs(chosen) else reason)
 
 
+def is_sound_reader(pod: Pod) -> bool:
+    """Whether a pod is a ready reader with the writer's rows, of which nothing is known that fails a promotion."""
+    troubled = _is_unable(pod) or _differs(pod) or _describe_missing_key(pod)
+    return pod.serves(Role.READER) and not pod.terminating and not troubled
+
+
 def _describe_missing_key(pod: Pod) -> str:
     """Say why an instance of an encrypted volume cannot use its data keys; empty if it can, or needs none."""
     key = pod.instance_status.key if pod.instance_status else None

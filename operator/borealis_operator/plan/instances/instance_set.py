@@ -15,7 +15,7 @@ from borealis_engine.contract.status import Role
 from borealis_operator.api.autoscaling import MAX_READERS
 from borealis_operator.api.instance import Instance
 from borealis_operator.api.live import read_slice
-from borealis_operator.api.names import instance_name, reader_service
+from borealis_operator.api.names import custom_service, instance_name, reader_service
 from borealis_operator.plan.facts import Facts, Pod
 
 
@@ -60,9 +60,11 @@ def leaving_pods(facts: Facts, planned: InstanceSet) -> frozenset[str]:
 
 
 def is_offered(facts: Facts, pod: Pod) -> bool:
-    """Whether the live reader endpoint leads to a pod because it is a reader."""
-    live = facts.live("EndpointSlice", reader_service(facts.cluster.name))
-    return live is not None and pod.plays(Role.READER) and pod.ip in read_slice(live)[0]
+    """Whether the live reader endpoint, or a custom one, leads to a pod that is a reader."""
+    cluster = facts.cluster
+    custom = (custom_service(cluster.name, each.name) for each in cluster.spec.custom_endpoints)
+    slices = (facts.live("EndpointSlice", name) for name in (reader_service(cluster.name), *custom))
+    return pod.plays(Role.READER) and any(live and pod.ip in read_slice(live)[0] for live in slices)
 
 
 def _number(name: str) -> int:

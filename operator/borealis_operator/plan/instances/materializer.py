@@ -1,7 +1,7 @@
 """Keep one pod that makes images and the backup of the volume, from when there is something to do for it.
 
 It is disposable: whatever becomes of it, another one goes on from the newest image, and two at once do no harm. So this
-module needs no memory, and an upgrade of the engine simply makes the pod anew.
+module needs no memory, and a new engine image simply makes the pod anew: at once, or in its turn if all pods take it.
 """
 
 from collections.abc import Iterable, Iterator
@@ -22,6 +22,8 @@ from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.placement import choose_instance_zone
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
 from borealis_operator.plan.instances.quota import find_wrong_fields
+from borealis_operator.plan.restarts import await_storage, describe_hold, describe_upgrade, image_of
+from borealis_operator.plan.storage.eviction import allow_storage_evictions
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.placement import PodPosition
 from borealis_operator.render.pods import render_materializer_pod
@@ -32,13 +34,16 @@ MEMORY: Final = "2Gi"  # at most
 GIB: Final = 1 << 30
 
 
-def materializer_steps(a: InstancesAssessment) -> Iterator[Action]:
-    """Delete a lost or outdated pod, and make one if there is none and images are due, or a database to back up."""
+def materializer_steps(a: InstancesAssessment, *, final: bool = False) -> Iterator[Action]:
+    """Delete a lost or outdated pod, and make one if there is none and images are due, or a database to back up.
+
+    `final` means that the backup is to be finished.
+    """
     facts, config = a.facts, a.storage.configuration.config
     if not facts.sealed or config is None or not facts.cluster.spec.image or a.storage.heard < WRITE_QUORUM:
         return
     present = sorted((p for p in facts.materializer_pods if not p.terminating), key=_worth)
-    judged = {pod.name: _judge(facts, pod) for pod in present}
+    judged = {pod.name: _judge(a, pod, final=final) for pod in present}
     good = [pod for pod in present if not judged[pod.name]]
     for pod in present:
         reason = judged[pod.name] or ("" if pod is good[-1] else "there is another one")
@@ -56,8 +61,11 @@ def _worth(pod: Pod) -> tuple[bool, float]:
     return status is not None and status.ready, -pod.created
 
 
-def _judge(facts: Facts, pod: Pod) -> str:
+def _judge(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
     """Say why a pod must be made anew; empty if it need not be."""
+    facts, status = a.facts, pod.instance_status
+    if status and status.backup and status.backup.finishing and not final:
+        return "it has ended the log for a stop, and would let no instance write"
     if reason := find_certain_loss(pod, {node.name for node in facts.nodes if not node.ready}, now=facts.now):
         return reason
     if pod.agent.suspect and pod.agent.silent_for > SILENT_S:
@@ -65,7 +73,10 @@ def _judge(facts: Facts, pod: Pod) -> str:
     if find_wrong_fields(facts):
         return ""
     live = facts.live("Pod", pod.name) or {}
-    if not _request(facts).is_met_by(live):
+    request, behind = _request(facts), allow_storage_evictions(a.storage).waits_for
+    if describe_upgrade(facts, pod) and (describe_hold(facts) or await_storage(facts, behind=behind)):
+        request = replace(request, image=image_of(facts, pod))
+    if not request.is_met_by(live):
         return "the engine's image, spec.instance or the settings of the backup have changed"
     wanted, has = _choose_scratch(facts, [pod]), read_scratch(live)
     larger = wanted.size and has.size and parse_bytes(wanted.size) > parse_bytes(has.size)

@@ -14,6 +14,7 @@ from borealis_operator.plan.instances.logins import login_conditions
 from borealis_operator.plan.instances.rollout import rollout_condition, rollout_events
 from borealis_operator.plan.instances.settings import parameters_condition
 from borealis_operator.plan.instances.status import render_instance_status
+from borealis_operator.plan.instances.switchover import Postponement
 
 WRITER_AVAILABLE: Final = "WriterAvailable"
 PAGES_AVAILABLE: Final = "PagesAvailable"
@@ -22,6 +23,8 @@ PAGES_AVAILABLE: Final = "PagesAvailable"
 def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
     """Report on the writer, the pages, the replicas, parameters, logins, the rollout, the autoscaler and the backup."""
     yield _writer_condition(a)
+    if isinstance(a.switchover, Postponement):
+        yield a.switchover.condition
     yield _pages_condition(a.facts)
     yield from copy_conditions(a.facts)
     yield parameters_condition(a.facts, a.settings, waits=a.rollout.waits)

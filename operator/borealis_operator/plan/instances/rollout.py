@@ -1,8 +1,7 @@
 """Plan the rolling restart of instances whose pod differs from the spec: one at a time, readers before the writer.
 
 Nothing is restarted while anything else is amiss, so a change with which an instance does not come up costs one reader
-and stops there. Only a change by the user counts: an upgrade of operator or chart replaces no pod, and
-neither does a spec with a fault.
+and stops there. A spec with a fault replaces no pod. `plan.restarts` says whether a new engine image does, and when.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,6 +13,7 @@ from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role
 from borealis_engine.contract.volume import WRITE_QUORUM
 
+from borealis_operator.api.failover import IN_PROGRESS, FailoverReason, read_last_failover
 from borealis_operator.api.log_export import read_log_export
 from borealis_operator.api.pods.containers import own_container, read_variable
 from borealis_operator.api.pods.pod_request import read_digest
@@ -29,6 +29,8 @@ from borealis_operator.plan.instances.instance_set import is_offered
 from borealis_operator.plan.instances.quota import Entitlement, find_wrong_fields
 from borealis_operator.plan.instances.settings import restart_names
 from borealis_operator.plan.instances.sizing import Size
+from borealis_operator.plan.instances.switchover import is_restarted_by_switchover
+from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_upgrade
 from borealis_operator.render.pods import request_instance_pod
 
 UP_TO_DATE: Final = "InstancesUpToDate"
@@ -50,11 +52,12 @@ class Rollout:
     begun: bool  # the status says that a rollout is under way
     obstacle: str  # what must come first; empty if the cluster is whole, or nothing is due and none was begun
     unstarted: tuple[DuePod, ...] = ()  # go at once: they serve no client, and the change may be their remedy
+    held: tuple[DuePod, ...] = ()  # would be due, but for the maintenance window; `obstacle` says when it opens
 
     @property
     def waits(self) -> str:
         """What the next restart waits for; empty if it waits for nothing or none is due."""
-        return self.obstacle if self.due else ""
+        return self.obstacle if self.due or self.held else ""
 
     @property
     def next(self) -> DuePod | None:
@@ -62,18 +65,26 @@ class Rollout:
         return self.due[0] if self.due and self.begun and not self.obstacle else None
 
 
-def plan_rollout(facts: Facts, wanted: Settings, entitlements: Sequence[Entitlement], *, heard: int) -> Rollout:
-    """Find the pods that must be made anew; `heard` members of the volume answer the operator."""
+def plan_rollout(
+    facts: Facts, wanted: Settings, entitlements: Sequence[Entitlement], *, heard: int, turn: str = ""
+) -> Rollout:
+    """Find the pods that must be made anew.
+
+    `heard` members of the volume answer the operator. `turn` says which other pods take a new image first.
+    """
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
     own = [p for p in facts.instance_pods if p.instance in tiers and not p.terminating and not p.over]
     own.sort(key=lambda p: (p == facts.writer, tiers[p.instance], p.name))
     places = {e.instance.name: e for e in entitlements}
     found = ((p, _describe_change(facts, p, wanted, places[p.instance])) for p in own)
     due = tuple(DuePod(pod=pod, reason=reason) for pod, reason in found if reason)
-    begun = facts.cluster.status.condition(UP_TO_DATE).get("status", "True") == "False"
+    before = facts.cluster.status.condition(UP_TO_DATE)
+    begun = before.get("status") == "False" and before.get("reason") != SCHEDULED
     obstacle = _find_obstacle(facts, entitlements, heard) if due or begun else ""
-    obstacle = obstacle or (_find_outage(facts) if due else "")
+    obstacle = obstacle or (turn or _find_outage(facts) if due else "")
     unstarted = () if find_freeze(facts) else tuple(each for each in due if each.pod.phase == "Pending")
+    if due and (hold := describe_hold(facts)):
+        return Rollout(due=(), held=due, begun=False, obstacle=hold, unstarted=unstarted)
     return Rollout(due=due, begun=begun, obstacle=obstacle, unstarted=unstarted)
 
 
@@ -85,7 +96,8 @@ def _describe_change(facts: Facts, pod: Pod, wanted: Settings, entitlement: Enti
         return f"parameters that take a restart: {', '.join(names)}"
     if pod.agent.outdated and wanted.parameters and _would_differ(facts, pod):
         return "it is of an older release, which takes no parameters"
-    return _describe_difference(facts, pod, entitlement.size)
+    upgrade = describe_upgrade(facts, pod) if entitlement.gets_pod else ""
+    return _describe_difference(facts, pod, entitlement.size) or upgrade
 
 
 def _describe_difference(facts: Facts, pod: Pod, size: Size) -> str:
@@ -117,7 +129,13 @@ def _would_differ(facts: Facts, pod: Pod) -> bool:
 
 
 def rollout_steps(facts: Facts, rollout: Rollout) -> Iterator[Action]:
-    """Delete the next pod to restart; a later pass makes another one for its DBInstance."""
+    """Delete the next pod to restart; a later pass makes another one for its DBInstance.
+
+    The writer hands over first (`switchover`), unless no other instance can take its place.
+    """
+    if relieved := find_relieved(facts):
+        yield Delete(kind="Pod", name=relieved.name, uid=relieved.uid)
+        return
     for due in rollout.unstarted:
         yield from _restart(due, "InstanceRestarting", f"{due.pod.name} is made anew")
     following = rollout.next
@@ -127,9 +145,20 @@ def rollout_steps(facts: Facts, rollout: Rollout) -> Iterator[Action]:
     if pod != facts.writer:
         yield from _restart(following, "InstanceRestarting", f"{pod.name} is restarted")
         return
+    if is_restarted_by_switchover(facts):
+        return
     heir = "a reader takes over" if len(facts.instances) > 1 else "a new instance takes over"
     yield Patch(kind="DBCluster", name=facts.cluster.name, body={"status": {"status": "failing-over"}}, status=True)
     yield from _restart(following, "SwitchoverStarted", f"{pod.name} is restarted and {heir}")
+
+
+def find_relieved(facts: Facts) -> Pod | None:
+    """Return the former writer that has just handed over to be restarted, unless it has come to serve as a reader."""
+    last, writer = read_last_failover(facts.cluster.status.raw), facts.writer
+    if (last.reason, last.status) != (FailoverReason.ROLLOUT, IN_PROGRESS) or writer is None or find_freeze(facts):
+        return None
+    old = (p for p in facts.instance_pods if p.name == last.old_writer != writer.name)
+    return next((p for p in old if not p.terminating and not is_offered(facts, p)), None)
 
 
 def _restart(due: DuePod, reason: str, what: str) -> Iterator[Action]:
@@ -139,6 +168,9 @@ def _restart(due: DuePod, reason: str, what: str) -> Iterator[Action]:
 
 def rollout_condition(rollout: Rollout) -> Condition:
     """Say whether every instance runs as specified, and if not, which are due or what the rollout waits for."""
+    if rollout.held:
+        names = ", ".join(held.pod.name for held in rollout.held)
+        return condition(UP_TO_DATE, False, SCHEDULED, f"the restart of {names} {rollout.obstacle}")
     if not rollout.due:
         if rollout.obstacle:
             return condition(UP_TO_DATE, False, "Waiting", f"the last one was restarted; {rollout.obstacle}")
@@ -155,7 +187,7 @@ def rollout_events(rollout: Rollout) -> Iterator[Announce]:
     """Announce that a rollout has begun, or that it is complete."""
     now = rollout_condition(rollout)
     done = now["status"] == "True"
-    if rollout.begun == done:
+    if rollout.begun == done and not rollout.held:
         yield Announce(reason="RolloutCompleted" if done else "RolloutStarted", message=now["message"])
 
 
@@ -163,6 +195,8 @@ def find_freeze(facts: Facts) -> str:
     """Say why no pod at all is replaced for a change of the spec; empty if pods may be."""
     if facts.cluster.deleting:
         return "the cluster is being deleted"
+    if facts.cluster.spec.stopped:
+        return "the cluster is being stopped"
     if not facts.cluster.spec.image:
         return f"waits for an engine image for {facts.cluster.spec.engine_version}"
     wrong = find_wrong_fields(facts)

@@ -22,11 +22,12 @@ PLAIN: Final = Settings()
 
 
 def render_settings(
-    engine: EngineProfile, parameters: Mapping[str, str], *, read_only: bool, logins: LoginPolicy | None = None
-) -> Settings:
+    engine: EngineProfile, parameters: Mapping[str, str], *, read_only: bool, logins: LoginPolicy | None = None,
+    insights: bool = True,
+) -> Settings:  # fmt: skip
     """Return what every instance should have in force; the digest is empty if that is nothing but the defaults."""
     allowed = {name: value for name, value in sorted(parameters.items()) if name not in engine.own_parameters}
-    plain = Settings(parameters=allowed, read_only=read_only, logins=logins)
+    plain = Settings(parameters=allowed, read_only=read_only, logins=logins, insights=insights)
     digest = "" if plain == PLAIN else hashlib.sha256(plain.to_json().encode()).hexdigest()[:32]
     return replace(plain, digest=digest)
 

@@ -27,6 +27,14 @@ def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
     return tuple(sorted(loans))
 
 
+def find_new_borrowers(facts: Facts, config: VolumeConfig | None) -> tuple[str, ...]:
+    """Return the names of the clones that get a loan when this pass writes `config`."""
+    if config is None or facts.volume is None:
+        return ()
+    granted = {loan.clone for loan in config.loans if loan not in facts.volume.config.loans}
+    return tuple(clone.name for clone in facts.own_clones if clone.uid in granted)
+
+
 def wanted_origins(facts: Facts, config: VolumeConfig) -> tuple[OriginVolume, ...]:
     """Return the volumes from which this one reads, with their present addresses."""
     source = facts.source_volume

@@ -52,6 +52,15 @@ SERVICE = {"type": "LoadBalancer", "annotations": {"example.com/internal": "true
 FULL: dict[str, Any] = {
     "availabilityZones": ["a", "b", "c"],
     "services": {"writer": SERVICE, "reader": SERVICE},
+    "customEndpoints": [{"name": "reports", "endpointType": "ANY", "excludedMembers": ["orders-instance-2"]}],
+    "maxReaderLag": "5s",
+    "proxy": {
+        "enabled": True,
+        "poolSize": 10,
+        "maxClients": 200,
+        "connectionBorrowTimeout": "30s",
+        "resources": {"cpu": "1", "cpuLimit": "2", "memory": "256Mi"},
+    },
     "engine": "postgresql",
     "engineVersion": "17",
     "readers": 3,
@@ -72,6 +81,7 @@ FULL: dict[str, Any] = {
     "audit": {"classes": ["write", "ddl"], "roles": ["app"], "retentionDays": 365},
     "serverLogExport": {"retentionDays": 3},
     "logStore": {"url": "s3://logs/all", "secret": {"name": "logs"}},
+    "enablePerformanceInsights": False,
     "databaseName": "app",
     "masterUsername": "admin_1",
     "masterUserSecret": {"name": "mine"},
@@ -81,7 +91,7 @@ FULL: dict[str, Any] = {
         **PLACEMENT,
         "scratch": {"size": "100Gi", "className": "fast"},
     },
-    "readerAutoscaling": {"minReaders": 2, "maxReaders": 5, "targetCPUUtilization": 70},
+    "readerAutoscaling": {"minReaders": 2, "maxReaders": 5, "targetCPUUtilization": 70, "targetConnections": 80},
     "parameters": {},
     "extensions": [{"name": "postgres_fdw"}, {"name": "uuid-ossp", "database": "Old-Shop"}],
     "backup": {
@@ -107,12 +117,15 @@ FULL: dict[str, Any] = {
         "sts": {"region": "eu-west-1", "endpoint": "https://sts.example.com"},
     },
     "deletionProtection": True,
+    "failover": {"epoch": 1, "to": "orders-instance-2"},
+    "autoMinorVersionUpgrade": True,
+    "preferredMaintenanceWindow": "Sun:23:45-mon:00:15",
     "allowedClients": [
         {"podSelector": {"matchLabels": {"app": "shop"}}, "namespaceSelector": {}},
         {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}},
     ],
 }
-OF_A_CLASS = FULL | {"instance": {"dbInstanceClass": "db.large"}, "source": {"snapshot": "before"}}
+OF_A_CLASS = FULL | {"stopped": True, "instance": {"dbInstanceClass": "db.large"}, "source": {"snapshot": "before"}}
 COPIES = [{"source": {"cluster": "other", **point}} for point in ({"lsn": "0/1"}, {"time": "2026-05-04T03:02:01Z"})]
 RESTORED = {
     "source": {
@@ -210,6 +223,8 @@ def test_defaults_of_schema_and_parser_agree() -> None:
 
 
 REFUSED = {
+    "proxy-for-mysql": {"engine": "mysql", "proxy": {"enabled": True}},
+    "empty-pool": {"proxy": {"poolSize": 0}},
     "no-identity": {"iam": {"roleMappings": [{"role": "app"}]}},
     "two-identities": {"iam": {"roleMappings": [{"role": "app", "oidcUser": "a", "oidcGroup": "b"}]}},
     "mapped-role": {"iam": {"roleMappings": [{"role": 'app" all trust', "oidcUser": "a"}]}},
@@ -249,7 +264,10 @@ REFUSED = {
     "window": {"readerAutoscaling": {"maxReaders": 4, "scaleInStabilizationSeconds": 3601}},
     "parameter-name": {"parameters": {"Work-Mem": "1MB"}},
     "parameter-value": {"parameters": {"log_connections": True}},
+    "failover-without-epoch": {"failover": {"to": "orders-instance-2"}},
+    "failover-of-no-epoch": {"failover": {"epoch": 0}},
     "protection": {"deletionProtection": "yes"},
+    "insights": {"enablePerformanceInsights": "no"},
     "class": {"instance": {"dbInstanceClass": "Large!"}},
     "extensions-that-are-no-list": {"extensions": "postgres_fdw"},
     "extension-by-its-name-alone": {"extensions": ["postgres_fdw"]},
@@ -289,6 +307,17 @@ REFUSED = {
     "two-zones": {"availabilityZones": ["a", "b"]},
     "zone-twice": {"availabilityZones": ["a", "b", "a"]},
     "service-type": {"services": {"writer": {"type": "ExternalName"}}},
+    "lag-without-a-unit": {"maxReaderLag": 5},
+    "no-lag": {"maxReaderLag": "0s"},
+    "no-connections": {"readerAutoscaling": {"maxReaders": 4, "targetConnections": 0}},
+    "six-endpoints": {"customEndpoints": [{"name": name} for name in "abcdef"]},
+    "endpoint-twice": {"customEndpoints": [{"name": "a"}, {"name": "a", "endpointType": "ANY"}]},
+    "endpoint-without-a-name": {"customEndpoints": [{"staticMembers": ["a"]}]},
+    "endpoint-name": {"customEndpoints": [{"name": "my.reports"}]},
+    "long-endpoint": {"customEndpoints": [{"name": "x" * 50}]},
+    "endpoint-type": {"customEndpoints": [{"name": "a", "endpointType": "WRITER"}]},
+    "endpoint-member": {"customEndpoints": [{"name": "a", "staticMembers": ["My Reader"]}]},
+    "both-lists": {"customEndpoints": [{"name": "a", "staticMembers": ["b"], "excludedMembers": ["c"]}]},
     "selector-name": {"storage": {"nodeSelector": {"my pool": "db"}}},
     "selector-value": {"storage": {"nodeSelector": {"pool": True}}},
     "toleration-of-nothing": {"instance": {"tolerations": [{"value": "db"}]}},
@@ -302,6 +331,11 @@ REFUSED = {
         for key in ("borealis.dev/role", "origin.borealis.dev/other", "app.kubernetes.io/managed-by")
     },
     "own-annotation": {"services": {"reader": {"annotations": {"borealis.dev/annotations": "x"}}}},
+    **{
+        f"window-{window}": {"preferredMaintenanceWindow": window}
+        for window in ("", "03:00-04:00", "sun:24:00-mon:01:00", "sun:03:00-sun:03:00", "sun:23:45-mon:00:14")
+    },
+    "stopped-in-words": {"stopped": "yes"},
     "restored-from-nowhere": {"source": {"backup": {"cluster": "orders"}}},
 }
 
@@ -380,6 +414,10 @@ def test_what_cannot_change_says_so(old: dict[str, Any], new: dict[str, Any], fi
     "change",
     [
         {"readers": 5},
+        {"failover": {"epoch": 7}},
+        {"stopped": True, "autoMinorVersionUpgrade": True, "preferredMaintenanceWindow": "Sun:23:45-mon:00:15"},
+        {"preferredMaintenanceWindow": "tue:08:09-tue:08:08"},
+        {"customEndpoints": [{"name": "x" * 49, "staticMembers": ["a"], "excludedMembers": []}], "maxReaderLag": "1m"},
         {"masterUserSecret": {"name": "other"}},
         {"engineVersion": "17"},
         {"storage": {"replacementDelay": "10s"}},

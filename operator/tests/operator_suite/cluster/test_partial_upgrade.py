@@ -17,11 +17,11 @@ from .test_releases import report_release
 async def test_fields_that_old_crds_drop_are_not_written_in_every_pass(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    patch = FakeKube.patch
+    patch, recent = FakeKube.patch, ("members", "architecture", "instanceEndpoints")
 
     async def prune(kube, kind, namespace, name, body, *, status=False):
         if kind == "DBCluster":
-            body = {"status": {k: v for k, v in body["status"].items() if k not in ("members", "architecture")}}
+            body = {"status": {k: v for k, v in body["status"].items() if k not in recent}}
         return await patch(kube, kind, namespace, name, body, status=status)
 
     for name in ("a0", "a1", "b0", "b1", "c0", "c1"):

@@ -213,6 +213,21 @@ async def test_a_position_that_the_log_has_passed_is_given_up_for_a_newer_one(ru
     assert taken["logStart"] == format_lsn(log.durable - STEP)
 
 
+async def test_an_image_that_was_under_way_shortens_the_log_of_a_snapshot(running: Stage) -> None:
+    log = Log(stage=running)
+    for _ in range(3):
+        log.commit()
+    declare(running, "one")
+    await running.settle()
+    assert said(running, "one")["logStart"] == format_lsn(START)
+    shortened = {"logStart": format_lsn(log.durable - STEP), "logBytes": STEP}
+    for _ in ("it ends at the position", "it ends after it"):
+        log.make_image()
+        await running.settle()
+        assert shortened.items() <= said(running, "one").items()
+        log.commit()
+
+
 async def test_a_snapshot_waits_for_four_members_that_know_its_pin(
     running: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:

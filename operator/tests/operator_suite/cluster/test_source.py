@@ -1,5 +1,6 @@
 """A new cluster that begins with the content of another one."""
 
+from collections.abc import Set
 from dataclasses import replace
 from typing import Any
 
@@ -8,6 +9,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.status import ImageStatus, InstanceStatus, Role
 from borealis_engine.contract.volume import OriginVolume, VolumeConfig
+from borealis_operator.api.clone import find_concerned
 from borealis_operator.plan.storage.configuration import make_config
 from borealis_operator.reconcile.removal import Remover
 
@@ -281,3 +283,30 @@ async def test_the_status_names_a_clone_before_its_loan(running: Stage) -> None:
     running.kube.remove("DBCluster", KEY.namespace, "test")
     await running.settle()
     assert "clones" not in running.status
+
+
+async def test_a_clone_is_woken_once_when_its_loan_is_written(running: Stage) -> None:
+    woken = list[tuple[str, Set[str]]]()
+    running.reconciler.wake = lambda key: woken.append((key.name, volume_of(running).lent))
+    needy = {"cluster": KEY.name, "images": ["lent"]}
+    put(running, "DBCluster", "test", spec={"source": {"cluster": KEY.name}}, status={"source": needy})
+    put(running, "DBCluster", "young", spec={"source": {"cluster": KEY.name}})
+    await running.settle()
+    assert woken == [("test", {"lent"})]
+
+
+@pytest.mark.parametrize(
+    ("status", "before", "concerned"),
+    [
+        ({"source": {"cluster": "main"}}, {"cluster": "main"}, ("test",)),
+        ({"source": {"cluster": "main"}}, {}, ("test", "main")),
+        ({"source": {"cluster": "main"}}, None, ("test", "main")),
+        ({"source": {"cluster": "main", "images": ["lent"]}}, {"cluster": "main"}, ("test", "main")),
+        ({"source": {"cluster": "main"}, "epoch": 2, "clones": ["b"]}, {"cluster": "main"}, ("test", "main", "b")),
+    ],
+    ids=["a step", "begun", "gone", "borrows", "serves"],
+)
+def test_a_new_clone_wakes_its_source_only_with_news(
+    status: dict[str, Any], before: dict[str, str] | None, concerned: tuple[str, ...]
+) -> None:
+    assert find_concerned({"metadata": {"name": "test"}, "status": status}, source_before=before) == concerned

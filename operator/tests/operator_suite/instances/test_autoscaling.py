@@ -112,6 +112,31 @@ async def test_what_ails_the_autoscaler_is_told(
     assert told(scaling)["Ready"]["status"] == "True"
 
 
+@pytest.mark.parametrize(("target", "stored"), [(80, "80"), (1500, "1500"), (2000, "2k")])
+async def test_connections_count_beside_the_processors(scaling: Stage, target: int, stored: str) -> None:
+    spec(scaling)["readerAutoscaling"]["targetConnections"] = target
+    await scaling.settle()
+    cpu, connections = scaler(scaling)["spec"]["metrics"]
+    assert (cpu["type"], connections["type"]) == ("Resource", "Pods")
+    assert connections["pods"] == {
+        "metric": {"name": "borealis_instance_connections"},
+        "target": {"type": "AverageValue", "averageValue": stored},
+    }
+    del spec(scaling)["readerAutoscaling"]["targetConnections"]
+    await scaling.settle()
+    assert scaler(scaling)["spec"]["metrics"] == [cpu]
+
+
+async def test_an_autoscaler_that_reads_no_connections_is_not_called_active(scaling: Stage) -> None:
+    spec(scaling)["readerAutoscaling"]["targetConnections"] = 80
+    report(scaling, AbleToScale=ABLE, ScalingActive=WELL)
+    for second, status, words in (("", "False", "prometheus-adapter"), ("Pods", "True", "at 80 connections each")):
+        scaler(scaling)["status"]["currentMetrics"] = [{"type": "Resource"}, {"type": second}]
+        await scaling.settle()
+        assert told(scaling)["AutoscalingActive"]["status"] == status
+        assert words in told(scaling)["AutoscalingActive"]["message"]
+
+
 async def test_an_autoscaler_that_is_refused_keeps_nothing_else_from_being_done(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -305,7 +305,9 @@ async def test_a_reader_leaves_the_endpoint_a_pass_before_it_is_restarted(runnin
 async def test_a_writer_that_is_about_to_end_is_no_cancelled_failover(
     running: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Between the deletion of its pod and its last word it still writes."""
+    """Between the deletion of its pod and its last word it still writes. It has no reader to hand over to."""
+    change(running, readers=0)
+    await running.settle()
     writer, remove = running.status["writer"], FakeKube.remove
 
     def linger(kube: FakeKube, kind: str, namespace: str, name: str) -> None:

@@ -60,6 +60,16 @@ async def test_a_change_reaches_every_instance_and_restarts_none(running: Stage)
     assert [s.settings for s in instances(running)] == [""] * 3
 
 
+async def test_sampling_is_switched_off_and_on_without_a_restart(running: Stage) -> None:
+    before, off = running.named("Pod"), render_settings(POSTGRESQL, {}, read_only=False, insights=False)
+    assert off.digest
+    for wanted, digest in ((False, off.digest), (True, "")):
+        running.kube.objects["DBCluster", KEY.namespace, KEY.name]["spec"]["enablePerformanceInsights"] = wanted
+        await running.settle()
+        assert [s.settings for s in instances(running)] == [digest] * 3
+    assert running.named("Pod") == before
+
+
 async def test_a_new_pod_is_made_with_the_parameters(running: Stage) -> None:
     ask(running, {"work_mem": "8MB"})
     await running.settle()

@@ -1,7 +1,9 @@
-"""An operator begins its work only once all of its kinds are served."""
+"""An operator imports only what it uses, and begins its work only once all of its kinds are served."""
 
 import asyncio
 import logging
+import subprocess
+import sys
 from collections.abc import Sequence
 
 import pytest
@@ -10,6 +12,15 @@ from borealis_operator.main import command
 from borealis_operator.main.command import OWN, parse_options, wait_for_api
 
 Answer = frozenset[str] | KubeDown
+START = """
+import sys
+from borealis_operator.main import main
+try:
+    main()
+finally:
+    from kubernetes.aio.client import ApiClient
+    print(*sys.modules)
+"""
 
 
 class Discovery:
@@ -54,3 +65,11 @@ async def test_one_missing_kind_is_waited_for() -> None:
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.05):
             await wait_for_api(Discovery([OWN - {"dbinstances"}]), parse_options([]))  # type: ignore[arg-type]
+
+
+@pytest.mark.slow
+def test_the_operator_imports_no_synchronous_client() -> None:
+    done = subprocess.run([sys.executable, "-c", START, "--help"], capture_output=True, text=True, check=True)
+    modules = set(done.stdout.splitlines()[-1].split())
+    assert "kopf" in modules
+    assert modules & {"kubernetes.client", "kubernetes.config", "oauthlib", "pykube", "requests", "websocket"} == set()

@@ -5,6 +5,7 @@ import contextlib
 import os
 import ssl
 import time
+import tracemalloc
 from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from pathlib import Path
@@ -21,9 +22,11 @@ from borealis_operator.api.errors import AgentDown, AgentOutdated, AgentRefused
 from borealis_operator.api.tls.pem import Pair
 from borealis_operator.execute.certificates import Validity, issue_leaf, issue_server, make_authority
 from borealis_operator.observe.clock import MOST_S, RunningClock
+from borealis_operator.observe.link import PAUSE_S, SHORTEST_S, decide_pause
 from borealis_operator.observe.links import AgentLinks
 from borealis_operator.observe.peer_identity import DISBELIEVED
 from borealis_operator.observe.port import Credentials, PodAddress
+from borealis_operator.observe.read_buffer import READ_BYTES
 
 VALID = Validity(now=time.time(), lifetime_s=86400)
 KEY = ClusterKey(namespace="shop", name="orders")
@@ -136,6 +139,55 @@ async def test_a_change_calls_for_a_pass_and_a_position_does_not(agent: Agent, l
     assert link.latest("u1").status == agent.status
 
 
+async def test_a_stream_has_a_small_buffer_and_other_connections_do_not(
+    agent: Agent, links: Linked, authority: Pair
+) -> None:
+    tracemalloc.start()
+    try:
+        await links[0].listen(KEY, credentials(authority), {"u1": PLACE})
+        await until(lambda: links[0].latest("u1").status == agent.status)
+        traces = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/sslproto.py")]).traces
+    finally:
+        tracemalloc.stop()
+    assert sum(trace.size > 16 * READ_BYTES for trace in traces) == 1, "only the agent's end has a large buffer"
+
+
+async def test_a_status_may_be_far_longer_than_the_buffer(agent: Agent, links: Linked, authority: Pair) -> None:
+    link, _ = links
+    await link.listen(KEY, credentials(authority), {"u1": PLACE})
+    agent.status = replace(agent.status, message="x" * 20 * READ_BYTES)
+    await until(lambda: link.latest("u1").status == agent.status)
+    assert await link.read_status("u1") == agent.status
+
+
+async def test_a_repeated_status_is_not_parsed_but_ends_the_silence(
+    agent: Agent, links: Linked, authority: Pair
+) -> None:
+    link, _ = links
+    await link.listen(KEY, credentials(authority), {"u1": PLACE})
+    await until(lambda: link.latest("u1").status == agent.status)
+    first, clock = link.latest("u1").status, link._clock
+    await until(lambda: link.latest("u1").role_for > 0.5)
+    assert link.latest("u1").status is first
+    alive_at = clock.now
+    await agent.stop()
+    await until(lambda: link.latest("u1").suspect)
+    assert link.latest("u1").silent_for < clock.now - alive_at + 0.4
+
+
+async def test_a_lag_calls_for_a_pass_once_when_it_rises_above_the_bound(
+    agent: Agent, links: Linked, authority: Pair
+) -> None:
+    link, wakeups = links
+    await link.listen(KEY, credentials(authority), {"u1": PLACE})
+    wakeups.clear()
+    for bound, lag, woken in ((0.0, 9.0, 0), (5.0, 5.0, 0), (5.0, 5.1, 1), (5.0, 7.0, 1)):
+        await link.listen(KEY, credentials(authority), {"u1": PLACE}, max_lag_s=bound)
+        agent.status = replace(agent.status, lag_seconds=lag)
+        await until(lambda: link.latest("u1").status == agent.status)
+        assert len(wakeups) == woken
+
+
 async def test_new_credentials_are_for_new_connections_and_damaged_ones_for_none(
     agent: Agent, links: Linked, authority: Pair
 ) -> None:
@@ -182,6 +234,14 @@ async def test_who_was_never_heard_is_suspected_at_once(links: Linked, authority
     assert link.latest("u1").status is None
 
 
+async def test_only_a_new_pod_that_refuses_is_asked_again_soon(links: Linked, authority: Pair) -> None:
+    await links[0].listen(KEY, credentials(authority), {"u1": PLACE})
+    starting = replace(links[0].latest("u1"), silent_for=0.0)
+    assert [decide_pause(replace(starting, silent_for=each)) for each in (0, 1, 60)] == [SHORTEST_S, 0.125, PAUSE_S]
+    assert decide_pause(replace(starting, refused=False)) == PAUSE_S
+    assert decide_pause(replace(starting, status=InstanceStatus(name="pod", role=Role.READER))) == PAUSE_S
+
+
 async def test_another_clusters_pod_is_not_believed(agent: Agent, links: Linked) -> None:
     link, _ = links
     await link.listen(KEY, credentials(make_authority("other", VALID)), {"u1": PLACE})
@@ -197,6 +257,10 @@ async def test_commands(agent: Agent, links: Linked, authority: Pair) -> None:
     with pytest.raises(AgentRefused, match="409"):
         await link.promote("u1")
     assert agent.asked == ["PUT /volume", "POST /promote"]
+    waiting = asyncio.create_task(link.await_agent("u1", lambda it: it.status.ready, seconds=600))
+    assert not (await link.await_agent("u1", lambda it: it.status.ready, seconds=0.01)).status.ready
+    agent.status = replace(agent.status, ready=True)
+    assert (await asyncio.wait_for(waiting, 30)).status.ready
     await agent.stop()
     with pytest.raises(AgentDown):
         await link.push_volume("u1", config)

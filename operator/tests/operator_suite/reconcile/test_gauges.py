@@ -77,6 +77,15 @@ def test_a_failover_is_counted_and_timed() -> None:
     assert found(gauges, "condition") == [1.0]  # of three reasons the one that holds
 
 
+def test_a_switchover_is_timed_by_its_own_record() -> None:
+    gauges = ClusterGauges(lambda: 0.0)
+    for epoch, recorded, total, shown in ((1, 1, 9.0, []), (2, 2, 0.4, [0.4]), (4, 3, 9.0, [0.4])):
+        live = raw(epoch=epoch, writes=True)
+        live["status"]["lastFailover"] = {"reason": "requested", "newEpoch": recorded, "seconds": {"total": total}}
+        gauges.read(KEY, live)
+        assert found(gauges, "failover_seconds") == shown
+
+
 def test_an_operator_that_came_in_between_does_not_count_what_it_did_not_see() -> None:
     gauges = ClusterGauges(lambda: 0.0)
     gauges.read(KEY, raw(epoch=7, writes=False, reason="NoWriter"))

@@ -217,7 +217,8 @@ async def test_the_users_own_password_is_taken_over(stage: Stage) -> None:
     await stage.settle()
     master = stage.kube.objects["Secret", KEY.namespace, "orders-master"]["data"]
     assert master["password"] == "czNjcmV0ISE="
-    assert set(master) == {"host", "port", "user", "username", "password", "dbname", "uri", "ca.crt"}
+    of_all_hosts = {"hosts", "multi-host-uri", "multi-host-uri-asyncpg", "multi-host-uri-jdbc"}
+    assert set(master) == {"host", "port", "user", "username", "password", "dbname", "uri", "ca.crt", *of_all_hosts}
 
 
 async def test_a_lost_volume_configuration_is_never_made_up(running: Stage) -> None:

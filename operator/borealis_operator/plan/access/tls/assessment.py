@@ -10,15 +10,26 @@ from borealis_engine.contract.names import ROLE_GUEST
 
 from borealis_operator.api.fields import span_seconds
 from borealis_operator.api.live import read_secret
-from borealis_operator.api.names import SERVER, TLS_ROLES, ca_name, server_ca_name, tls_name
+from borealis_operator.api.names import (
+    SERVER,
+    TLS_ROLES,
+    ca_name,
+    instance_name,
+    instance_service,
+    proxy_service,
+    server_ca_name,
+    tls_name,
+)
 from borealis_operator.api.tls.authorities import Authorities, read_authorities
 from borealis_operator.api.tls.leaf import Leaf, read_leaf
 from borealis_operator.api.tls.pem import is_signed_by, join_certificates, read_certificates
 from borealis_operator.api.tls.spec import LONGEST_AUTHORITY, LONGEST_LEAF, SERVER_SECRET, TlsSpec
 from borealis_operator.plan.access.tls.holders import Holder, find_holders
 from borealis_operator.plan.access.tls.rollover import LAST, NOTICE, Timing, is_due
-from borealis_operator.plan.access.tls.server_secret import Unusable, find_roots, read_server_secret
+from borealis_operator.plan.access.tls.server_secret import Unusable, find_hosts, find_roots, read_server_secret
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.quota import LIMIT
+from borealis_operator.render.secrets import server_hosts
 
 ROLES: Final = (*TLS_ROLES, SERVER, ROLE_GUEST)
 UNRENEWED_S: Final = span_seconds(LONGEST_AUTHORITY)  # lifetime of all certificates while some pod cannot reload them
@@ -31,6 +42,7 @@ class TlsAssessment:
     facts: Facts
     authorities: Authorities
     leaves: Mapping[str, Leaf]  # by role; without those whose Secret is missing or damaged
+    hosts: tuple[str, ...]  # for which the operator's certificate for the servers is to be valid
     holders: tuple[Holder, ...]
     reloads: bool  # no pod is known or feared to read its certificates only at its start
     users_leaf: Leaf | None  # the user's certificate that servers are to show; None: they show one of the operator
@@ -50,7 +62,14 @@ class TlsAssessment:
     @cached_property
     def due(self) -> tuple[str, ...]:
         """The roles that need a new certificate."""
-        return tuple(role for role in self.own_roles if self._needs_issue(self.leaves.get(role)))
+        renamed = (SERVER,) if self.is_misnamed else ()
+        return tuple(role for role in self.own_roles if role in renamed or self._needs_issue(self.leaves.get(role)))
+
+    @cached_property
+    def is_misnamed(self) -> bool:
+        """Whether the servers get another certificate for its names. That waits until all pods can reload it."""
+        leaf = self.leaves.get(SERVER) if SERVER in self.own_roles and self.reloads else None
+        return leaf is not None and set(find_hosts(leaf)) != set(self.hosts)
 
     @cached_property
     def rewrites(self) -> Mapping[str, Leaf]:
@@ -105,9 +124,14 @@ class TlsAssessment:
         return min(own.time_with_left(LAST), issuer.time_with_left(LAST)) if issuer else 0.0
 
 
-def assess_tls(facts: Facts) -> TlsAssessment:
-    """Judge the certificates of a pass."""
+def assess_tls(facts: Facts, instances: Sequence[str]) -> TlsAssessment:
+    """Judge the certificates of a pass; `instances` are the DBInstances that get a Service.
+
+    The server's certificate has the names of generated instances in advance, so scaling issues no new one.
+    """
     name = facts.cluster.name
+    named = (*(instance_name(name, number) for number in range(1, LIMIT + 1)), *instances)
+    proxied = (proxy_service(name),) if facts.cluster.spec.proxy.enabled else ()
     leaves = {role: leaf for role in ROLES if (leaf := read_leaf(facts.live("Secret", tls_name(name, role)) or {}))}
     own = [leaf for role, leaf in leaves.items() if role != SERVER]  # that one may be the user's
     holders = find_holders(facts, leaves)
@@ -116,6 +140,7 @@ def assess_tls(facts: Facts) -> TlsAssessment:
         facts=facts,
         authorities=_find_authorities(facts, own),
         leaves=leaves,
+        hosts=server_hosts(facts.cluster, (*(instance_service(name, each) for each in named), *proxied)),
         holders=holders,
         reloads=_all_reload(holders, own),
         users_leaf=users_leaf,
@@ -138,7 +163,7 @@ def _all_reload(holders: Sequence[Holder], own: Sequence[Leaf]) -> bool:
     The leaves show that judgement: only a cluster with older pods has any that outlast the longest lifetime of a spec.
     """
     feared = any(leaf.pair.certificate.lifetime_s > span_seconds(LONGEST_LEAF) for leaf in own)
-    unknown = not holders or any(holder.pod.agent.status is None for holder in holders)
+    unknown = not holders or any(holder.pod.agent.last is None for holder in holders)
     return not (feared and unknown) and not any(holder.is_older for holder in holders)
 
 

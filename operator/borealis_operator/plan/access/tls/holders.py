@@ -12,7 +12,7 @@ from borealis_engine.contract.names import ROLE_GUEST, ROLE_INSTANCE, ROLE_STORA
 from borealis_engine.contract.status import InstanceStatus
 
 from borealis_operator.api.fields import Manifest
-from borealis_operator.api.names import SERVER, STORAGE
+from borealis_operator.api.names import PROXY, SERVER, STORAGE
 from borealis_operator.api.tls.leaf import Leaf
 from borealis_operator.plan.facts import Facts, Pod
 
@@ -33,7 +33,7 @@ class Holder:
     @cached_property
     def lacks(self) -> tuple[str, ...]:
         """The roles whose Secrets it has not reported as they are now."""
-        status = self.pod.agent.status
+        status = self.pod.agent.last
         return tuple(role for role, leaf in self.leaves.items() if not status or leaf.digest not in status.certificates)
 
     @property
@@ -52,7 +52,7 @@ def find_holders(facts: Facts, leaves: Mapping[str, Leaf]) -> tuple[Holder, ...]
 
     A deleted pod counts only while it answers: on a dead Kubernetes node it never ends.
     """
-    own = [(pod, facts.live("Pod", pod.name) or {}, tuple(_find_roles(pod))) for pod in facts.pods]
+    own = [(pod, facts.live("Pod", pod.name) or {}, tuple(_find_roles(pod))) for pod in (*facts.pods, *facts.proxies)]
     guests = [(pod, live, (ROLE_GUEST,)) for pod, live in facts.guest_pods]
     return tuple(
         Holder(pod=pod, live=live, leaves={role: leaves[role] for role in roles if role in leaves})
@@ -62,6 +62,9 @@ def find_holders(facts: Facts, leaves: Mapping[str, Leaf]) -> tuple[Holder, ...]
 
 
 def _find_roles(pod: Pod) -> Iterator[str]:
+    if pod.component == PROXY:
+        yield from (ROLE_GUEST, SERVER)
+        return
     yield ROLE_STORAGE if pod.component == STORAGE else ROLE_INSTANCE
     if isinstance(pod.agent.status, InstanceStatus) and pod.agent.status.tls:
         yield SERVER  # a server that starts later copies the files as they are then

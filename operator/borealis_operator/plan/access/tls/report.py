@@ -54,7 +54,7 @@ def _find_troubles(a: TlsAssessment) -> Iterator[Condition]:
 def _describe_progress(a: TlsAssessment) -> Condition:
     authorities = a.authorities
     if not a.reloads:
-        names = ", ".join(sorted(h.pod.name for h in a.holders if h.is_older or h.pod.agent.status is None))
+        names = ", ".join(sorted(h.pod.name for h in a.holders if h.is_older or h.pod.agent.last is None))
         message = "certificates last ten years, and spec.tls sets no lifetime, until all pods can reload them"
         return condition(CERTIFICATES_READY, True, "EarlierRelease", f"{message}: {names}" if names else message)
     if authorities.trusted_at:

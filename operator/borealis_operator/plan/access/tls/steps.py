@@ -40,7 +40,13 @@ def tls_steps(a: TlsAssessment) -> Iterator[Action]:
         names = (ca_name(cluster.name), *(tls_name(cluster.name, role) for role in roles))
         live = {name: secret for name in names if (secret := facts.live("Secret", name))}
         yield MakeCertificates(
-            cluster=cluster, roles=roles, authorities=a.authorities, spec=a.spec, changed_at=changed_at, live=live
+            cluster=cluster,
+            roles=roles,
+            hosts=a.hosts,
+            authorities=a.authorities,
+            spec=a.spec,
+            changed_at=changed_at,
+            live=live,
         )
     yield from _rollover_steps(a)
     yield from _prompt_kubelets(a)

@@ -1,0 +1,1 @@
+"""Applications that keep a ledger by psycopg, asyncpg and JDBC. They run in the client pod."""

@@ -1,0 +1,1 @@
+"""What the database does: the active sessions are sampled once a second, and counted for the last minutes."""

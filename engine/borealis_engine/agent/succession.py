@@ -1,0 +1,108 @@
+"""Makes a reader campaign by itself when the writer is gone and no operator asks: the shell of `core.leading.elector`.
+
+Invariant: only a ready reader with the writer's rows stands, and only while the operator's last word allows it. That
+word outlives the container.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from borealis_engine.agent.attachment import Attachment
+from borealis_engine.agent.kept_settings import keep_value, read_kept_value
+from borealis_engine.client.connections import Connections
+from borealis_engine.client.log.committed_end import ask_pre_vote
+from borealis_engine.client.members import Members
+from borealis_engine.contract.status import Role, Turn, Vacancy
+from borealis_engine.contract.volume import Member, MemberId
+from borealis_engine.core.leading.elector import Elector, Stand
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.sql_engine.setup import InstanceSetup
+from borealis_engine.transport.tasks import start_task, stop_tasks
+
+log = logging.getLogger(__name__)
+KEPT: Final = "turn.json"
+WRITER_MIB: Final = 48  # free on its disk, for the log files that a server begins at its promotion and soon after
+
+
+class Succession:
+    """The turn of one instance, and its watch over the writer."""
+
+    def __init__(
+        self, attachment: Attachment, members: Members, setup: InstanceSetup, *, lease: float,
+        stand: Callable[[], bool], on_change: Callable[[], None],
+    ) -> None:  # fmt: skip
+        """`stand` begins a candidacy, or returns False if the instance must not write."""
+        self.turn = read_kept_value(setup.run / KEPT, Turn) or Turn()
+        self._attachment, self._members, self._kept, self._data = attachment, members, setup.run / KEPT, setup.data
+        self._stand, self._on_change = stand, on_change
+        self._elector = Elector(lease=lease, now=time.monotonic())
+        self._connections = Connections(members)
+        self._asking: dict[MemberId, asyncio.Task[None]] = {}  # a member gets one question at a time
+        self._vacancy: Vacancy | None = None  # for which the instance has stood; `take_vacancy` resets it
+
+    def set_turn(self, turn: Turn) -> None:
+        """Take the operator's word."""
+        self.turn = turn
+        keep_value(self._kept, turn)
+        self._on_change()
+
+    def find_ailment(self) -> str:
+        """Say why this reader would probably not last as the writer; empty if nothing is known, or it is no reader.
+
+        It is promoted all the same if no other one is: a server that ends leaves the disk to a fresh replica.
+        """
+        if self._attachment.state.role is Role.READER and DiskSpace.of(self._data).free < WRITER_MIB << 20:
+            return f"would fail, so other readers take over first: its disk has less than {WRITER_MIB} MiB free"
+        return ""
+
+    def take_vacancy(self) -> Vacancy | None:
+        """Return why the candidacy that begins now was wanted; None if the operator has asked for it."""
+        vacancy, self._vacancy = self._vacancy, None
+        return vacancy
+
+    async def watch_writer(self) -> None:
+        """Look for the writer for as long as one replica runs."""
+        try:
+            while True:
+                await asyncio.sleep(self._elector.interval)
+                if self._is_eligible():
+                    self._ask(self._elector.look(self._members.config, self._attachment.where, time.monotonic()))
+        finally:
+            asking, self._asking, self._vacancy = self._asking, {}, None
+            await stop_tasks(*asking.values())
+            self._connections.close()
+
+    def _is_eligible(self) -> bool:
+        state, replica, progress = self._attachment.state, self._attachment.replica, self._attachment.following.progress
+        sound = replica is not None and not (replica.records.gone or progress.error or progress.differing)
+        return self.turn.allowed and state.role is Role.READER and state.ready and sound
+
+    def _ask(self, wanted: Iterable[MemberId]) -> None:
+        due = set(wanted) - self._asking.keys()
+        for member in self._members.config.everyone:
+            if member.id in due:
+                self._asking[member.id] = start_task(self._hear(member), f"the question to {member.name} for a writer")
+
+    async def _hear(self, member: Member) -> None:
+        try:
+            reply = await ask_pre_vote(self._connections, member)
+        finally:
+            self._asking.pop(member.id, None)
+        if reply is None or not self._is_eligible():
+            return
+        self._ask(self._elector.receive(self._members.config, member.id, reply, time.monotonic()))
+        lag_s = self._attachment.following.lag_seconds or 0.0
+        stand = self._elector.decide(self.turn, lag_s=lag_s, ailing=bool(self.find_ailment()))
+        if stand is not None and self._stand():
+            self._note(stand)
+
+    def _note(self, stand: Stand) -> None:
+        turn, replayed = self.turn, self._attachment.following.progress.replay
+        choice = f"promotion tier {turn.tier}, turn {turn.place + 1} of {turn.places}, replayed {replayed}"
+        log.info("the storage nodes have heard no writer for %.1f s, so it campaigns: %s", stand.waited_s, choice)
+        self._vacancy = Vacancy(
+            seen_at=time.time() - stand.waited_s, silent_s=stand.silent_s, waited_s=stand.waited_s, choice=choice
+        )

@@ -1,0 +1,37 @@
+"""The timer of a candidacy or leadership. It rings as the core asks, but sleeps between an idle volume's heartbeats.
+
+Invariant: after any input that gives the core something to do, the next tick comes as if there had been no rest.
+"""
+
+from collections.abc import Callable
+
+from borealis_engine.client.log.alarm import Alarm
+from borealis_engine.core.leading.proposer import Proposer
+
+
+class Ticker:
+    """Calls `tick`, which must call `schedule` in its end."""
+
+    def __init__(self, core: Proposer, tick: Callable[[], None]) -> None:
+        self.on_tick: Callable[[], None] = lambda: None  # called after each tick, while the core's state is fresh
+        self._core, self._alarm = core, Alarm(tick)
+        self._end = core.end  # of the log at the last tick
+        self._resting = False  # the alarm is later than the core's deadline
+
+    def schedule(self) -> None:
+        """Set the next tick. While the log grows there is no rest: each tick samples how late the members are."""
+        core = self._core
+        due, rest = core.next_deadline(), core.rests_until if core.end == self._end else None
+        self._end, self._resting = core.end, rest is not None and rest > due
+        self._alarm.set(rest if self._resting else due)
+        self.on_tick()
+
+    def review(self) -> None:
+        """End a rest if an input has given the core something to do."""
+        if self._resting and self._core.rests_until is None:
+            self._resting = False
+            self._alarm.set(self._core.next_deadline())
+
+    def close(self) -> None:
+        """Switch the timer off for good."""
+        self._alarm.close()

@@ -1,0 +1,44 @@
+"""An instance's database load, as it serves it to `borealis top`. Load is the average number of active sessions.
+
+Invariant: no text in here has a literal of a statement. Whoever reaches the port of the probes can read it.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from borealis_engine.contract.formats import JsonValue
+
+STEP_S: Final = 5  # seconds of one step of the history
+STEPS: Final = 60  # that an instance keeps
+RECENT_STEPS: Final = 12  # that `recent` covers
+TOP: Final = 10  # names in a ranking, beside OTHER
+OTHER: Final = "(other)"  # stands for all names that a ranking leaves out
+NONE: Final = "(none)"  # for a session without a user, a database or a statement
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Load:
+    """The load of some time. Each ranking begins with its largest part, and adds up to `total`."""
+
+    total: float = 0.0
+    waits: Mapping[str, float] = field(default_factory=dict)
+    statements: Mapping[str, float] = field(default_factory=dict)
+    users: Mapping[str, float] = field(default_factory=dict)
+    databases: Mapping[str, float] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LoadReport(JsonValue):
+    """The answer to `GET /load`."""
+
+    enabled: bool = True  # spec.enablePerformanceInsights, as the instance knows it
+    recent: Load | None = None  # of the last minute; None if that has no sample
+    history: tuple[Mapping[str, float] | None, ...] = ()  # load by wait, oldest step first; None without a sample
+
+
+def rank(parts: Mapping[str, float], limit: int = TOP) -> dict[str, float]:
+    """Return the `limit` largest parts in their order, and then the sum of the rest as OTHER."""
+    names = sorted(parts.keys() - {OTHER}, key=lambda name: (-parts[name], name))
+    rest = sum(parts[name] for name in names[limit:]) + parts.get(OTHER, 0.0)
+    return {name: parts[name] for name in names[:limit]} | ({OTHER: rest} if rest else {})

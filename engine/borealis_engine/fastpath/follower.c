@@ -1,0 +1,192 @@
+/* The fast path of log through a reader's agent: from the feed of a storage node to the replica (replica.h).
+
+   Python lends both connections when the replica has all log that has come (client.log.feed_lender). A thread of the
+   library then checks and decrypts each feed, and passes on the records that are whole. Anything else is Python's: the
+   thread leaves it where it is, stops, and writes to `notify_fd`. Invariants: the replica gets only whole records at or
+   below D, without a gap; the thread waits for nobody while it has the lock. */
+#define _GNU_SOURCE
+#include <assert.h>
+#include <errno.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "cipher.h"
+#include "fastpath.h"
+#include "frame.h"
+#include "replica.h"
+
+#define INBOX 4096 /* bytes of the replica's answers that are read at once */
+
+struct follower {
+  pthread_mutex_t lock;
+  pthread_t thread;
+  int lent, ended;
+  int notify_fd;             /* tells Python to take the connections back */
+  int wakeup_fd;             /* ends the thread's wait */
+  int encrypted;
+  EVP_CIPHER_CTX *cipher;    /* while encrypted log is lent, its key stream stands at `scanned` */
+  follower_state at;
+  uint8_t inbox[INBOX];
+  uint8_t log[FOLLOWER_LOG]; /* [first, scanned) of the log */
+  uint8_t outbox[REPLICA_HEAD + FOLLOWER_LOG];
+};
+
+/* Take a whole frame that fits into `log`, and move `whole` to the last record end; 0 if it is left to Python. */
+static int take_feed(follower *f, const uint8_t *frame, size_t size, uint64_t *whole) {
+  follower_state *at = &f->at;
+  int length = (int)(size - FEED_DATA), done;
+  uint64_t end = at->scanned + (uint64_t)length, durable = be64(frame + FEED_DURABLE);
+  if (!frame_is_intact(frame, size) || frame[FEED_HEAD] /* a history */) return 0;
+  if (be64(frame + FEED_LSN) != at->scanned || end > durable) return 0;
+  uint8_t *plain = f->log + (at->scanned - at->first);
+  if (!f->encrypted) memcpy(plain, frame + FEED_DATA, (size_t)length);
+  else if (EVP_EncryptUpdate(f->cipher, plain, &done, frame + FEED_DATA, length) != 1 || done != length) return 0;
+  uint64_t found = replica_last_end(f->log + (*whole - at->first), *whole, end, at->alignment);
+  if (found == 0) return 0;
+  *whole = found, at->scanned = end;
+  if (durable > at->durable) at->durable = durable;
+  return 1;
+}
+
+/* Take the feeds that have come whole; 0 if something is left to Python. So is bulk, for which it is fast enough. */
+static int take_feeds(follower *f, uint64_t *whole) {
+  follower_state *at = &f->at;
+  for (;;) {
+    size_t have;
+    const uint8_t *data = wire_bytes(at->wire, &have);
+    if (have < FRAME_CRC) return 1;
+    size_t size = frame_size(data, have, FEED), room = FOLLOWER_LOG - (at->scanned - at->first);
+    if (have > FOLLOWER_LOG || size <= FEED_DATA || size - FEED_DATA > room) return 0;
+    if (have < size) return 1;
+    if (!take_feed(f, data, size, whole)) return 0;
+    wire_take(at->wire, size);
+  }
+}
+
+/* Send the log below `whole`, and keep it from that page on; 0 if the replica has not taken all of it. */
+static int send_records(follower *f, uint64_t whole) {
+  follower_state *at = &f->at;
+  if (whole == at->passed) return 1;
+  assert(at->first <= at->passed && at->passed < whole && whole <= at->scanned && at->scanned <= at->durable);
+  size_t size = whole - at->passed, head = replica_render_head(f->outbox, at->passed, size, at->durable);
+  memcpy(f->outbox + head, f->log + (at->passed - at->first), size);
+  ssize_t done = send(at->replica_fd, f->outbox, head + size, MSG_DONTWAIT | MSG_NOSIGNAL);
+  if (done < 0) done = 0; /* Python waits, or meets the same error */
+  at->unsent = f->outbox + done, at->unsent_size = head + size - (size_t)done;
+  at->passed = whole;
+  uint64_t page = whole - whole % at->page;
+  if (page > at->first) {
+    memmove(f->log, f->log + (page - at->first), at->scanned - page);
+    at->first = page;
+  }
+  return at->unsent_size == 0;
+}
+
+/* Take what the replica has answered since the last feed; 0 if something is left to Python. Nobody waits for these
+   answers, so they wake no thread: Python takes the connections back soon after the last feed. */
+static int read_replies(follower *f) {
+  follower_state *at = &f->at;
+  ssize_t got = recv(at->replica_fd, f->inbox + at->rest_size, INBOX - at->rest_size, MSG_DONTWAIT);
+  if (got <= 0) return got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR);
+  size_t have = at->rest_size + (size_t)got, taken = 0;
+  replica_reply reply;
+  while ((reply = replica_parse(f->inbox + taken, have - taken)).kind == REPLY_PROGRESS)
+    at->applied = reply.applied, taken += reply.size;
+  at->rest_size = have - taken;
+  memmove(f->inbox, f->inbox + taken, at->rest_size);
+  return reply.kind == REPLY_PARTIAL;
+}
+
+/* Pass on what has come from the storage node; 0 if only Python can go on. */
+static int pass_on(follower *f) {
+  follower_state *at = &f->at;
+  int got = wire_receive(at->wire);
+  if (got == WIRE_LATER) return 1;
+  at->result = got;
+  if (got != 1) return 0;
+  uint64_t whole = at->passed;
+  int steady = take_feeds(f, &whole);
+  return send_records(f, whole) && steady && read_replies(f);
+}
+
+static void *serve(void *given) {
+  follower *f = given;
+  eventfd_t count;
+  pthread_mutex_lock(&f->lock);
+  while (!f->ended) {
+    struct pollfd fds[] = {{.fd = f->wakeup_fd, .events = POLLIN}, {.fd = f->lent ? f->at.wire_fd : -1, .events = POLLIN}};
+    pthread_mutex_unlock(&f->lock);
+    if (poll(fds, 2, -1) > 0 && fds[0].revents) eventfd_read(f->wakeup_fd, &count);
+    pthread_mutex_lock(&f->lock);
+    if (!f->lent || !fds[1].revents || pass_on(f)) continue;
+    f->lent = 0;
+    eventfd_write(f->notify_fd, 1);
+  }
+  pthread_mutex_unlock(&f->lock);
+  return NULL;
+}
+
+static void release(follower *f) {
+  if (f->wakeup_fd >= 0) close(f->wakeup_fd);
+  if (f->notify_fd >= 0) close(f->notify_fd);
+  EVP_CIPHER_CTX_free(f->cipher);
+  pthread_mutex_destroy(&f->lock);
+  free(f);
+}
+
+follower *follower_new(int *notify_fd) {
+  follower *f = calloc(1, sizeof *f);
+  if (f == NULL) return NULL;
+  pthread_mutex_init(&f->lock, NULL);
+  f->wakeup_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+  f->notify_fd = *notify_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+  f->cipher = EVP_CIPHER_CTX_new();
+  if (f->wakeup_fd >= 0 && f->notify_fd >= 0 && f->cipher && pthread_create(&f->thread, NULL, serve, f) == 0) return f;
+  release(f);
+  return NULL;
+}
+
+void follower_free(follower *f) {
+  pthread_mutex_lock(&f->lock);
+  f->ended = 1, f->lent = 0;
+  pthread_mutex_unlock(&f->lock);
+  eventfd_write(f->wakeup_fd, 1);
+  pthread_join(f->thread, NULL);
+  release(f);
+}
+
+int follower_lend(follower *f, const follower_state *state, const uint8_t *key) {
+  assert(state->first == state->passed && state->passed == state->scanned && !state->unsent_size && !state->rest_size);
+  /* The thread uses the cipher only while it is lent. */
+  if (key && (EVP_EncryptInit_ex(f->cipher, EVP_aes_256_ctr(), NULL, key, NULL) != 1 || !seek_cipher(f->cipher, state->scanned)))
+    return 0;
+  pthread_mutex_lock(&f->lock);
+  assert(!f->lent);
+  f->at = *state;
+  f->at.log = f->log, f->at.unsent = f->outbox, f->at.rest = f->inbox, f->at.result = 1;
+  f->encrypted = key != NULL, f->lent = 1;
+  pthread_mutex_unlock(&f->lock);
+  eventfd_write(f->wakeup_fd, 1);
+  return 1;
+}
+
+void follower_look(follower *f, follower_state *state) {
+  pthread_mutex_lock(&f->lock);
+  *state = f->at;
+  pthread_mutex_unlock(&f->lock);
+}
+
+void follower_take_back(follower *f, follower_state *state) {
+  eventfd_t count;
+  pthread_mutex_lock(&f->lock);
+  if (f->lent) eventfd_write(f->wakeup_fd, 1); /* its wait would keep a socket open that Python closes */
+  else eventfd_read(f->notify_fd, &count);
+  f->lent = 0;
+  *state = f->at;
+  pthread_mutex_unlock(&f->lock);
+}

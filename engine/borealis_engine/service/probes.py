@@ -1,0 +1,61 @@
+"""Answers the kubelet's probes on the bare socket.
+
+Each probe is a new connection, every second, and setting aiohttp up for it would be a large part of an idle pod's work.
+
+Invariant: no byte is taken from a connection that is not answered here, so aiohttp gets each other request whole.
+"""
+
+import asyncio
+import re
+import socket
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+Probes: TypeAlias = Mapping[str, Callable[[], bool]]  # by path
+
+LONGEST: Final = 1024  # bytes of a probe's request
+_REQUEST: Final = re.compile(rb"GET (/[a-z]+) HTTP/1\.1\r\n((?:[\w-]+: [ -~]*\r\n)+)\r\n")
+_HEADERS: Final = b"Content-Type: text/plain; charset=utf-8\r\nContent-Length: 3\r\nConnection: close\r\n\r\n"
+_PASSED: Final = b"HTTP/1.1 200 OK\r\n" + _HEADERS + b"ok\n"
+_FAILED: Final = b"HTTP/1.1 503 Service Unavailable\r\n" + _HEADERS + b"no\n"
+
+
+async def answer_probe(sock: socket.socket, probes: Probes) -> bool:
+    """Answer if the first bytes on a non-blocking socket are a whole probe that asks to close. Return whether they are.
+
+    The caller closes the socket.
+    """
+    request = _peek(sock)
+    if request is None:
+        await _await_bytes(sock)
+        request = _peek(sock)
+    found = _REQUEST.fullmatch(request or b"")
+    if found is None or b"connection: close" not in found[2].lower().splitlines():
+        return False
+    if (passes := probes.get(found[1].decode())) is None:
+        return False
+    answer = _PASSED if passes() else _FAILED
+    with suppress(ConnectionError):  # a client may hang up before the answer
+        sock.recv(LONGEST)  # closing a socket with unread bytes would reset the connection
+        sock.send(answer)  # the buffer of a new connection takes all of it
+    return True
+
+
+def _peek(sock: socket.socket) -> bytes | None:
+    """Return what has arrived, and leave it there; None if nothing has yet, and no bytes if nothing will."""
+    try:
+        return sock.recv(LONGEST, socket.MSG_PEEK)
+    except BlockingIOError:
+        return None
+    except ConnectionError:
+        return b""
+
+
+async def _await_bytes(sock: socket.socket) -> None:
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(sock.fileno(), readable.set)
+    try:
+        await readable.wait()
+    finally:
+        loop.remove_reader(sock.fileno())

@@ -1,0 +1,16 @@
+"""Reads the stream of statuses that each pod serves at `names.EVENTS`, for the operator and for the proxy."""
+
+from collections.abc import AsyncIterable, AsyncIterator, Callable
+from typing import TypeVar
+
+T = TypeVar("T")
+
+
+async def read_statuses(lines: AsyncIterable[bytes], parse: Callable[[bytes], T]) -> AsyncIterator[T]:
+    """Yield a status for each line. The heartbeat of an idle pod is not parsed: it yields the same object again."""
+    last: tuple[bytes, T] | None = None
+    async for line in lines:
+        if line.strip():
+            if last is None or line != last[0]:
+                last = line, parse(line)
+            yield last[1]

@@ -1,0 +1,83 @@
+"""Makes the shape of a statement: its text without literals and comments. Pure. Each engine's lexer gives the lexemes.
+
+Invariant: only words, names and signs are copied. Where it is in doubt whether text is code, the shape ends.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from enum import Enum, auto
+from typing import Final
+
+READ: Final = 1000  # bytes of a statement that count. Both engines keep at least so many by default
+LONGEST: Final = 500  # characters of a shape
+MORE: Final = "..."
+_CONSTANTS: Final = ("true", "false", "null")
+_ADMINISTRATIVE: Final = ("alter", "change", "create", "grant", "set", "start")  # first words of statements
+_PARAMETER: Final = re.compile(r"\$[0-9]+")
+_DOLLAR_QUOTE: Final = re.compile(r"\$|[0-9].*\$")  # a word that may begin a string in dollars
+_NUMBER: Final = re.compile(r"""(?:(?<![\w)\]"`?])[-+])?\.?\?(?:\.(?:\?|[eE][0-9]*)?)?(?:[-+]\?)?""")
+_LIST: Final = re.compile(r"(?<=[(\[]) ?\?(?: ?, ?\?)* ?(?=[)\]])")
+_ROWS: Final = re.compile(r"\(\.\.\.\)(?: ?, ?\(\.\.\.\))+")
+
+
+class Lexeme(Enum):
+    """What a token is to a shape."""
+
+    SPACE = auto()  # also a comment
+    WORD = auto()  # a keyword, a name without quotes, or a part of a number
+    NAME = auto()  # in quotes
+    STRING = auto()
+    SIGN = auto()
+    DOUBT = auto()  # the lexer cannot tell where this token ends
+
+
+def decode_statement(statement: bytes) -> str:
+    """Return the text for a lexer. Bytes that are no UTF-8 stay distinct, as in the tags of two dollar quotes."""
+    return statement[:READ].decode(errors="surrogateescape")
+
+
+def render_shape(lexemes: Iterable[tuple[Lexeme, str]], *, truncated: bool) -> str:
+    """Return one line with `?` for each literal, and `(...)` for lists and rows of them. MORE ends a partial one."""
+    parts = list(_hide_literals(lexemes))
+    if parts[-1:] == [MORE]:
+        truncated, parts = True, parts[:-1]
+    elif truncated:
+        parts = parts[:-1]  # it may be half of a token
+    shape = _ROWS.sub("(...)", _LIST.sub(MORE, _NUMBER.sub("?", re.sub(" +", " ", "".join(parts))))).strip(" ;")
+    if truncated or len(shape) > LONGEST:
+        return f"{shape[:LONGEST].rstrip(' ?,(-')} {MORE}".lstrip()  # so that it matters less where a list was cut
+    return shape
+
+
+def _hide_literals(lexemes: Iterable[tuple[Lexeme, str]]) -> Iterator[str]:
+    """Yield what stands for each lexeme, and MORE as the last one if the rest cannot be shown."""
+    words, previous, closed = list[str](), Lexeme.SPACE, False  # `words` are those since the last semicolon
+    for lexeme, text in lexemes:
+        key = text.lower()
+        # A word that touches a string is the rest of one with a quote in it, as in 'O'Brien'
+        unsure = lexeme is Lexeme.WORD and (previous is Lexeme.STRING or _may_open_dollar_quote(text))
+        if closed or unsure or lexeme is Lexeme.DOUBT:
+            yield MORE
+            return
+        is_literal = lexeme is Lexeme.STRING or (lexeme is Lexeme.WORD and _is_constant(key, words))
+        yield " " if lexeme is Lexeme.SPACE else "?" if is_literal else text
+        if lexeme is Lexeme.WORD:
+            words.append(key)
+        elif key == ";":
+            words.clear()
+        previous, closed = lexeme, _announces_value(key, words)
+
+
+def _may_open_dollar_quote(word: str) -> bool:
+    return bool(_DOLLAR_QUOTE.match(word)) and not _PARAMETER.fullmatch(word)
+
+
+def _is_constant(word: str, before: list[str]) -> bool:
+    return word[0] in "$0123456789" or (word in _CONSTANTS and before[-1:] not in (["is"], ["not"]))
+
+
+def _announces_value(key: str, words: list[str]) -> bool:
+    """Return whether a value may follow that looks like a name: SET takes one, and a password may lack its quotes."""
+    if not words or words[0] not in _ADMINISTRATIVE:
+        return False
+    return key.endswith(("password", "identified")) or (key in ("=", "to") and "set" in words)

@@ -1,0 +1,239 @@
+"""A real PgBouncer under its supervisor, in front of two real agents. All tests share them."""
+
+import asyncio
+import shutil
+import signal
+import time
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import psycopg
+import pytest
+import pytest_asyncio
+from borealis_engine.contract import names, proxy
+from borealis_engine.contract.proxy import PROXY_ROLE
+from borealis_engine.host.process import end_all_in
+from borealis_engine.postgres.sql.proxy_role import LOOKUP
+from borealis_engine.testing import make_certificates
+from borealis_engine.testing.agents import signal_all
+from borealis_engine.testing.authority import HOST, SERVER
+from borealis_engine.testing.programs import find_programs
+
+from .proxied import DEADLINE_S, SPEC, ProxiedCluster, Writes, ask, connect, run_proxied, serve_in_turn
+
+pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.asyncio(loop_scope="module")]
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def cluster(shared_folder: Path) -> AsyncIterator[ProxiedCluster]:
+    find_programs("pgbouncer")
+    async with run_proxied(shared_folder) as cluster:
+        yield cluster
+
+
+async def test_a_role_reaches_every_database_by_its_password(cluster: ProxiedCluster) -> None:
+    address = cluster.pod.address
+    await ask(address, "create role app login password 'p'", "create database other")
+    found = await ask(address, "select current_user, current_database()", user="app", password="p", dbname="other")
+    assert found == [("app", "other")]
+    await ask(address, "alter role app password 'q'")
+    with pytest.raises(psycopg.OperationalError, match="authentication failed"):
+        await ask(address, "select", user="app", password="p")
+    assert await ask(address, "select 1", user="app", password="q") == [(1,)]
+
+
+async def test_odd_names_pass_and_those_that_are_no_utf8_end_nothing(cluster: ProxiedCluster) -> None:
+    pod, odd = cluster.pod, "Zoë O'Neil@shop.example"
+    await ask(pod.address, f'create role "{odd}" login password \'ü "\'', f'create database "{odd}"')
+    found = await ask(pod.address, "select current_user, current_database()", user=odd, password='ü "', dbname=odd)
+    assert found == [(odd, odd)]
+    login = "\0\3\0\0user\0Ma ster\0database\0café\0\0".encode("latin-1")
+    answer, client = await asyncio.open_connection(pod.address, 5432)
+    client.write((4 + len(login)).to_bytes(4) + login)
+    assert await asyncio.wait_for(answer.read(1), DEADLINE_S) == b"R"  # it asks for the password, and has made a pool
+    client.close()
+    assert not (await pod.pause(1.0)).open  # it has listed the pools
+    assert (await pod.call("POST", proxy.RESUME))[0] == 200
+    assert await ask(pod.address, "select 1") == [(1,)]
+
+
+@pytest.mark.parametrize("change", ["nologin", "valid until '2001-01-01'"])
+async def test_a_barred_role_is_refused_although_its_pool_is_open(cluster: ProxiedCluster, change: str) -> None:
+    address, role = cluster.pod.address, change.split(maxsplit=1)[0] + "_role"
+    await ask(address, f"create role {role} login password 'p'")
+    assert await ask(address, "select 1", user=role, password="p") == [(1,)]
+    await ask(address, f"alter role {role} {change}")
+    with pytest.raises(psycopg.OperationalError, match="authentication failed"):
+        await ask(address, "select", user=role, password="p")
+
+
+async def test_own_roles_token_roles_and_the_console_are_closed(cluster: ProxiedCluster) -> None:
+    await ask(cluster.pod.address, "create role by_token login password 'pr0xy'")
+    for user, database in (
+        (PROXY_ROLE, "app"), (PROXY_ROLE, "pgbouncer"), ("by_token", "app"), (names.SUPERUSER, "app"),
+    ):  # fmt: skip
+        with pytest.raises(psycopg.OperationalError, match=r"login rejected|no such user"):
+            await ask(cluster.pod.address, "select", user=user, password=SPEC.proxy_password, dbname=database)
+
+
+async def test_the_lookup_answers_only_the_proxy(cluster: ProxiedCluster) -> None:
+    writer, lookup = cluster.writer, f"select login from {LOOKUP}('Ma ster')"
+    own = {"user": PROXY_ROLE, "password": SPEC.proxy_password, "dbname": "postgres"}
+    assert await ask(writer.address, lookup, **own) == [("Ma ster",)]
+    assert await ask(writer.address, lookup, dbname="postgres") == []
+    if await ask(writer.address, "select current_setting('server_version_num')::int >= 160000") == [(True,)]:
+        return  # CREATEROLE gives no right to the proxy's role
+    assert await ask(writer.address, f"grant {PROXY_ROLE} to session_user", f"set role {PROXY_ROLE}", lookup,
+                     dbname="postgres") == []  # fmt: skip
+    await ask(writer.address, f"alter role {PROXY_ROLE} password 'mine'")
+    async with await connect(writer.address, **{**own, "password": "mine"}) as session:
+        assert await (await session.execute(lookup.encode())).fetchall() == []
+        assert await writer.apply(replace(SPEC, digest="repaired")) == 200
+        with pytest.raises(psycopg.OperationalError):
+            await session.execute(lookup.encode())
+    assert await ask(cluster.pod.address, "select 1") == [(1,)]
+
+
+async def test_role_and_function_go_with_the_proxy(cluster: ProxiedCluster) -> None:
+    left = f"select to_regrole('{PROXY_ROLE}'), to_regproc('{LOOKUP}')"
+    assert await cluster.writer.apply(replace(SPEC, proxy_password="", digest="none")) == 200
+    assert await ask(cluster.writer.address, left, dbname="postgres") == [(None, None)]
+    assert await cluster.writer.apply(SPEC) == 200
+    assert await ask(cluster.pod.address, "select 1") == [(1,)]
+
+
+async def test_tls_on_both_sides_and_a_renewed_certificate(cluster: ProxiedCluster, tmp_path: Path) -> None:
+    pod, encrypted = cluster.pod, "select ssl from pg_stat_ssl where pid = pg_backend_pid()"
+    renewed = make_certificates(tmp_path, cluster_uid="renewed")[SERVER]
+    async with await connect(pod.address, host=HOST, sslmode="verify-full", sslrootcert=f"{pod.shown}/ca.crt") as old:
+        before = await pod.until(lambda status: True)
+        shutil.copytree(renewed, pod.shown, dirs_exist_ok=True)
+        await pod.until(lambda status: status.certificates != before.certificates)
+        verified = {"host": HOST, "sslmode": "verify-full", "sslrootcert": f"{renewed}/ca.crt"}
+        assert await ask(pod.address, encrypted, **verified) == [(True,)]
+        assert await (await old.execute("select 1")).fetchall() == [(1,)]
+    assert await ask(pod.address, encrypted, sslmode="disable") == [(True,)]
+    await pod.configure(replace(pod.settings, tls_required=True))
+    with pytest.raises(psycopg.OperationalError, match="SSL required"):
+        await ask(pod.address, "select", sslmode="disable")
+    await pod.configure(replace(pod.settings, authorities=(renewed / "ca.crt").read_text()))  # not the writer's
+    await pod.until(lambda status: "certificate verify failed" in status.fault)
+    await pod.configure(pod.settings)
+    await pod.until(lambda status: not status.fault)
+
+
+async def test_malformed_commands_change_nothing(cluster: ProxiedCluster) -> None:
+    pod = cluster.pod
+    for body in ("", "[]", "{}", replace(pod.settings, password='a"\nb').to_json()):
+        assert (await pod.call("PUT", names.SETTINGS, body))[0] == 400
+        assert (await pod.call("POST", proxy.PAUSE, body))[0] == 400
+    status = await pod.until(lambda status: True)
+    assert (status.settings, status.held) == (pod.settings.digest, "")
+
+
+async def test_a_long_transaction_is_reported_and_a_pause_ends_by_itself(cluster: ProxiedCluster) -> None:
+    pod = cluster.pod
+    async with await connect(pod.address) as long, await connect(pod.address) as other, long.transaction():
+        began = time.monotonic()
+        assert (await pod.pause(0.5)).open == ("Ma ster in app",)
+        await other.execute("select")
+        assert proxy.HOLD_S <= time.monotonic() - began < 2 * proxy.HOLD_S
+        await long.execute("insert into t values (-1)")
+    assert not (await pod.pause(1.0)).open
+    assert (await pod.call("POST", proxy.RESUME))[0] == 200
+    assert await ask(pod.address, "select i from t where i = -1") == [(-1,)]
+    metrics = (await pod.probe("/metrics"))[1]
+    paused = float(metrics.partition("\nborealis_proxy_paused_seconds_total ")[2].split()[0])
+    assert proxy.HOLD_S / 2 < paused < time.monotonic() - began  # it counts from when PgBouncer has paused
+
+
+async def test_logins_that_a_pause_has_interrupted_cost_no_client_an_error(cluster: ProxiedCluster) -> None:
+    pod, server = cluster.pod, cluster.writer.server_pid()
+    async with await connect(pod.address) as idle, asyncio.timeout(DEADLINE_S):
+        for blow in (signal.SIGSTOP, signal.SIGCONT):  # the logins after the first pause hang until the second
+            assert not (await pod.pause(1.0)).open
+            signal_all(blow, [server])
+            await pod.call("POST", proxy.RESUME)
+            await pod.until(lambda status: not status.held)
+        while "borealis_proxy_idle_connections 2.0" not in (await pod.probe("/metrics"))[1]:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+        await idle.execute("select")
+        assert await ask(pod.address, "select 1") == [(1,)]
+
+
+async def test_a_switchover_under_load_gives_no_error(cluster: ProxiedCluster) -> None:
+    await cluster.prepare_successor()
+    async with await connect(cluster.pod.address, application_name="kept") as idle:
+        await idle.execute("set timezone = 'Asia/Tokyo'")
+        async with Writes(cluster.pod.address).running():
+            await cluster.hand_over()
+        cursor = await idle.execute("select current_setting('timezone'), current_setting('application_name')")
+        assert await cursor.fetchall() == [("Asia/Tokyo", "kept")]
+
+
+async def test_a_writer_that_gets_sigterm_gives_no_error_without_an_operator(cluster: ProxiedCluster) -> None:
+    await cluster.prepare_successor()
+    writer, writes = cluster.writer, Writes(cluster.pod.address)
+    assert writer.process is not None
+    async with writes.running():
+        writer.process.terminate()
+        await writer.until(lambda status: not status.ready)
+        await cluster.note_succession()
+    assert await writer.ended() == 0
+
+
+@pytest.mark.parametrize("blow", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
+async def test_it_follows_a_failover_and_ends_only_open_transactions(
+    cluster: ProxiedCluster, blow: signal.Signals
+) -> None:
+    await cluster.prepare_successor()
+    pod, old = cluster.pod, cluster.writer
+    assert old.process is not None
+    async with await connect(pod.address) as idle, await connect(pod.address) as busy, asyncio.timeout(DEADLINE_S):
+        await busy.execute("begin")
+        struck = [old.process.pid, *old.server_pids()]
+        signal_all(blow, struck)
+        cut = asyncio.create_task(busy.execute("select"))
+        await pod.until(lambda status: status.held)
+        waiting = asyncio.create_task(idle.execute("select host(inet_server_addr())"))
+        await cluster.note_succession()
+        assert await (await waiting).fetchall() == [(cluster.writer.address,)]
+        with pytest.raises(psycopg.OperationalError):
+            await cut
+    signal_all(signal.SIGCONT, struck)
+    assert await ask(pod.address, "select host(inet_server_addr())") == [(cluster.writer.address,)]
+
+
+async def test_after_sigterm_it_is_unready_and_serves_until_its_clients_leave(cluster: ProxiedCluster) -> None:
+    async with cluster.make_pod(1).running() as pod:
+        async with await connect(pod.address) as client:
+            await pod.until(lambda status: status.clients)
+            pod.process.terminate()
+            await pod.until(lambda status: not status.ready)
+            assert (await pod.probe("/readyz"))[0] == 503
+            await client.execute("select pg_sleep(3.5)")  # longer than a pod without clients stays
+            await client.execute("select")
+        assert await asyncio.wait_for(pod.process.wait(), DEADLINE_S) == 0
+
+
+async def test_a_request_to_cancel_may_reach_another_pod(cluster: ProxiedCluster) -> None:
+    pod, sleeps = cluster.pod, "select pid from pg_stat_activity where wait_event = 'PgSleep'"
+    async with cluster.make_pod(3).running() as other, asyncio.timeout(DEADLINE_S):
+        await other.configure(replace(other.settings, peers=(pod.address, other.address)))
+        service = pod.nodes.address(210)
+        async with await serve_in_turn(service, [pod, other]), await connect(service) as client:
+            sleeping = asyncio.create_task(client.execute("select pg_sleep(%s)", (DEADLINE_S,)))
+            while not await ask(cluster.writer.address, sleeps):
+                assert not sleeping.done()
+            await client.cancel_safe()
+            with pytest.raises(psycopg.errors.QueryCanceled):
+                await sleeping
+        await other.configure(replace(other.settings, max_clients=1))  # the peer has gone
+        assert await ask(other.address, "select 1") == [(1,)]
+
+
+async def test_a_killed_pgbouncer_ends_the_process(cluster: ProxiedCluster) -> None:
+    async with cluster.make_pod(2).running() as pod:
+        end_all_in(pod.folder)
+        assert await asyncio.wait_for(pod.process.wait(), DEADLINE_S) == 1

@@ -1,0 +1,10 @@
+"""The entry point of the supervisor's process: it imports the supervisor in the cheapest way, and runs it."""
+
+import sys
+
+from borealis_engine.service.startup import program_imports
+
+if __name__ == "__main__":
+    with program_imports():
+        from borealis_local import supervisor
+    sys.exit(supervisor.main())

@@ -1,0 +1,65 @@
+"""`borealis failover`: the planned change of the writer."""
+
+from typing import Annotated
+
+import typer
+
+from borealis_manage.cli import output
+from borealis_manage.cli.options import (
+    NamedClusterArgument,
+    OutputOption,
+    Target,
+    TimeoutOption,
+    WaitOption,
+    on_kubernetes,
+)
+from borealis_manage.errors import CommandError
+from borealis_manage.operations import clusters, failovers
+from borealis_manage.operations.waiting import FOR_THE_OPERATOR
+
+SuccessorOption = Annotated[
+    str | None, typer.Option("--to", metavar="INSTANCE", help="A DBInstance or its pod. Default: by promotion tier.")
+]
+
+
+@on_kubernetes
+def failover(
+    target: Target,
+    cluster: NamedClusterArgument,
+    to: SuccessorOption = None,
+    cancel: Annotated[bool, typer.Option("--cancel", help="Withdraw a request that still waits.")] = False,
+    wait: WaitOption = True,
+    timeout: TimeoutOption = 900.0,
+    form: OutputOption = None,
+) -> None:
+    """Have a reader take over from the writer.
+
+    The writer serves until the reader has caught up and is warm. Then connections to the writer break.
+
+    \b
+    Examples:
+      borealis failover shop
+      borealis failover shop --to shop-instance-2
+    """
+    if not cluster or to == "":  # a script's variable that is not set must choose nothing
+        raise CommandError("the name of the DBCluster or of the instance is empty: see `borealis list`")
+    if cancel and to:
+        raise CommandError("give either --to or --cancel")
+    client = target.connect()
+    live = clusters.select_cluster(client, client.namespace, cluster)
+    request = None if cancel else failovers.plan_failover(client, live, to or "")
+    if request:
+        output.note(client.locate(f"failing over DBCluster {cluster}"))
+    live = failovers.request_failover(client, live, request)
+    if request and wait:
+        with output.awaiting(FOR_THE_OPERATOR, undo=target.spell(f"failover {cluster} --cancel")) as progress:
+            live = failovers.await_failover(client, cluster, request, progress, timeout)
+    if form:
+        output.show(live, form)
+    elif cancel:
+        late = ", but one has begun, and goes on" if failovers.is_failing_over(live) else ""
+        output.say(f"{cluster} has no request for a failover{late}")
+    elif request and not wait:
+        output.say(f"{cluster} will fail over")
+    else:
+        output.say(f"{live['status']['writer']} is the writer of {cluster}, in epoch {live['status']['epoch']}")

@@ -1,0 +1,143 @@
+"""`borealis maintenance`, `stop` and `start`."""
+
+import typer
+
+from borealis_manage.cli import output
+from borealis_manage.cli.options import (
+    ClusterArgument,
+    NamedClusterArgument,
+    OutputOption,
+    Target,
+    TimeoutOption,
+    WaitOption,
+    YesOption,
+    on_kubernetes,
+)
+from borealis_manage.operations import clusters
+from borealis_manage.operations.maintenance import restarts, stopping
+from borealis_manage.operations.waiting import conditions_of
+
+COLUMNS = ("ACTION", "STATE", "AT", "PODS", "DESCRIPTION")
+app = typer.Typer(help="List and apply the restarts that wait.", no_args_is_help=True, rich_markup_mode=None)
+
+
+@app.command("list")
+@on_kubernetes
+def list_pending(target: Target, cluster: ClusterArgument = "", form: OutputOption = None) -> None:
+    """List the restarts that wait, for a new engine image or a change of the spec.
+
+    \b
+    Examples:
+      borealis maintenance list shop
+    """
+    client = target.connect()
+    live = clusters.select_cluster(client, client.namespace, cluster)
+    pending = restarts.list_pending(live)
+    if form:
+        output.show_list(pending, form)
+    elif pending:
+        rows = [
+            (e["action"], e["state"], e.get("applyTime", "-"), str(len(e["pods"])), e["description"]) for e in pending
+        ]
+        output.show_columns(COLUMNS, rows)
+    else:
+        output.note(f"no pod of {live['metadata']['name']} waits for a restart")
+
+
+@app.command()
+@on_kubernetes
+def apply(
+    target: Target,
+    cluster: ClusterArgument = "",
+    yes: YesOption = False,
+    wait: WaitOption = True,
+    timeout: TimeoutOption = 3600.0,
+    form: OutputOption = None,
+) -> None:
+    """Do the restarts that wait now, and bring all pods to the newest engine image.
+
+    Pods restart one at a time, and the writer last. On a terminal it asks first.
+
+    \b
+    Examples:
+      borealis maintenance apply shop
+    """
+    client = target.connect()
+    live = clusters.select_cluster(client, client.namespace, cluster)
+    name = live["metadata"]["name"]
+    output.note(client.locate(f"applying the pending maintenance of DBCluster {name}"))
+    if (pending := restarts.list_pending(live)) and not yes and output.is_interactive():
+        output.confirm(f"Pods restart for: {'; '.join(each['description'] for each in pending)}. Go on?")
+    live = restarts.request_maintenance(client, live)
+    if wait:
+        with output.awaiting(f"waiting for {name}") as progress:
+            live = restarts.await_maintenance(client, name, progress, timeout)
+    if form:
+        output.show(live, form)
+    elif wait and restarts.list_pending(live):
+        output.say(f"some pods of {name} were not restarted: see `{target.spell(f'status {name}')}`")
+    else:
+        output.say(f"{name} is {'up to date' if wait else 'being brought up to date'}")
+
+
+@on_kubernetes
+def stop(
+    target: Target,
+    cluster: NamedClusterArgument,
+    yes: YesOption = False,
+    wait: WaitOption = True,
+    timeout: TimeoutOption = 900.0,
+    form: OutputOption = None,
+) -> None:
+    """End all pods of a cluster. Its disks and Snapshots stay.
+
+    A backup gets every commit first. On a terminal it asks first.
+
+    \b
+    Examples:
+      borealis stop shop
+    """
+    client = target.connect()
+    if not cluster:
+        raise typer.BadParameter("the name of the DBCluster is empty: see `borealis list`")
+    live = clusters.select_cluster(client, client.namespace, cluster)
+    output.note(client.locate(f"stopping DBCluster {cluster}"))
+    if not yes and output.is_interactive() and not clusters.is_stopped(live):
+        output.confirm("All connections end, and it serves nobody until it is started. Go on?")
+    live = stopping.set_stopped(client, live, stopped=True)
+    if wait:
+        with output.awaiting(f"waiting for {cluster}", undo=target.spell(f"start {cluster}")) as progress:
+            live = stopping.await_stop(client, cluster, progress, timeout)
+    if form:
+        output.show(live, form)
+    else:
+        state = f"stopped: {conditions_of(live)['Stopped']['message']}" if wait else "being stopped"
+        output.say(f"{cluster} is {state}; `{target.spell(f'start {cluster}')}` starts it")
+
+
+@on_kubernetes
+def start(
+    target: Target,
+    cluster: ClusterArgument = "",
+    wait: WaitOption = True,
+    timeout: TimeoutOption = 900.0,
+    form: OutputOption = None,
+) -> None:
+    """Start a stopped cluster, and wait until it serves.
+
+    \b
+    Examples:
+      borealis start shop
+    """
+    client = target.connect()
+    live = clusters.select_cluster(client, client.namespace, cluster)
+    name = live["metadata"]["name"]
+    output.note(client.locate(f"starting DBCluster {name}"))
+    live = stopping.set_stopped(client, live, stopped=False)
+    if wait:
+        with output.awaiting(f"waiting for {name}") as progress:
+            live = stopping.await_start(client, name, progress, timeout)
+    if form:
+        output.show(live, form)
+    else:
+        output.say(f"{name} is {'available' if wait else 'being started'}")

@@ -1,0 +1,1 @@
+"""`borealis top`: what the database does, as a chart and as rankings."""

@@ -1,0 +1,143 @@
+"""Draws a cluster's load for a person. Each wait in the chart has a mark of its own, so colour only repeats it."""
+
+import math
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import zip_longest
+from typing import Final
+
+from borealis_engine.contract.load import OTHER, STEP_S, STEPS, Load, rank
+from rich.console import Group, RenderableType
+from rich.table import Column, Table
+from rich.text import Text
+
+from borealis_manage.cli import output
+from borealis_manage.cli.status_view import Canvas, render
+from borealis_manage.operations.status.load import REASONS, ClusterLoad
+
+Marks = Mapping[str, Text]  # by wait; OTHER is the last
+ROWS: Final = 6  # of the chart
+AXIS: Final = 7  # columns to its left
+COLOURS: Final = ("green", "blue", "yellow", "magenta", "dim")
+NAMES: Final = 4  # in each of the rankings that stand side by side, beside OTHER
+
+
+def render_load(load: ClusterLoad, canvas: Canvas, height: int | None = None) -> Text:
+    """Return the whole view. With a `height`, each statement takes one line, and those that do not fit are summed."""
+    recent, history = load.recent, load.history
+    parts: list[RenderableType] = [_draw_headline(load, canvas), *_draw_notes(load, canvas)]
+    if recent is not None:
+        marks = _choose_marks(history, canvas)
+        parts += [*_draw_chart(history, marks, canvas), _draw_legend(marks, canvas), Text()]
+        if recent.total:
+            parts += [_draw_rankings(recent, canvas), Text()]
+            taken = render(Group(*parts), canvas).plain.count("\n") + 1
+            room = None if height is None else height - taken - 2  # without the header and OTHER
+            parts.append(_draw_statements(recent, canvas, room))
+        else:
+            parts.append(Text("No session was active in any sample of the last minute."))
+    return render(Group(*parts), canvas)
+
+
+def _draw_headline(load: ClusterLoad, canvas: Canvas) -> Text:
+    if (recent := load.recent) is None:
+        why = "" if load.instances else ": it has no instance, see `borealis status`"
+        return canvas.text(output.respell(f"The load of {load.name} is not known{why}."), "bold")
+    shares = (
+        f"{each.name.removeprefix(f'{load.name}-')}{' (writer)' * (each.role == 'writer')} {found.total:.2f}"
+        for each in load.instances
+        if (found := each.report.recent)
+    )
+    title = canvas.text(f"{load.name}: {recent.total:.2f} active sessions, on average over the last minute", "bold")
+    return Text("\n").join([title, canvas.text(", ".join(shares))])
+
+
+def _draw_notes(load: ClusterLoad, canvas: Canvas) -> Iterator[Text]:
+    for each in load.instances:
+        if reason := REASONS.get(each.sampling):
+            yield canvas.text(output.respell(f"{each.name} {reason}"), "yellow")
+
+
+def _choose_marks(history: Sequence[Mapping[str, float] | None], canvas: Canvas) -> Marks:
+    """Return marks for the waits that take most of the chart."""
+    totals = defaultdict[str, float](float)
+    for waits in history:
+        for wait, part in (waits or {}).items():
+            totals[wait] += part
+    glyphs = "#=+o:" if canvas.ascii else "█▓▒░:"
+    marks = [Text(glyph, colour) for glyph, colour in zip(glyphs, COLOURS, strict=True)]
+    return {wait: marks[-1 if wait == OTHER else at] for at, wait in enumerate(rank(totals, len(marks) - 1))}
+
+
+def _draw_chart(history: Sequence[Mapping[str, float] | None], marks: Marks, canvas: Canvas) -> Iterator[Text]:
+    """Yield a column for each step that fits, or several on a wide terminal. A step without a sample has no axis."""
+    across = max(1, min(3, (canvas.width - AXIS - 1) // STEPS))
+    steps = history[-max(1, canvas.width - AXIS - 1) :]
+    highest = _choose_scale(max(sum((waits or {}).values()) for waits in steps))
+    columns = [_stack(waits or {}, marks, highest) for waits in steps]
+    side, corner, axis = ("|", "+", "-") if canvas.ascii else ("│", "└", "─")
+    for row in reversed(range(ROWS)):
+        label = f"{highest * (row + 1) / ROWS:g}" if row + 1 in (ROWS, ROWS // 2) else ""
+        cells = (column[row] if row < len(column) else " " for column in columns for _ in range(across))
+        yield Text.assemble((f"{label:>{AXIS - 2}} {side}", "dim"), *cells)
+    known = "".join((" " if waits is None else axis) * across for waits in steps)
+    yield Text(f"{0:>{AXIS - 2}} {corner}{known}", "dim")
+    begin = f"{len(steps) * STEP_S / 60:.2g} min ago"
+    yield Text(f"{'':{AXIS}}{begin}{'now':>{max(4, len(known) - len(begin))}}", "dim")
+
+
+def _choose_scale(peak: float) -> float:
+    """Return the round load at the top of the chart: at least 1, so that an idle database looks idle."""
+    power = 10.0 ** math.floor(math.log10(max(peak, 1)))
+    return next(factor * power for factor in (1, 2, 3, 4, 6, 8, 10) if factor * power >= round(peak, 2))
+
+
+def _stack(waits: Mapping[str, float], marks: Marks, highest: float) -> list[Text]:
+    """Return the cells of a column from below. Each has the mark of the wait in its middle; any load has one cell."""
+    parts = {wait: waits.get(wait, 0.0) for wait in marks if wait != OTHER}
+    total = sum(waits.values())
+    parts[OTHER] = total - sum(parts.values())
+    height, below, cells = max(1, round(total / highest * ROWS)), 0.0, list[Text]()
+    for wait, part in parts.items():
+        below += part
+        if total and wait in marks:
+            cells += [marks[wait]] * (round(below / total * height) - len(cells))
+    return cells
+
+
+def _draw_legend(marks: Marks, canvas: Canvas) -> Text:
+    return Text("  ").join(Text.assemble(mark, " ", canvas.text(wait)) for wait, mark in marks.items())
+
+
+def _draw_rankings(load: Load, canvas: Canvas) -> Table:
+    rankings = {"WAIT": load.waits, "USER": load.users, "DATABASE": load.databases}
+    table, room = _make_table(), max(12, canvas.width - 3 * 8)
+    widths = [min(room // 2, 40), *[min(room // 4, 30)] * 2]
+    for title, width in zip(rankings, widths, strict=True):
+        table.add_column("LOAD", justify="right", width=6)
+        table.add_column(title, width=width, no_wrap=True, overflow="crop")
+    for row in zip_longest(*(rank(parts, NAMES).items() for parts in rankings.values())):
+        cells = list[Text]()
+        for entry, width in zip(row, widths, strict=True):
+            name, part = (canvas.text(entry[0]).plain, f"{entry[1]:.2f}") if entry else ("", "")
+            cells += [Text(part), Text(canvas.shorten(name, width))]
+        table.add_row(*cells)
+    return table
+
+
+def _draw_statements(load: Load, canvas: Canvas, room: int | None) -> Table:
+    width = max(8, canvas.width - 13)
+    table = _make_table(
+        Column("LOAD", justify="right", width=6),
+        Column("SHARE", justify="right", width=5),
+        Column("STATEMENT", width=width, overflow="fold"),
+    )
+    for shape, part in (load.statements if room is None else rank(load.statements, max(1, room))).items():
+        text = canvas.text(shape).plain
+        shown = text if room is None else canvas.shorten(text, width)
+        table.add_row(f"{part:.2f}", f"{part / load.total:.0%}", Text(shown))
+    return table
+
+
+def _make_table(*columns: Column) -> Table:
+    return Table(*columns, box=None, padding=(0, 1, 0, 0), pad_edge=False, header_style="bold")

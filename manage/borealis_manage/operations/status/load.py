@@ -1,0 +1,150 @@
+"""Reads the database load of a cluster from its instances, and adds it up. An instance without one says why."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict, dataclass
+from enum import StrEnum
+from functools import partial
+from itertools import zip_longest
+from typing import Any, Final
+
+from borealis_engine.contract.load import RECENT_STEPS, STEP_S, Load, LoadReport, rank
+from borealis_engine.contract.names import LOAD
+
+from borealis_manage.errors import CommandError, NotFound, RequestFailed
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations import clusters, pods
+from borealis_manage.operations.status.observation import AT_ONCE
+
+NO_SUCH_PATH: Final = "404: Not Found"  # an agent's answer; the API server's for a pod that is gone names the pod
+
+
+class Sampling(StrEnum):
+    """Whether an instance samples its sessions."""
+
+    ON = "sampling"
+    STARTING = "no-samples"
+    OFF = "off"
+    OLDER = "older-release"
+    SILENT = "not-responding"
+
+
+REASONS: Final = {
+    Sampling.STARTING: "has no sample of the last minute: it starts, or its server does not answer",
+    Sampling.OFF: "does not sample its sessions: spec.enablePerformanceInsights is false",
+    Sampling.OLDER: "is of an older release, which does not sample its sessions: it needs a newer engine image",
+    Sampling.SILENT: "does not answer: see `borealis status`",
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InstanceLoad:
+    """What one instance has answered."""
+
+    name: str
+    role: str
+    sampling: Sampling
+    report: LoadReport
+
+    def to_object(self) -> dict[str, Any]:
+        """Return its entry in the JSON of `borealis top`."""
+        recent, reason = self.report.recent, REASONS.get(self.sampling)
+        message = f"{self.name} {reason}" if reason else ""
+        load = recent.total if recent else None
+        return {"name": self.name, "role": self.role, "state": self.sampling.value, "load": load, "message": message}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterLoad:
+    """The load of some or all instances of a DBCluster."""
+
+    name: str
+    namespace: str
+    instances: Sequence[InstanceLoad]
+
+    @property
+    def recent(self) -> Load | None:
+        """The sum over the instances for the last minute; None if none has a sample."""
+        loads = [each.report.recent for each in self.instances if each.report.recent]
+        if not loads:
+            return None
+        return Load(
+            total=round(sum(each.total for each in loads), 3),
+            waits=_add(each.waits for each in loads),
+            statements=_add(each.statements for each in loads),
+            users=_add(each.users for each in loads),
+            databases=_add(each.databases for each in loads),
+        )
+
+    @property
+    def history(self) -> list[dict[str, float] | None]:
+        """The sums by wait, oldest step first. Steps count back from each answer, so no clocks are compared."""
+        steps = zip_longest(*(reversed(each.report.history) for each in self.instances))
+        known = [[waits for waits in step if waits is not None] for step in steps]
+        return [_add(step) if step else None for step in reversed(known)]
+
+    def to_object(self) -> dict[str, Any]:
+        """Return the JSON of `borealis top`. Rankings are lists, because JSON's objects have no order."""
+        recent = self.recent
+        rankings = {kind: parts for kind, parts in asdict(recent or Load()).items() if kind != "total"}
+        return {
+            "name": self.name,
+            "namespace": self.namespace,
+            "seconds": STEP_S * RECENT_STEPS,
+            "load": recent.total if recent else None,
+            **{kind: [{"name": name, "load": parts[name]} for name in parts] for kind, parts in rankings.items()},
+            "instances": [each.to_object() for each in self.instances],
+            "history": {"stepSeconds": STEP_S, "waits": self.history},
+        }
+
+
+def read_load(client: ApiClient, name: str, instance: str = "") -> ClusterLoad:
+    """Ask all instances of a DBCluster, or the one with that name, or those with that role.
+
+    NotFound if `instance` names none. RequestFailed without the right to get pods/proxy. CommandError if it is stopped.
+    """
+    cluster = clusters.select_cluster(client, client.namespace, name)
+    clusters.require_running(cluster)
+    own = cluster["metadata"]
+    found = [pod for pod in pods.list_pods(client, cluster) if pods.label(pod, pods.COMPONENT) == "instance"]
+    found.sort(key=lambda pod: (pods.label(pod, pods.ROLE) != "writer", len(_name(pod)), _name(pod)))
+    chosen = [pod for pod in found if not instance or instance in _list_aliases(pod, own["name"])]
+    if instance and not chosen:
+        there = ", ".join(map(_name, found)) or "none"
+        raise NotFound(f'{own["name"]} has no instance "{instance}": give writer, reader, or one of these: {there}')
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        instances = list(pool.map(partial(_read_instance, client), chosen))
+    return ClusterLoad(name=own["name"], namespace=own["namespace"], instances=instances)
+
+
+def _name(pod: Object) -> str:
+    return pods.label(pod, pods.INSTANCE) or str(pod["metadata"]["name"])
+
+
+def _list_aliases(pod: Object, cluster: str) -> tuple[str, ...]:
+    return _name(pod), _name(pod).removeprefix(f"{cluster}-"), pod["metadata"]["name"], pods.label(pod, pods.ROLE)
+
+
+def _read_instance(client: ApiClient, pod: Object) -> InstanceLoad:
+    report = LoadReport()
+    try:
+        report = LoadReport.from_json("".join(pods.read_probe(client, pod, LOAD)))
+        sampling = Sampling.OFF if not report.enabled else Sampling.ON if report.recent else Sampling.STARTING
+    except RequestFailed as error:
+        if error.code in (401, 403):
+            raise
+        sampling = Sampling.OLDER if NO_SUCH_PATH in str(error) else Sampling.SILENT
+    except CommandError:  # the API server waits longer than this client for a pod whose node is down
+        sampling = Sampling.SILENT
+    except (TypeError, ValueError) as error:
+        raise CommandError(f"cannot read the answer of {_name(pod)} ({error}): install a newer command") from error
+    return InstanceLoad(name=_name(pod), role=pods.label(pod, pods.ROLE), sampling=sampling, report=report)
+
+
+def _add(rankings: Iterable[Mapping[str, float]]) -> dict[str, float]:
+    total = defaultdict[str, float](float)
+    for ranking in rankings:
+        for name, part in ranking.items():
+            total[name] += part
+    return {name: round(part, 3) for name, part in rank(total).items()}

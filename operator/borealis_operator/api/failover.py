@@ -1,0 +1,70 @@
+"""Parse `spec.failover`, which asks for a switchover, and `status.lastFailover`, which records the last one."""
+
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from borealis_operator.api.errors import ConfigInvalid
+from borealis_operator.api.fields import Raw, number, section, subsection, text, timestamp
+
+REQUEST: Final = "spec.failover"
+MAX_EPOCH: Final = 2**63 - 1
+READERS: Final = "readers"  # `chosenBy` of a writer that has campaigned unasked
+IN_PROGRESS, COMPLETED, CANCELLED = "in-progress", "completed", "cancelled"
+
+
+class FailoverReason(StrEnum):
+    """Why the writer changes."""
+
+    WRITER_LOST = "writer-lost"
+    REQUESTED = "requested"
+    ROLLOUT = "rollout"
+    POD_DELETED = "pod-deleted"  # also by an eviction
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailoverRequest:
+    """Asks the writer of one epoch to hand over. Epochs only rise, so no request is carried out twice."""
+
+    epoch: int
+    to: str  # name of a DBInstance; empty: the operator chooses
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LastFailover:
+    """The parts of the record on which later passes build; zero values where it has none."""
+
+    reason: str
+    status: str
+    started: float  # seconds since 1970
+    old_writer: str
+    old_epoch: int
+    candidate: str
+    new_epoch: int
+
+
+def parse_failover(spec: Raw) -> FailoverRequest | None:
+    """Return the request of a spec, or None if it has none."""
+    given = subsection(spec, "failover")
+    if spec.get("failover") is None:
+        return None
+    if given.get("epoch") is None:
+        raise ConfigInvalid(f"{REQUEST}.epoch", "is missing", "set it to status.epoch")
+    return FailoverRequest(
+        epoch=number(given, "epoch", f"{REQUEST}.epoch", default=0, low=1, high=MAX_EPOCH),
+        to=text(given, "to", f"{REQUEST}.to", remedy="use the name of a DBInstance"),
+    )
+
+
+def read_last_failover(status: Raw) -> LastFailover:
+    """Read the record from the status of a DBCluster."""
+    raw = section(status, "lastFailover")
+    return LastFailover(
+        reason=str(raw.get("reason", "")),
+        status=str(raw.get("status", "")),
+        started=timestamp(raw.get("startTime")),
+        old_writer=str(raw.get("oldWriter", "")),
+        old_epoch=int(raw.get("oldEpoch", 0)),
+        candidate=str(raw.get("candidate", "")),
+        new_epoch=int(raw.get("newEpoch", 0)),
+    )

@@ -1,0 +1,154 @@
+"""Write `status.lastFailover`: what the operator saw and when, which pod it chose, and how long each step took.
+
+The record is written when a failover begins, changes its candidate, or ends. So it outlives the operator, and a CRD
+that lacks the field costs no write in an idle pass.
+"""
+
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from borealis_engine.contract.status import InstanceStatus
+
+from borealis_operator.api.failover import (
+    CANCELLED,
+    COMPLETED,
+    IN_PROGRESS,
+    READERS,
+    FailoverReason,
+    LastFailover,
+    read_last_failover,
+)
+from borealis_operator.plan.actions import Action, Announce, Patch
+from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, FAILING_OVER, name_outage
+from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.failover import Hold, Promote
+from borealis_operator.plan.instances.switchover import Switchover
+
+# A merge patch keeps the fields that it does not name, so a new record names all of the last one's
+NO_SECONDS: Final = dict.fromkeys(("detection", "choice", "election", "replay", "promotion", "total"))
+NO_FIELDS: Final = dict.fromkeys(("completionTime", "candidate", "choice", "chosenBy", "newWriter", "newEpoch"))
+
+
+def begin_switchover(facts: Facts, switchover: Switchover) -> Iterator[Action]:
+    """Record and announce a switchover, before any agent hears of it."""
+    occasion, successor = switchover.occasion, switchover.successor.name
+    record = _render_start(facts, occasion.reason, occasion.message)
+    record |= {"oldEpoch": switchover.epoch, "candidate": successor, "choice": switchover.choice}
+    yield _write(facts, record, status=FAILING_OVER)
+    yield Announce(reason="SwitchoverStarted", message=f"{occasion.message}; {successor} takes over")
+
+
+def last_failover_steps(a: Assessment) -> Iterator[Patch]:
+    """Bring the record up to date. These steps must come before the rest of the status is written."""
+    facts, before, writer = a.facts, a.facts.cluster.status, a.facts.writer
+    last = read_last_failover(before.raw)
+    # The first writer, a backtrack and a refused key are no failovers
+    may_begin = before.phase in (AVAILABLE, FAILING_OVER, DELETING) and name_outage(facts) == FAILING_OVER
+    if last.status != IN_PROGRESS and not (may_begin and before.epoch):
+        return
+    if writer is None:
+        record = _render_vacancy(facts, last, a.instances.succession)
+    else:
+        record = _render_end(facts, last, writer)
+    if record:
+        yield _write(facts, record)
+
+
+def _render_vacancy(facts: Facts, last: LastFailover, succession: Promote | Hold) -> dict[str, Any]:
+    """Return what is new while there is no writer: the loss, or another candidate."""
+    if isinstance(succession, Hold) and not succession.lost:
+        return {}
+    begun = last.status == IN_PROGRESS
+    record = {} if begun else _render_loss(facts)
+    if isinstance(succession, Promote) and not (begun and succession.pod.name == last.candidate):
+        seconds = {**record.get("seconds", {}), "choice": round(facts.now - last.started, 3) if begun else 0}
+        record |= {"candidate": succession.pod.name, "choice": succession.reason, "seconds": seconds}
+    return record
+
+
+def _render_loss(facts: Facts) -> dict[str, Any]:
+    name = facts.cluster.status.writer
+    pod = next((p for p in facts.instance_pods if p.name == name), None)
+    record = _render_start(facts, FailoverReason.WRITER_LOST, f"{name or 'the writer'} {_describe_loss(pod)}")
+    if pod and pod.agent.suspect and pod.agent.status:
+        record["seconds"]["detection"] = round(pod.agent.silent_for, 3)
+    return record
+
+
+def _describe_loss(pod: Pod | None) -> str:
+    if pod is None:
+        return "is gone"
+    if pod.terminating:
+        return "is deleted, and has stopped"
+    if status := pod.instance_status:
+        return f"is {status.role.value}: {status.message[:500]}".removesuffix(": ")
+    return "refuses the operator's connections" if pod.agent.refused else "does not answer"
+
+
+def _render_end(facts: Facts, last: LastFailover, writer: Pod) -> dict[str, Any]:
+    """Return what a writer ends: a failover in progress, or one that the operator has missed."""
+    status, begun = writer.instance_status, last.status == IN_PROGRESS
+    if status is None or not status.ready:
+        return {}
+    ended = {"completionTime": _render_time(facts.now)}
+    if begun and status.epoch <= last.old_epoch:
+        return {} if writer.terminating else {**ended, "status": CANCELLED}
+    ended |= {"status": COMPLETED, "newWriter": writer.name}
+    seconds = {**_render_steps(status), "total": round(facts.now - last.started, 3)}
+    if begun:
+        return {**ended, "newEpoch": status.epoch, "seconds": seconds, **_render_self_election(status)}
+    if status.epoch <= max(facts.cluster.status.epoch, last.new_epoch):
+        return {}
+    missed = _render_start(facts, FailoverReason.WRITER_LOST, "the operator found a new writer")
+    unknown = {"startTime": None, "seconds": {**NO_SECONDS, **_render_steps(status)}}
+    return {**missed, **ended, **unknown, "newEpoch": status.epoch, **_render_self_election(status)}
+
+
+def _render_self_election(status: InstanceStatus) -> dict[str, Any]:
+    """Return the new writer's own account if it has campaigned unasked. It replaces what the operator has seen."""
+    times = status.promoted
+    if times is None or (vacancy := times.vacancy) is None:
+        return {}
+    total = vacancy.waited_s + times.election_s + times.replay_s + times.promotion_s
+    detection = None if vacancy.silent_s is None else round(vacancy.silent_s, 3)
+    seconds = {"detection": detection, "choice": round(vacancy.waited_s, 3), "total": round(total, 3)}
+    return {
+        "message": f"four storage nodes heard no writer, and {status.name} campaigned without the operator",
+        "startTime": _render_time(vacancy.seen_at),
+        "completionTime": _render_time(vacancy.seen_at + total),
+        "chosenBy": READERS,
+        "choice": vacancy.choice,
+        "seconds": {**seconds, **_render_steps(status)},
+    }
+
+
+def _render_start(facts: Facts, reason: FailoverReason, message: str) -> dict[str, Any]:
+    before = facts.cluster.status
+    return {
+        **NO_FIELDS,
+        "reason": reason.value,
+        "message": message,
+        "status": IN_PROGRESS,
+        "startTime": _render_time(facts.now),
+        "oldWriter": before.writer or None,
+        "oldEpoch": before.epoch,
+        "seconds": dict(NO_SECONDS),
+    }
+
+
+def _render_steps(status: InstanceStatus) -> dict[str, float]:
+    """Return the seconds that the new writer has measured; an agent of the last release has none."""
+    times = status.promoted
+    steps = {"election": times.election_s, "replay": times.replay_s, "promotion": times.promotion_s} if times else {}
+    return {step: round(seconds, 3) for step, seconds in steps.items()}
+
+
+def _render_time(now: float) -> str:
+    return datetime.fromtimestamp(now, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def _write(facts: Facts, record: Mapping[str, Any], **more: str) -> Patch:
+    body = {"status": {"lastFailover": record, **more}}
+    return Patch(kind="DBCluster", name=facts.cluster.name, body=body, status=True)

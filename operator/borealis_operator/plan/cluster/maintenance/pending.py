@@ -1,0 +1,63 @@
+"""List the restarts that wait or are under way, and end a user's request to apply them once none is left."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY
+from borealis_operator.plan.access.proxy.roster import PROXY_CHANGED, find_changed_proxies, list_lasting
+from borealis_operator.plan.actions import Announce, InOrder, Patch
+from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.cluster.storage_rollout import SPEC_CHANGED, find_changed, plan_storage_rollout
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.rollout import find_freeze
+from borealis_operator.plan.instances.settings import has_settings
+from borealis_operator.plan.restarts import describe_upgrade, find_opening, find_outdated, is_upgrade_wanted
+from borealis_operator.render.objects import rfc3339
+
+
+def render_pending(a: Assessment) -> list[dict[str, Any]]:
+    """Return `status.pendingMaintenance`: an entry for a new engine image, and one for each other cause of restarts."""
+    facts, rollout = a.facts, a.instances.rollout
+    causes = {SPEC_CHANGED: [pod.name for pod in find_changed(a.storage)]}
+    causes[PROXY_CHANGED] = [pod.name for pod in find_changed_proxies(facts, list_lasting(facts))]
+    for due in (*rollout.due, *rollout.held):
+        if due.reason != describe_upgrade(facts, due.pod):
+            causes.setdefault(due.reason, []).append(due.pod.name)
+    entries = [
+        {"action": "restart", "description": cause, "pods": sorted(pods), **_render_state(facts)}
+        for cause, pods in causes.items()
+        if pods
+    ]
+    if outdated := sorted(pod.name for pod in find_outdated(facts, (*facts.pods, *list_lasting(facts)))):
+        state = _render_state(facts) if is_upgrade_wanted(facts) else {"state": "available"}
+        description = f"engine image {facts.cluster.spec.image}"
+        entries.insert(0, {"action": "upgrade", "description": description, "pods": outdated, **state})
+    return entries
+
+
+def _render_state(facts: Facts) -> dict[str, str]:
+    opening = find_opening(facts)
+    return {"state": "applying"} if opening is None else {"state": "scheduled", "applyTime": rfc3339(opening)}
+
+
+def request_steps(a: Assessment) -> Iterator[InOrder]:
+    """Remove the request to apply maintenance once it is done, so that a later change waits for the window again.
+
+    The write fails if the DBCluster has changed since the pass read it: the request may be meant for that change too.
+    """
+    cluster = a.facts.cluster
+    if cluster.applies_maintenance and _is_done(a):
+        metadata = {"annotations": {ANNOTATION_APPLY: None}, "resourceVersion": cluster.version}
+        event = Announce(reason="MaintenanceApplied", message="no pod waits for a restart")
+        yield InOrder(parts=(Patch(kind="DBCluster", name=cluster.name, body={"metadata": metadata}), event))
+
+
+def _is_done(a: Assessment) -> bool:
+    """Return whether no restart is left, and the last pod is up. Only an instance knows which parameters take one."""
+    facts, settings = a.facts, a.instances.settings
+    told = all(pod.agent.outdated or has_settings(pod, settings) for pod in facts.instance_pods if not pod.terminating)
+    instances, storage = a.instances.rollout, plan_storage_rollout(a.storage)
+    busy = instances.due or instances.obstacle or storage.due or storage.obstacle
+    proxies = list_lasting(facts)
+    outdated = find_outdated(facts, (*facts.materializer_pods, *proxies)) or find_changed_proxies(facts, proxies)
+    return told and not (busy or find_freeze(facts) or outdated)

@@ -1,0 +1,93 @@
+"""Report a pod that does not come up with a new engine image, and replace it once the user has withdrawn that image.
+
+The rollouts stop at such a pod by themselves. `status.engineImage` remembers the image to go back to.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from borealis_engine.contract.status import Role, StorageState
+
+from borealis_operator.api.names import STORAGE
+from borealis_operator.api.pods.maintenance import read_asked_image
+from borealis_operator.plan.actions import Announce, Delete, InOrder
+from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.cluster.running import OF_CONTAINERS, find_ailment
+from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.rollout import find_freeze
+from borealis_operator.plan.restarts import UPGRADE_HEALTHY, find_outdated, image_of
+
+REFUSING_S: Final = 15.0  # a process that starts listens sooner
+PATIENCE_S: Final = 300.0  # for a pull and an attachment
+NEW_S: Final = 3600.0  # what ails an older pod is not blamed on its image
+
+
+def find_proven_image(facts: Facts) -> str:
+    """Return the engine image with which all storage nodes and instances served last; empty before the first writer."""
+    recorded = str(facts.cluster.status.raw.get("engineImage") or "")
+    if facts.writer is None or not facts.writer.serves(Role.WRITER):
+        return recorded
+    images = {image_of(facts, pod) for pod in (*facts.storage_pods, *facts.instance_pods) if not pod.terminating}
+    return recorded if recorded and len(images) > 1 else image_of(facts, facts.writer)
+
+
+def upgrade_conditions(facts: Facts) -> Iterator[Condition]:
+    """Say which pod does not come up with a new image, and the way back; nothing unless there is such a pod.
+
+    The report stays while any pod of that image is down, since the operator makes a lost instance anew.
+    """
+    spec, proven = facts.cluster.spec, find_proven_image(facts)
+    if proven in ("", spec.image):
+        return
+    down = [pod for pod in facts.pods if image_of(facts, pod) == spec.image and not pod.terminating and not _is_up(pod)]
+    reported = bool(facts.cluster.status.condition(UPGRADE_HEALTHY))
+    if failed := sorted(pod.name for pod in down if reported or _has_failed(facts, pod)):
+        message = (
+            f"{failed[0]} does not come up with {spec.image}, so no further pod is restarted; condition PodsRunning or "
+            f'its log says why. To go back, set engine.images."{spec.engine_version}" of the chart to {proven}, as '
+            "`helm rollback` does: that pod is then replaced at once"
+        )
+        yield condition(UPGRADE_HEALTHY, False, "UpgradeStalled", message)
+
+
+def _is_up(pod: Pod) -> bool:
+    """Return whether a pod works. A storage node that catches up does, and may need hours."""
+    if storage := pod.storage_status:
+        return storage.state is not StorageState.FAILED
+    return pod.instance_status is not None and pod.instance_status.ready
+
+
+def _has_failed(facts: Facts, pod: Pod) -> bool:
+    ailment, age = find_ailment(facts.live("Pod", pod.name) or {}, facts), facts.now - pod.created
+    if age > NEW_S or (ailment and ailment.reason not in OF_CONTAINERS):
+        return False
+    return ailment is not None or age > PATIENCE_S or (pod.agent.refused and pod.agent.silent_for > REFUSING_S)
+
+
+def withdrawal_steps(a: Assessment) -> Iterator[InOrder]:
+    """Delete the pods that do not work with an image that was never proven, and that the operator no longer has.
+
+    This is a repair: it waits for no window and no request. The rollouts would wait for such a pod for ever.
+    """
+    facts, proven = a.facts, find_proven_image(a.facts)
+    if not proven or find_freeze(facts):
+        return
+    for pod in find_outdated(facts, facts.pods):
+        image = read_asked_image(facts.live("Pod", pod.name) or {})
+        if image not in ("", proven) and _is_useless(a, pod):
+            message = f"{pod.name} is made anew with {facts.cluster.spec.image}: it does not work with {image}"
+            event = Announce(reason="ImageWithdrawn", message=message)
+            yield InOrder(parts=(Delete(kind="Pod", name=pod.name, uid=pod.uid), event))
+
+
+def _is_useless(a: Assessment, pod: Pod) -> bool:
+    """Return whether the deletion of a pod takes nothing away. A silent pod may still serve, so it stays."""
+    if pod.phase == "Pending" or (pod.agent.suspect and pod.agent.refused):
+        return True
+    if not pod.answers:
+        return False
+    if pod.component == STORAGE:
+        nodes = (*a.storage.members, *a.storage.page_nodes)
+        return not _is_up(pod) or [each.member.name for each in nodes if not each.good] == [pod.name]
+    return not _is_up(pod) and not pod.plays(Role.WRITER) and not pod.plays(Role.PROMOTING)

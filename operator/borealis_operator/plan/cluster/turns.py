@@ -1,0 +1,56 @@
+"""Tell each instance whether it may campaign without being asked, and after how many others (decision 094).
+
+Invariant: turns are given out only while a writer serves. They are taken back before the operator leaves a cluster
+without a writer on purpose.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from borealis_engine.contract.status import Role, Turn
+
+from borealis_operator.plan.actions import SetTurns
+from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.cluster.phase import FAILING_OVER, name_outage
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.failover import is_sound_reader
+
+
+def turn_steps(a: Assessment) -> Iterator[SetTurns]:
+    """Bring the turns up to date. They stay as they are during a failover. These steps come before a backtrack's."""
+    facts = a.facts
+    if name_outage(facts) != FAILING_OVER or any(backtrack.is_open for backtrack in facts.backtracks):
+        yield from revoke_turns(facts)
+    elif facts.writer is not None and facts.writer.serves(Role.WRITER):
+        yield from _send(facts, _order(a))
+
+
+def revoke_turns(facts: Facts) -> Iterator[SetTurns]:
+    """Forbid every instance to campaign unasked."""
+    return _send(facts, {})
+
+
+def _order(a: Assessment) -> dict[str, Turn]:
+    """Return the turns by name of the pod, in the order in which the operator itself would ask.
+
+    The writer comes last. It needs a turn, because it comes back as a reader if its server or its container ends.
+    """
+    facts = a.facts
+    tiers = {instance.name: instance.tier for instance in facts.instances if not instance.deleting}
+    ranked = sorted(
+        ((p is facts.writer, not is_sound_reader(p), p.name in a.instances.due, tiers[p.instance]), p.instance, p.name)
+        for p in facts.instance_pods
+        if p.instance_status and p.instance_status.turn and not p.terminating and p.instance in tiers
+    )
+    last = {rank: place for place, (rank, _, _) in enumerate(ranked)}
+    return {
+        name: Turn(allowed=True, tier=tiers[instance], place=place, last_of_tier=last[rank], places=len(ranked))
+        for place, (rank, instance, name) in enumerate(ranked)
+    }
+
+
+def _send(facts: Facts, turns: Mapping[str, Turn]) -> Iterator[SetTurns]:
+    """Send each instance its turn if it has another one. An agent of the last release reports none, and gets none."""
+    wanted = ((pod, turns.get(pod.name, Turn())) for pod in facts.instance_pods)
+    late = tuple((pod, turn) for pod, turn in wanted if (it := pod.instance_status) and it.turn not in (None, turn))
+    if late:
+        yield SetTurns(turns=late)

@@ -1,0 +1,205 @@
+"""Decide whether the writer hands over now, and to which reader: on request, for a rollout, or because its pod ends.
+
+These decisions only keep the pause short. The storage nodes elect and fence as in any failover, so a wrong one loses
+no commit (decision 089).
+"""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import Final
+
+from borealis_engine.contract.status import Role
+from borealis_engine.contract.volume import WRITE_QUORUM
+
+from borealis_operator.api.backtrack import APPLYING
+from borealis_operator.api.failover import COMPLETED, REQUEST, FailoverReason, read_last_failover
+from borealis_operator.api.fields import timestamp
+from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
+from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.facts import Blocked, Facts, Pod
+from borealis_operator.plan.instances.failover import Hold, decide_promotion, is_sound_reader
+
+SWITCHOVER_READY: Final = "SwitchoverReady"
+NEAR_S: Final = 0.25  # lag of a reader that has caught up; its agent looks at replay every 0.2 s
+PATIENCE_S: Final = 60.0  # under a load at which no reader comes so near, FAR_S is enough after this wait
+FAR_S: Final = 10.0
+RETRY_S: Final = 15.0  # after a reader was asked in vain; it gives up within a lease
+BLOCKED_S: Final = 300.0  # for so long open transactions at the proxy put a switchover off; then they are cut
+SOONEST_S, LATEST_S = 3.0, 60.0  # between two attempts, each of which holds all clients of the proxy for a second
+SHOWN: Final = 3  # transactions in a message
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Occasion:
+    """Why the writer is to hand over."""
+
+    reason: FailoverReason
+    message: str
+    to: str = ""  # name of a DBInstance; empty: any reader
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Switchover:
+    """Hand the writer's role over now."""
+
+    occasion: Occasion
+    writer: Pod
+    epoch: int  # of `writer`
+    successor: Pod
+    choice: str  # why that one
+    forced: bool = False  # open transactions at the proxy do not put it off
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Postponement:
+    """The writer is to hand over, but not now."""
+
+    condition: Condition
+    brief: bool = False  # the wait may end without an event that calls for a pass
+
+
+def decide_switchover(
+    facts: Facts, *, restart: tuple[Pod, str] | None, due: Collection[str], leaving: Collection[str], heard: int
+) -> Switchover | Postponement | None:
+    """Return None unless there is a writer that is to hand over.
+
+    `restart` is the pod that a rollout restarts next, and why. `due` names all pods that it is to restart, and
+    `leaving` those whose DBInstance goes. `heard` members of the volume answer the operator.
+    """
+    writer = facts.writer
+    if writer is None or writer.instance_status is None:
+        return None
+    epoch = writer.instance_status.epoch
+    occasion = _find_occasion(facts, writer, epoch, restart)
+    if occasion is None:
+        return _check_request(facts, epoch)
+    blocked = facts.memory.blocked if facts.memory.blocked and facts.memory.blocked.epoch == epoch else None
+    forced = writer.terminating or (blocked is not None and blocked.first_ago >= BLOCKED_S)
+    obstacle = _find_obstacle(facts, writer, heard) or _find_rival(facts, writer)
+    if why := obstacle or (_await_transactions(blocked) if blocked and not forced else ""):
+        reason = "Waiting" if obstacle else "OpenTransactions"
+        return _postpone(occasion, condition(SWITCHOVER_READY, False, reason, why), brief=True)
+    sound = [p for p in facts.instance_pods if is_sound_reader(p) and p.name not in leaving]
+    readers = [p for p in sound if occasion.to in ("", p.instance)]
+    if not readers:
+        return _postpone(occasion, condition(SWITCHOVER_READY, False, "NoSuccessor", _describe_lack(facts, occasion)))
+    cordoned = {node.name for node in facts.nodes if not node.schedulable}
+    chosen = decide_promotion(
+        _select_fit(facts, readers) or (readers if writer.terminating else []),
+        {instance.name: instance.tier for instance in facts.instances},
+        asked=facts.memory.asked,
+        due={*due, *(p.name for p in readers if p.node in cordoned)},
+    )
+    if isinstance(chosen, Hold):
+        behind = "; ".join(f"{p.name} {'fetches the hot pages' if _is_warming(p) else 'lags'}" for p in readers)
+        return _postpone(occasion, condition(SWITCHOVER_READY, False, "CatchingUp", behind), brief=True)
+    choice = f"{REQUEST}.to names it" if occasion.to else chosen.reason
+    return Switchover(occasion=occasion, writer=writer, epoch=epoch, successor=chosen.pod, choice=choice, forced=forced)
+
+
+def is_restarted_by_switchover(facts: Facts) -> bool:
+    """Whether the writer hands over before a rollout restarts it.
+
+    It does not if it is alone, or if it has handed over already and was elected again: each attempt stops commits.
+    """
+    last = read_last_failover(facts.cluster.status.raw)
+    tried = (last.reason, last.status) == (FailoverReason.ROLLOUT, COMPLETED)
+    return len(facts.instance_pods) > 1 and not (tried and facts.writer and facts.writer.name == last.old_writer)
+
+
+def awaits_successor(facts: Facts) -> bool:
+    """Whether there are readers that will be able to take over, and all of them are still cold or far behind."""
+    lags = [(p, lag) for p in facts.instance_pods if is_sound_reader(p) and (lag := _read_lag(p)) < inf]
+    return bool(lags) and all(_is_warming(pod) or lag > FAR_S for pod, lag in lags)
+
+
+def _find_occasion(facts: Facts, writer: Pod, epoch: int, restart: tuple[Pod, str] | None) -> Occasion | None:
+    if writer.terminating:
+        return Occasion(reason=FailoverReason.POD_DELETED, message=f"{writer.name} is evicted or deleted")
+    request = facts.cluster.spec.failover
+    whole = not any(field.startswith(REQUEST) for field in facts.cluster.wrong_fields)  # `to` may be left out
+    if request and whole and request.epoch == epoch and request.to != writer.instance:
+        return Occasion(reason=FailoverReason.REQUESTED, message=f"{REQUEST} ends epoch {epoch}", to=request.to)
+    if restart and restart[0] == writer and is_restarted_by_switchover(facts):
+        return Occasion(reason=FailoverReason.ROLLOUT, message=f"{writer.name} is to be restarted: {restart[1]}")
+    return None
+
+
+def _check_request(facts: Facts, epoch: int) -> Postponement | None:
+    """Report a request for an epoch that is yet to come, so that it surprises nobody then."""
+    request = facts.cluster.spec.failover
+    if request is None or request.epoch <= epoch:
+        return None
+    message = f"{REQUEST}.epoch is {request.epoch}, and status.epoch is only {epoch}; correct or remove {REQUEST}"
+    return Postponement(condition=condition(SWITCHOVER_READY, False, "EpochAhead", message))
+
+
+def _postpone(occasion: Occasion, why: Condition, *, brief: bool = False) -> Postponement | None:
+    """Return None if nothing can wait: a writer whose pod ends stops by itself, and a failover follows."""
+    if occasion.reason is FailoverReason.POD_DELETED:
+        return None
+    return Postponement(condition={**why, "message": f"{occasion.message}, but {why['message']}"}, brief=brief)
+
+
+def _find_obstacle(facts: Facts, writer: Pod, heard: int) -> str:
+    """Say why the writer must not stop now, whichever reader would follow; empty if it may."""
+    status = facts.cluster.status
+    if facts.cluster.deleting:
+        return "the cluster is being deleted"
+    if (status.phase, status.writer) != ("available", writer.name):
+        return "the cluster is not available yet"
+    if any(each.is_open and each.phase == APPLYING for each in facts.backtracks):
+        return "a Backtrack is under way"
+    if find_incompatible(facts):
+        return INCOMPATIBLE
+    if heard < WRITE_QUORUM:
+        return f"an election needs {WRITE_QUORUM} storage nodes, and {heard} answer"
+    return ""
+
+
+def _find_rival(facts: Facts, writer: Pod) -> str:
+    """Say which pod may still campaign because of an earlier attempt; empty if none may."""
+    asked = facts.memory.asked
+    if promoting := next((p for p in facts.instance_pods if p.plays(Role.PROMOTING)), None):
+        return f"{promoting.name} is a candidate already"
+    if asked and asked.pod != writer.name and asked.ago < RETRY_S:
+        return f"{asked.pod} was asked in vain just now"
+    return ""
+
+
+def _await_transactions(blocked: Blocked) -> str:
+    """Say for which transactions the switchover waits; empty once the next attempt is due. Each wait doubles."""
+    if blocked.last_ago >= min(max(blocked.first_ago / 2, SOONEST_S), LATEST_S):
+        return ""
+    more = f" and {len(blocked.open) - SHOWN} more" if len(blocked.open) > SHOWN else ""
+    return (
+        f"transactions through the proxy are open, of {', '.join(blocked.open[:SHOWN])}{more}; it is tried again, and "
+        f"cuts them off {BLOCKED_S / 60:.0f} minutes after the first attempt"
+    )
+
+
+def _describe_lack(facts: Facts, occasion: Occasion) -> str:
+    if not occasion.to:
+        return "no reader is ready to take over; add one, or see the conditions of the DBInstances"
+    if all(instance.name != occasion.to for instance in facts.instances):
+        return f"the cluster has no DBInstance {occasion.to!r}; correct {REQUEST}.to"
+    return f"{occasion.to} is not ready to take over; see its conditions, or change {REQUEST}.to"
+
+
+def _select_fit(facts: Facts, readers: Sequence[Pod]) -> list[Pod]:
+    """Return the readers that are warm and have caught up, or after a long wait those that are not far behind."""
+    warm = [p for p in readers if not _is_warming(p)]
+    since = timestamp(facts.cluster.status.condition(SWITCHOVER_READY).get("lastTransitionTime")) or facts.now
+    near = [p for p in warm if _read_lag(p) <= NEAR_S]
+    return near or [p for p in warm if _read_lag(p) <= FAR_S and facts.now - since >= PATIENCE_S]
+
+
+def _is_warming(pod: Pod) -> bool:
+    return pod.instance_status is not None and pod.instance_status.warming
+
+
+def _read_lag(pod: Pod) -> float:
+    """Return the lag in seconds; infinity if it is unknown, as for a reader that hears no storage node."""
+    lag = pod.instance_status.lag_seconds if pod.instance_status else None
+    return inf if lag is None else lag

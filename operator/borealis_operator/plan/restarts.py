@@ -1,0 +1,77 @@
+"""Decide when planned restarts may happen, and in which order pods take a new engine image (decision 090).
+
+Only rollouts ask this module. Repairs and failovers never wait for a window.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from borealis_operator.api.pods.maintenance import read_image
+from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.render.objects import rfc3339
+
+SCHEDULED: Final = "Scheduled"  # the reason of a rollout's condition while the window holds it back
+UPGRADE_HEALTHY: Final = "UpgradeHealthy"  # a condition that exists only while it is False
+
+
+def find_opening(facts: Facts) -> float | None:
+    """Return when the window opens for which restarts wait, in seconds since 1970; None if they may happen now."""
+    cluster, window = facts.cluster, facts.cluster.spec.maintenance_window
+    if window is None or cluster.applies_maintenance or not cluster.status.epoch:
+        return None
+    return window.find_opening(facts.now)
+
+
+def describe_hold(facts: Facts) -> str:
+    """Say that restarts wait for the window, and how to have them now; empty if they do not wait."""
+    opening, key = find_opening(facts), facts.cluster.key
+    if opening is None:
+        return ""
+    command = f"borealis maintenance apply {key.name} -n {key.namespace}"
+    return f"waits for the maintenance window at {rfc3339(opening)}, or for `{command}`"
+
+
+def is_upgrade_wanted(facts: Facts) -> bool:
+    """Return whether the user has asked that running pods take the operator's engine image."""
+    return facts.cluster.spec.auto_upgrade or facts.cluster.applies_maintenance
+
+
+def image_of(facts: Facts, pod: Pod) -> str:
+    """Return the engine image of a pod."""
+    return read_image(facts.live("Pod", pod.name) or {})
+
+
+def find_outdated(facts: Facts, pods: Iterable[Pod]) -> list[Pod]:
+    """Return the lasting pods that have another engine image than a new pod would get."""
+    image = facts.cluster.spec.image
+    return [pod for pod in pods if image and not pod.terminating and not pod.over and image_of(facts, pod) != image]
+
+
+def describe_upgrade(facts: Facts, *pods: Pod) -> str:
+    """Say that one of these pods is to be restarted for the engine image; empty if none is."""
+    due = is_upgrade_wanted(facts) and find_outdated(facts, pods)
+    return f"it is to run {facts.cluster.spec.image}" if due else ""
+
+
+def describe_stall(facts: Facts) -> str:
+    """Say that some pod, of any kind, does not come up with the new image; empty unless the status reports one."""
+    stalled = facts.cluster.status.condition(UPGRADE_HEALTHY)
+    return f"waits for the pod that condition {UPGRADE_HEALTHY} names" if stalled else ""
+
+
+def await_storage(facts: Facts, *, behind: str) -> str:
+    """Say why the storage nodes keep the materializer from a new image; `behind` names those that are not current."""
+    if describe_upgrade(facts, *facts.storage_pods):
+        return "waits until the storage nodes run the new image"
+    return f"waits because {behind}" if behind else ""
+
+
+def await_volume(facts: Facts, *, behind: str) -> str:
+    """Say why storage nodes or materializer keep the instances from a new image; empty if they do not."""
+    if not describe_upgrade(facts, *facts.instance_pods):
+        return ""
+    makers = [pod for pod in facts.materializer_pods if not pod.terminating]
+    ready = all(pod.instance_status and pod.instance_status.ready for pod in makers) and not find_outdated(
+        facts, makers
+    )
+    return await_storage(facts, behind=behind) or ("" if ready else "waits until the materializer runs the new image")
