@@ -144,6 +144,14 @@ FLEET: Final = {
     "fleet.idle_writes": "writes of all idle passes",
     "fleet.failover_step_s": "from a writer's loss until a reader is asked, while others' requests hang, s",
 }
+IDLE: Final = {
+    "idle": "**the cluster**",
+    "idle.storage": "its six storage nodes",
+    "idle.agents": "its three agents",
+    "idle.postgres": "its three PostgreSQL servers",
+    "idle.operator": "beside it: the operator, for all clusters",
+    "idle.local": "beside it: local mode's API server, kubelet and container shims",
+}
 FOOTPRINT: Final = {
     "map_mib": "the shared map, MiB",
     "agent_mib": "the agent at most, with the map, MiB",
@@ -274,6 +282,16 @@ def footprint(results: Results) -> str:
     return render_table(("what missing pages cost", "100,000 relations of 1 MiB", "one of 1 TiB"), rows)
 
 
+def idle(results: Results) -> str:
+    """Return the table of the CPU time and the memory of a cluster without clients."""
+    rows = [
+        (title, *(_figure(results, f"{key}.{unit}") for unit in ("cpu_percent", "mib")))
+        for key, title in IDLE.items()
+        if f"{key}.mib" in results
+    ]
+    return render_table(("without clients", "% of a core", "MiB"), rows)
+
+
 def figures(title: str, rows: Mapping[str, str]) -> Callable[[Results], str]:
     """Return the renderer of a table of single figures. `rows` has the title of each figure by its key."""
 
@@ -338,6 +356,7 @@ BLOCKS: Final[Blocks] = {
     "reading": ("reading", (figures("reading from a new reader", READING),)),
     "library": ("hydrated", (figures("PostgreSQL with the library and all pages / stock", LIBRARY),)),
     "footprint": ("footprint", (footprint,)),
+    "idle cluster": ("footprint", (idle,)),
     "idle lag": ("cluster", (figures("lag without other load", IDLE_LAG),)),
     "lag": ("lag", (lags, figures("CPU time of a commit, five readers / none", READER_COST))),
     "travel": ("travel", (by_size(TRAVELS),)),

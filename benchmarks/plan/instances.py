@@ -1,4 +1,4 @@
-"""The parts on instances: failover, lag, new readers, and what missing pages cost."""
+"""The parts on instances: failover, lag, new readers, and what missing pages and an idle cluster cost."""
 
 import asyncio
 import shutil
@@ -9,6 +9,7 @@ from benchmarks import (
     fleet,
     footprint,
     hydrated,
+    idle,
     lag,
     loaded_lag,
     reading,
@@ -98,7 +99,10 @@ def measure_hydrated(run: Run) -> dict[str, float]:
 
 
 def measure_footprint(run: Run) -> dict[str, float]:
-    return footprint.measure(run.scratch / "footprint")
+    run.say("an idle cluster")
+    with run.running("idle", readers=idle.READERS, parameters={}) as cluster:
+        found = idle.measure(cluster)
+    return found | footprint.measure(run.scratch / "footprint")
 
 
 def measure_fleet(run: Run) -> dict[str, float]:
