@@ -62,8 +62,12 @@ class PgBench:
     scratch: Path
 
     def load(self, database: Database, scale: int, *, fillfactor: int = 100) -> None:
-        """Create the tables anew, without autovacuum, which would disturb some measurements but not others."""
-        self._run(database, "--initialize", "--quiet", f"--scale={scale}", f"--fillfactor={fillfactor}")
+        """Create the tables anew, as pgbench fills them."""
+        self.initialize(database, f"--scale={scale}", f"--fillfactor={fillfactor}")
+
+    def initialize(self, database: Database, *words: str) -> None:
+        """Run `pgbench --initialize`, and turn autovacuum off, which would disturb some measurements but not others."""
+        self._run(database, "--initialize", "--quiet", *words)
         with database.connect() as connection:
             for table in TABLES:
                 connection.execute(f"ALTER TABLE {table} SET (autovacuum_enabled = false)".encode())

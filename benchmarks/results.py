@@ -15,6 +15,7 @@ from typing import Final
 from benchmarks import tables
 from benchmarks.machine import QUIET_BUSY
 from benchmarks.mysql import tables as mysql_tables
+from benchmarks.peer import tables as peer_tables
 from benchmarks.tables import Results
 from tools.markdown_blocks import fill_blocks, join_paragraphs, render_table
 
@@ -24,7 +25,7 @@ SCENARIOS: Final = ROOT / "e2e" / "reports" / "scenarios.json"
 PAGE: Final = ROOT / "docs/reference/performance.md"
 PICTURE: Final = ROOT / "docs/reference/filling.svg"
 _POINT: Final = re.compile(r"\.[0-9.]+(gb|s)$")  # the end of a key in a series
-_BLOCKS: Final = {**tables.BLOCKS, **mysql_tables.BLOCKS}
+_BLOCKS: Final = {**peer_tables.BLOCKS, **tables.BLOCKS, **mysql_tables.BLOCKS}
 _DOUBT: Final = "**Not to be quoted**"
 
 

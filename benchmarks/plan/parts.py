@@ -3,11 +3,13 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from benchmarks.peer import standbys
 from benchmarks.plan import commits, images, instances
 from benchmarks.plan.run import Run
 from benchmarks.tables import Results
 
 _SINGLE: Final[Mapping[str, Callable[[Run], Results]]] = {  # the parts that share no cluster
+    "standbys": standbys.measure,
     "stages": commits.measure_stages,
     "cluster": instances.measure_cluster,
     "sustained": commits.measure_sustained,

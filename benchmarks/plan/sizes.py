@@ -46,6 +46,11 @@ class Size:
     pair_s: float  # of one such turn
     encrypted_gb: float
     fleet: int  # clusters of one operator
+    standbys_scale: int
+    standbys_rounds: int
+    standbys_s: float  # of one turn
+    cloud_scale: int
+    cloud_s: float  # of one turn; each side has four, and half of one to warm up
     clients: tuple[int, ...] = (1, 4, 16, 64)
 
 
@@ -56,6 +61,7 @@ FULL: Final = Size(
     attach_gb=(0.1, 1, 4, 16), attach_history_gb=10, reading_gb=4, history_gb=20,
     capture_scale=530, capture_mb=(10, 100, 1000), capture_s=60, travel_gb=(0.1, 1, 8), clones=MOST_CLONES,
     pairs=20, pair_s=2, encrypted_gb=1, fleet=500,
+    standbys_scale=60, standbys_rounds=5, standbys_s=5, cloud_scale=86, cloud_s=20,
 )  # fmt: skip
 QUICK: Final = Size(
     scale=5, rounds=2, seconds=1, warm_s=2, copy_mb=100, gray_s=1, repairs=1, repair_mb=100, repair_s=1, kills=2,
@@ -64,4 +70,5 @@ QUICK: Final = Size(
     attach_gb=(0.1,), attach_history_gb=0.5, reading_gb=0.5, history_gb=1,
     capture_scale=10, capture_mb=(1, 10), capture_s=5, travel_gb=(0.1,), clones=2,
     pairs=2, pair_s=1, encrypted_gb=0.1, fleet=20,
+    standbys_scale=10, standbys_rounds=2, standbys_s=2, cloud_scale=10, cloud_s=2,
 )  # fmt: skip
