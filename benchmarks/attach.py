@@ -21,6 +21,7 @@ import psycopg
 
 from benchmarks import bulk
 from benchmarks.cluster import Cluster
+from benchmarks.peer import accounts
 from benchmarks.pgbench import SIMPLE, Database, PgBench
 from benchmarks.processes import COMMAND_S, BenchmarkFailed, end, loading, run, start
 from benchmarks.rounds import Say
@@ -36,7 +37,8 @@ REST_S: Final = 20.0  # after a load: the last image of it is begun within 15 s
 RATE: Final = 200  # commits a second of pgbench
 CLIENTS: Final = 4
 GB: Final = 1_000_000_000
-FILLFACTOR: Final = 14  # eight rows in a page, so a database needs a seventh of the rows and of the log
+WIDTH: Final = 856  # bytes of text in a row: eight rows in a page, so a database needs a seventh of pgbench's rows
+FILLFACTOR: Final = 90  # leaves space for one more, so an update stays in its page
 GB_OF_A_SCALE: Final = 0.1046  # with that, indexes included
 COPIES: Final = 3.4  # of the database on the disk: writer, materializer, reader, and the storage nodes' share
 SPARE_GB: Final = 10.0
@@ -67,8 +69,8 @@ def choose_sizes(sizes: Sequence[float], free: int, say: Say) -> list[float]:
 
 
 def load(bench: PgBench, database: Database, gigabytes: float) -> None:
-    """Create pgbench's tables with that size."""
-    bench.load(database, max(1, round(gigabytes / GB_OF_A_SCALE)), fillfactor=FILLFACTOR)
+    """Create pgbench's tables with that size, filled with text."""
+    accounts.load(bench, database, max(1, round(gigabytes / GB_OF_A_SCALE)), width=WIDTH, fillfactor=FILLFACTOR)
 
 
 def write_history(database: Database, gigabytes: float, say: Say) -> None:

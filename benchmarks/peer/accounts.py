@@ -16,7 +16,7 @@ from benchmarks.pgbench import Database, PgBench
 ACCOUNTS_OF_A_BRANCH: Final = 100_000  # as in pgbench, whose scale is the number of branches
 TELLERS_OF_A_BRANCH: Final = 10
 WIDTH: Final = 84  # bytes of pgbench's filler
-VOCABULARY: Final = 120
+VOCABULARY: Final = 4000  # words; fewer compress better
 WORDS: Final = 600_000  # 4 MB of text
 BATCH: Final = 2000  # rows of one message
 _PREPARE: Final = f"""

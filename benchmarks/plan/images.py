@@ -17,6 +17,7 @@ from benchmarks import (
     settings,
     travel,
 )
+from benchmarks.peer import accounts
 from benchmarks.plan.run import FIRST_PORT, PORTS, Run
 from benchmarks.stock import StockServer
 
@@ -25,7 +26,7 @@ def measure_pages(run: Run) -> dict[str, float]:
     size, bench = run.size, run.bench
     run.say("commits with and without the materializer")
     with run.running("pages", readers=0, parameters=pages.PARAMETERS, storage=pages.STORAGE) as cluster:
-        bench.load(cluster.database, size.scale)
+        accounts.load(bench, cluster.database, size.scale)
         found = pages.measure(bench, cluster, rounds=size.pages_rounds, seconds=size.pages_s, say=run.say)
     return pages.summarise(found)
 
