@@ -74,7 +74,7 @@ background: setup
 installcheck: setup  ## PostgreSQL's own suites against encrypted local clusters (PLAIN=1: not encrypted; ENGINE=mysql: clients, Django and SQLAlchemy, or only PARTS=...)
 	tools/prepare $(PROGRAMS)
 	$(if $(filter mysql,$(PROGRAMS)),tools/prepare mysqlclient)
-	$(BIN)/python -m installcheck --engine $(ENGINE) $(if $(PLAIN),--plain) $(if $(PARTS),--parts $(PARTS))
+	$(BIN)/python -m installcheck --engine $(ENGINE) $(if $(PLAIN),--plain) $(if $(LONG),--long) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
 
 docs: setup  ## the generated parts of the manual: reference, index of the decisions, layout of the source
 	$(BIN)/python -m tools.reference
@@ -103,11 +103,11 @@ soak: setup  ## an encrypted local cluster under load, with random kills, freeze
 	$(BIN)/python -m borealis_local.soak --engine $(ENGINE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(REPORT),--report $(REPORT)) $(if $(TRAVEL),--travel) $(if $(PLAIN),--plain)
 
-bench: setup  ## against stock PostgreSQL and MySQL, slow members, repair, failover; docs/reference/performance.md (2 hours; QUICK=1: 20 minutes; PARTS=mysql)
+bench: setup  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (40 minutes; LONG=1: 2 hours; QUICK=1; PARTS=mysql; MINUTES=40 is a limit)
 	tools/prepare postgres
 	$(if $(filter mysql%,$(or $(PARTS),mysql)),tools/prepare mysql && tools/prepare sysbench)
 	$(BIN)/python -m benchmarks $(if $(QUICK),--quick --output benchmarks/results/quick.json) $(if $(DIR),--directory $(DIR)) \
-		$(if $(PARTS),--parts $(PARTS))
+		$(if $(LONG),--long) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
 
 # --- images, manifest, Kubernetes -----------------------------------------------------------------------------------
 BASE ?= debian:trixie-slim

@@ -1,11 +1,12 @@
 """`python -m benchmarks`: everything that `make bench` measures, and the page that shows it.
 
-The figures go to benchmarks/results/latest.json, or to the file that --output names. `--render` writes the page again
-from latest.json. A run of some --parts replaces only their figures there.
+The figures go to benchmarks/results/latest.json, or to the file that --output names, after each part. `--render` writes
+the page again from latest.json. A run of some --parts replaces only their figures there.
 """
 
 import argparse
 import os
+import shlex
 import shutil
 import signal
 import sys
@@ -14,6 +15,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import Final
@@ -23,17 +25,17 @@ from borealis_engine.host.errors import InstanceError
 from borealis_engine.postgres.binaries import find_binaries
 from borealis_manage.errors import CommandError
 
-from benchmarks import machine, picture, results
+from benchmarks import chart, limits, machine, picture, results
 from benchmarks.mysql import plan as mysql
-from benchmarks.plan import parts as postgresql
+from benchmarks.mysql import tables as mysql_tables
+from benchmarks.plan.course import Course, collect_figures
+from benchmarks.plan.parts import ENGINES, PARTS, plan_groups
 from benchmarks.plan.run import Run
-from benchmarks.plan.sizes import FULL, QUICK
+from benchmarks.plan.sizes import SIZES, describe_parts
 from benchmarks.processes import BenchmarkFailed
 from benchmarks.tables import Results
 
 PLACE: Final = Path("/var/tmp")  # on a disk; /tmp is in memory on many machines
-ENGINES: Final = {"postgresql": postgresql.PARTS, "mysql": mysql.PARTS}
-PARTS: Final = (*postgresql.PARTS, *mysql.PARTS)
 
 
 class Progress:
@@ -48,46 +50,49 @@ class Progress:
 
 
 def main() -> None:
-    """Run what the command line asks for; exit status 1 if the measurement fails, 130 after Ctrl-C."""
+    """Run what the command line asks for; exit status 1 if a part fails, 130 after Ctrl-C."""
     given = _arguments()
     if given.render:
         _render()
         return
     signal.signal(signal.SIGTERM, _interrupted)
-    say = Progress()
+    say, around = Progress(), dict[str, str | float]()
+    course = Course(given.parts, say, partial(_save, given, results.read(), around, say))
     try:
-        found = _measure(given, say)
+        _measure(given, course, around, say)
     except (BenchmarkFailed, CommandError, InstanceError) as failure:
         sys.exit(f"benchmarks: {failure}")
     except KeyboardInterrupt:
+        _report(given, course, say)
         sys.stderr.write("benchmarks: interrupted; everything that was started has ended\n")
         sys.exit(130)
-    is_latest = given.output.resolve() == results.LATEST
-    if is_latest and set(given.parts) != set(PARTS):
-        found = results.merge(results.read(), found, given.parts)
-    results.write(found, given.output)
-    if is_latest:
-        _render()
-    say(f"written to {given.output}")
+    _report(given, course, say)
+    sys.exit(1 if course.incomplete else 0)
 
 
-def _measure(given: argparse.Namespace, say: Progress) -> Results:
+def _measure(given: argparse.Namespace, course: Course, around: dict[str, str | float], say: Progress) -> None:
+    """Describe the machine in `around`, and measure the parts."""
     machine.require_disk(given.directory)
     binaries, account = find_binaries(os.environ), choose_account()
     with _scratch(given.directory) as scratch:
         require_reachable(scratch / "any", account, "--directory")
-        around = machine.describe(scratch, binaries)
+        around |= machine.describe(scratch, binaries)
         machine.warn_if_busy(float(around["machine.busy_before"]), say)
-        size = QUICK if given.quick else FULL
-        plan = Run(size=size, scratch=scratch, binaries=binaries, account=account, say=say)
-        # Before the first part, so that a missing program does not end a run after hours
-        wanted = set(mysql.PARTS) & set(given.parts)
-        mysql_run = mysql.MysqlRun.prepare(scratch, quick=given.quick, say=say) if wanted else None
-        found = postgresql.measure(plan, given.parts)
-        if mysql_run is not None:
-            found |= mysql_run.measure(given.parts)
-    run = {
-        "run.mode": "quick" if given.quick else "full",
+        run = Run(size=SIZES[given.mode], scratch=scratch, binaries=binaries, account=account, say=say)
+        if course.wants(*mysql.PARTS):
+            mysql.find_programs(run)  # before the first part, so that a missing program is named at once
+        course.follow(plan_groups(run, course), seconds=given.minutes and 60 * given.minutes)
+
+
+def _save(given: argparse.Namespace, earlier: Results, around: Results, say: Progress, course: Course) -> None:
+    """Write what is measured so far. `earlier` is what latest.json had before the run."""
+    if not course.figures:
+        return
+    size = SIZES[given.mode]
+    found: Results = {
+        **collect_figures(course, describe_parts(size)),
+        **around,
+        "run.mode": given.mode,
         "run.date": f"{datetime.now(UTC):%Y-%m-%d}",
         "run.scale": size.scale,
         "run.rounds": size.rounds,
@@ -95,7 +100,33 @@ def _measure(given: argparse.Namespace, say: Progress) -> Results:
         "run.took_s": round(time.monotonic() - say.began),
         "run.load_after": round(os.getloadavg()[0], 2),
     }
-    return {**found, **around, **run}
+    if given.output.resolve() != results.LATEST:
+        results.write(found, given.output)
+        return
+    if set(given.parts) != set(PARTS):
+        found = results.merge(earlier, found, list(course.figures))
+    elif course.incomplete:
+        found = results.fill_in(earlier, found, [part for part in PARTS if part not in course.figures])
+    results.write(found, given.output)
+
+
+def _report(given: argparse.Namespace, course: Course, say: Progress) -> None:
+    """Write the page, and say what each part took, which limits are missed, and how to repeat what failed."""
+    say(f"seconds: {', '.join(f'{part} {seconds:.0f}' for part, seconds in course.seconds.items())}")
+    for missed in limits.find_shortcomings(limits.POSTGRESQL | mysql_tables.LIMITS, collect_figures(course, {})):
+        say(f"MISSED: {missed}")
+    if course.figures:
+        say(f"written to {given.output}")
+    for part, reason in course.failures.items():
+        say(f"FAILED: {part}: {reason.strip().splitlines()[-1][:200] if reason.strip() else ''}")
+    if course.incomplete:
+        words = [os.path.relpath(sys.executable), "-m", "benchmarks", "--parts", *course.incomplete]
+        words += [] if given.mode == "full" else [f"--{given.mode}"]
+        words += [] if given.directory == PLACE else ["--directory", str(given.directory)]
+        words += [] if given.output == results.LATEST else ["--output", str(given.output)]
+        say(f"to repeat what is not complete: {shlex.join(words)}")
+    if given.output.resolve() == results.LATEST:
+        _render()
 
 
 @contextmanager
@@ -113,6 +144,7 @@ def _render() -> None:
     page = results.PAGE.read_text()
     results.PAGE.write_text(results.render_page(page, results.read()))
     results.PICTURE.write_text(picture.render_filling(results.read()))
+    results.CHART.write_text(chart.render_ratios(results.read()))
 
 
 def _interrupted(signum: int, frame: FrameType | None) -> None:
@@ -121,7 +153,10 @@ def _interrupted(signum: int, frame: FrameType | None) -> None:
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--quick", action="store_true", help="small and short, for a first impression")
+    modes = parser.add_mutually_exclusive_group()
+    for mode, text in (("quick", "small and short, for a first impression"), ("long", "more and longer rounds")):
+        modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, default="full", help=text)
+    parser.add_argument("--minutes", type=float, help="give up a part that hangs, and all that is left after so long")
     parser.add_argument(
         "--parts",
         nargs="+",
@@ -133,7 +168,8 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--output", type=Path, default=results.LATEST, help="default: benchmarks/results/latest.json")
     parser.add_argument("--render", action="store_true", help="only make docs/reference/performance.md anew")
     given = parser.parse_args()
-    given.parts = [part for name in given.parts for part in ENGINES.get(name, (name,))]
+    named = {part for name in given.parts for part in ENGINES.get(name, (name,))}
+    given.parts = [part for part in PARTS if part in named]
     return given
 
 

@@ -6,13 +6,14 @@ the request and ends with the first answer. One side is measured after the other
 Also the failover of a cluster without readers, whose next writer begins without pages, too.
 """
 
+import os
 import shutil
 import signal
 import statistics
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -23,7 +24,7 @@ from benchmarks import bulk
 from benchmarks.cluster import Cluster
 from benchmarks.peer import accounts
 from benchmarks.pgbench import SIMPLE, Database, PgBench
-from benchmarks.processes import COMMAND_S, BenchmarkFailed, end, loading, run, start
+from benchmarks.processes import COMMAND_S, WARM_S, BenchmarkFailed, end, loading, run, start
 from benchmarks.rounds import Say
 from benchmarks.settling import remove_reader, request_reader
 from benchmarks.stock import ADDRESS, USER, StockServer
@@ -33,17 +34,17 @@ SCALE_OF_A_GB: Final = 67  # of pgbench's tables, indexes included
 PIECE_MB: Final = 250.0
 START_S: Final = 120.0
 POLL_S: Final = 0.02
-REST_S: Final = 20.0  # after a load: the last image of it is begun within 15 s
 RATE: Final = 200  # commits a second of pgbench
 CLIENTS: Final = 4
 GB: Final = 1_000_000_000
 WIDTH: Final = 856  # bytes of text in a row: eight rows in a page, so a database needs a seventh of pgbench's rows
 FILLFACTOR: Final = 90  # leaves space for one more, so an update stays in its page
 GB_OF_A_SCALE: Final = 0.1046  # with that, indexes included
-COPIES: Final = 3.4  # of the database on the disk: writer, materializer, reader, and the storage nodes' share
+COPIES: Final = 4.5  # of the database on the disk: writer, materializer, and in part storage nodes, backup and reader
 SPARE_GB: Final = 10.0
 BY_KEY: Final = "SELECT abalance FROM pgbench_accounts WHERE aid = (SELECT count(*) * 77777 FROM pgbench_branches)"
 REPLAYED: Final = "SELECT pg_last_wal_replay_lsn() - '0/0' >= %s"
+DATABASES: Final = "SELECT datname FROM pg_database WHERE starts_with(datname, current_database()) ORDER BY oid"
 WRITE: Final = "CREATE TABLE IF NOT EXISTS written (); DROP TABLE written"
 
 
@@ -73,6 +74,21 @@ def load(bench: PgBench, database: Database, gigabytes: float) -> None:
     accounts.load(bench, database, max(1, round(gigabytes / GB_OF_A_SCALE)), width=WIDTH, fillfactor=FILLFACTOR)
 
 
+def copy_database(database: Database, count: int) -> None:
+    """Copy a database file by file, until its server has so many of it."""
+    name, present = database.name, len(list_copies(database))
+    with database.connect() as connection:
+        for number in range(present, count):
+            connection.execute(f"CREATE DATABASE {name}{number} TEMPLATE {name} STRATEGY file_copy".encode())
+            os.sync()  # gigabytes of dirty pages would stall the flushes of the storage nodes, which share this disk
+
+
+def list_copies(database: Database) -> list[Database]:
+    """Return a database and its copies."""
+    with database.connect() as connection:
+        return [replace(database, name=str(name)) for (name,) in connection.execute(DATABASES)]
+
+
 def write_history(database: Database, gigabytes: float, say: Say) -> None:
     """Write log that leaves nothing in the database."""
     for number in range(max(1, round(gigabytes * 1000 / PIECE_MB))):
@@ -81,31 +97,36 @@ def write_history(database: Database, gigabytes: float, say: Say) -> None:
             say(f"{written:.0f} GB of history")
 
 
-def measure(bench: PgBench, cluster: Cluster, *, rounds: int, say: Say) -> tuple[list[NewReader], list[float]]:
-    """Return new readers, and the seconds of failovers without one. The cluster has no readers before and after."""
+def measure_readers(bench: PgBench, cluster: Cluster, *, rounds: int, say: Say) -> list[NewReader]:
+    """Return new readers, one after another. The cluster has none before and after."""
     readers = []
     for number in range(rounds):
         readers.append(measure_reader(bench, cluster))
         say(f"round {number + 1}/{rounds}: {readers[-1]}")
-    alone = [_fail_over(cluster) for _ in range(rounds)]
-    say(f"failover without readers: {', '.join(f'{each:.2f} s' for each in alone)}")
-    return readers, alone
+    return readers
+
+
+def measure_failovers(cluster: Cluster, *, rounds: int, say: Say) -> list[float]:
+    """Return the seconds of failovers of a cluster without readers."""
+    found = [_fail_over(cluster) for _ in range(rounds)]
+    say(f"failover without readers: {', '.join(f'{each:.2f} s' for each in found)}")
+    return found
 
 
 def measure_reader(bench: PgBench, cluster: Cluster) -> NewReader:
     """Add a reader while pgbench writes, and remove it again."""
-    with _writing(bench, cluster.database):
+    with writing(bench, cluster.database):
         reader = _time_reader(cluster)
     remove_reader(cluster)
     return reader
 
 
-def measure_native(bench: PgBench, stock: StockServer, *, rounds: int, say: Say) -> list[float]:
-    """Return the seconds of each new standby."""
-    with _writing(bench, stock.database):
+def measure_native(bench: PgBench, stock: StockServer, *, rounds: int, say: Say) -> float:
+    """Return the median of the seconds of new standbys."""
+    with writing(bench, stock.database):
         found = [add_standby(stock) for _ in range(rounds)]
     say(f"pg_basebackup and start: {', '.join(f'{each:.2f} s' for each in found)}")
-    return found
+    return statistics.median(found)
 
 
 def _time_reader(cluster: Cluster) -> NewReader:
@@ -140,10 +161,16 @@ def _fail_over(cluster: Cluster) -> float:
     return took
 
 
-def _writing(bench: PgBench, database: Database) -> AbstractContextManager[None]:
-    """Have pgbench commit at a fixed rate during the block."""
-    words = [*SIMPLE, f"--rate={RATE}", f"--client={CLIENTS}", f"--time={COMMAND_S:.0f}", "--no-vacuum"]
-    return loading([bench.program, *words, database.conninfo], cwd=bench.scratch, env={"PGPASSWORD": database.password})
+@contextmanager
+def writing(bench: PgBench, database: Database, *, rate: float = RATE, clients: int = CLIENTS) -> Iterator[None]:
+    """Have pgbench commit at a fixed rate from a second before the block until its end, evenly in all copies."""
+    copies, env = list_copies(database), {"PGPASSWORD": database.password}
+    words = [*SIMPLE, f"--rate={rate / len(copies)}", f"--client={max(1, clients // len(copies))}", "--no-vacuum"]
+    with ExitStack() as stack:
+        for each in copies:
+            command = [bench.program, *words, f"--time={COMMAND_S:.0f}", each.conninfo]
+            stack.enter_context(loading(command, cwd=bench.scratch, env=env, warm_s=WARM_S * (each is copies[-1])))
+        yield
 
 
 def start_reader(cluster: Cluster) -> str:
@@ -213,20 +240,24 @@ def _await_answer(database: Database, log: Path) -> None:
     raise BenchmarkFailed(f"the server does not answer: {log.read_text(errors='replace')[-1500:]}")
 
 
-def summarise(gigabytes: float, readers: Sequence[NewReader], failovers: Sequence[float]) -> dict[str, float]:
-    """Return the medians, and the slowest times."""
+def summarise_readers(gigabytes: float, readers: Sequence[NewReader]) -> dict[str, float]:
+    """Return the medians, and the slowest time."""
     figures = {
         "reader.ready_s": statistics.median(each.ready_s for each in readers),
         "reader.ready.max_s": max(each.ready_s for each in readers),
         "reader.process_s": statistics.median(each.process_s for each in readers),
         "reader.fetched_mb": statistics.median(each.fetched_mb for each in readers),
         "reader.indexed_ms": statistics.median(each.indexed_ms for each in readers),
-        "failover.noreader_s": statistics.median(failovers),
-        "failover.noreader.max_s": max(failovers),
     }
+    return name_by_size(gigabytes, figures)
+
+
+def summarise_failovers(gigabytes: float, seconds: Sequence[float]) -> dict[str, float]:
+    """Return the median, and the slowest time."""
+    figures = {"failover.noreader_s": statistics.median(seconds), "failover.noreader.max_s": max(seconds)}
+    return name_by_size(gigabytes, figures)
+
+
+def name_by_size(gigabytes: float, figures: Mapping[str, float]) -> dict[str, float]:
+    """Return rounded figures under keys that end with the size of the database."""
     return {f"{key}.{gigabytes:g}gb": round(figure, 2) for key, figure in figures.items()}
-
-
-def summarise_native(gigabytes: float, seconds: Sequence[float]) -> dict[str, float]:
-    """Return the median."""
-    return {f"reader.native_s.{gigabytes:g}gb": round(statistics.median(seconds), 2)}

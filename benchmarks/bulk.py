@@ -9,6 +9,8 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from borealis_engine.contract.engines import POSTGRESQL
+
 from benchmarks.pgbench import Database
 from benchmarks.rounds import BOREALIS, Say, order, spread
 from benchmarks.tpcb import BASELINES, Target
@@ -32,6 +34,11 @@ def load(database: Database, megabytes: float) -> float:
         took = time.perf_counter() - began
         cursor.execute(f"DROP TABLE {TABLE}".encode())
     return pieces * len(PIECE) / MB / took
+
+
+def make_image_due(database: Database) -> None:
+    """Write so much log that an image is due once the log rests."""
+    load(database, 1.25 * POSTGRESQL.worthwhile_log / MB)
 
 
 def measure(

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from borealis_local.ledger.audit import audit
-from borealis_local.ledger.book import Outcome, is_acked_after, read_book
+from borealis_local.ledger.book import Outcome, is_acked_after, parse_attempts, read_book
 from borealis_local.ledger.clients import read_ids
 
 from benchmarks.cluster import Cluster
@@ -24,7 +24,7 @@ from benchmarks.rounds import Say
 
 READERS: Final = 2
 CLIENTS: Final = 4
-SETTLE_S: Final = 2.0  # seconds of load before each kill
+SETTLE_S: Final = 1.0  # seconds of load before each kill
 LIMIT_S: Final = 90.0
 
 
@@ -59,12 +59,13 @@ def _measure(
     try:
         _await_commit(book, 0.0, scratch)
         for number in range(count):
+            offset = book.stat().st_size
             time.sleep(SETTLE_S)
             moments.append(time.time())
             end_writer()
             _await_commit(book, time.time() + 0.2, scratch)  # on a busy machine the kill itself takes longer
             cluster.until(lambda: cluster.whole(READERS), f"the cluster does not become whole after a {name}")
-            say(f"{name} {number + 1}/{count}: {gaps(book, moments)[-1]:.2f} s without a commit")
+            say(f"{name} {number + 1}/{count}: {gaps(book, moments[-1:], offset)[0]:.2f} s without a commit")
     finally:
         end(load)
     lost = count_lost(cluster, book)
@@ -88,9 +89,14 @@ def summarise(kills: Kills) -> dict[str, float]:
     }
 
 
-def gaps(book: Path, moments: list[float]) -> list[float]:
-    """Return the longest time between two acknowledged commits after each moment and before the next one."""
-    _, entries = read_book(book)
+def gaps(book: Path, moments: list[float], offset: int = 0) -> list[float]:
+    """Return the longest time between two acknowledged commits after each moment and before the next one.
+
+    Only lines that begin behind `offset` are read: to parse a long book after each kill takes longer than the kill.
+    """
+    with book.open(encoding="utf-8") as file:
+        file.seek(offset)
+        entries = parse_attempts(file.read().split("\n")[1:-1])
     ends = sorted(entry.end for entry in entries if entry.outcome is Outcome.ACKED)
     return [longest(ends, since, until) for since, until in zip(moments, [*moments[1:], float("inf")], strict=True)]
 

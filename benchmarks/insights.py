@@ -11,16 +11,16 @@ from benchmarks.local_cluster import LocalCluster
 from benchmarks.rounds import Say, compare
 from benchmarks.usage import Meter, totals_by_root
 
-IDLE_TURNS: Final = 15  # an idle writer is watched for as long as so many turns take: CPU time is counted in ticks
 ASK_S: Final = 0.2
 
 
 def measure(
-    key: str, cluster: LocalCluster[Any], load: Callable[[float], float], *, pairs: int, seconds: float, say: Say
-) -> dict[str, float]:
+    key: str, cluster: LocalCluster[Any], load: Callable[[float], float], *, pairs: int, seconds: float, idle_s: float,
+    say: Say,
+) -> dict[str, float]:  # fmt: skip
     """Return the idle writer's CPU time and the ratio of the rates. `load` takes seconds, and returns a rate."""
     found = {
-        f"{key}.idle_{name}_ms": _measure_idle(cluster, on=on, seconds=IDLE_TURNS * seconds)
+        f"{key}.idle_{name}_ms": _measure_idle(cluster, on=on, seconds=idle_s)
         for name, on in (("without", False), ("with", True))
     }
 

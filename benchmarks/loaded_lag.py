@@ -5,33 +5,35 @@ the reader's replay of the COMMIT lets it go on. The time runs from the end of t
 of the reader, and is 0 if the reader was first.
 """
 
+import os
 import statistics
 import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Final
 
 import psycopg
 
-from benchmarks.attach import standby
+from benchmarks.attach import standby, writing
 from benchmarks.cluster import Cluster
 from benchmarks.lag import LIMIT_S, Connection
 from benchmarks.pgbench import SIMPLE, Database, PgBench
 from benchmarks.processes import BenchmarkFailed
-from benchmarks.rounds import Say, order, percentile, spread
-from benchmarks.settling import have_readers
+from benchmarks.rounds import Say, percentile, spread
+from benchmarks.settling import await_image, have_readers
 from benchmarks.stock import StockServer
 from benchmarks.usage import Meter
 
 SCALE: Final = 10
 CLIENTS: Final = 16
 RATES: Final = (500, 2000)  # commits a second
-SHARE: Final = 0.6  # of what the machine can do, if that is less
-CASES: Final[Mapping[str, int]] = {"native": 0, "readers0": 0, "readers1": 1, "readers5": 5}  # Borealis's readers
+SHARE: Final = 0.6  # of what the machine can do, if that is less than the higher rate
+CASES: Final[Mapping[str, int]] = {"readers5": 5, "readers1": 1, "readers0": 0}  # Borealis's readers
+SHORT: Final = 0.5  # of a turn: what the measurements without a probe take
 PAUSE_S: Final = 0.05  # between probes
 POLL_S: Final = 0.005
-SPARE_S: Final = 2.0  # for which pgbench goes on: the log of the last probe's lock is flushed by another's commit
 TABLE: Final = "borealis_loaded_lag"
 PREPARE: Final = (
     f"DROP TABLE IF EXISTS {TABLE}",
@@ -54,26 +56,30 @@ class LoadedLag:
 def measure(
     bench: PgBench, cluster: Cluster, stock: StockServer, *, rounds: int, seconds: float, say: Say
 ) -> LoadedLag:  # fmt: skip
-    """Measure both sides in turn, with no reader, one and five."""
+    """Measure with five readers, one and none. The standby takes turns with the one reader.
+
+    The lowest rate has all rounds, and a higher one only the first.
+    """
     for database in (cluster.database, stock.database):
         bench.load(database, SCALE)
+    await_image(cluster)
+    have_readers(cluster, max(CASES.values()))
+    most = bench.measure(cluster.database, clients=CLIENTS, seconds=SHORT * seconds, script=SIMPLE).tps
+    found = LoadedLag(rates={rate: max(min(RATES), min(rate, round(SHARE * most))) for rate in RATES})
+    say(f"at most {most:.0f} commits a second with five readers; rates: {found.rates}")
     with standby(stock) as native:
-        have_readers(cluster, max(CASES.values()))
-        most = bench.measure(cluster.database, clients=CLIENTS, seconds=seconds, script=SIMPLE).tps
-        found = LoadedLag(rates={rate: min(rate, round(SHARE * most)) for rate in RATES})
-        say(f"at most {most:.0f} commits a second with five readers; rates: {found.rates}")
-        for number in range(rounds):
-            for case in order(list(CASES), number):
-                have_readers(cluster, CASES[case])
-                if case in ("readers0", "readers5"):
-                    _use(bench, cluster, found, case, seconds)
-                    used = f"writer {found.writer_s[case][-1]:.3f}, storage nodes {found.storage_s[case][-1]:.3f}"
-                    say(f"round {number + 1}/{rounds}, {case}: processor seconds for 1,000 commits: {used}")
-                if case != "readers0":
-                    sides = (stock.database, native) if case == "native" else _sides(cluster, number)
-                    _lags(bench, sides, found, case, seconds)
-                    last = ", ".join(f"{found.p50_ms[rate, case][-1]:.2f}" for rate in RATES)
-                    say(f"round {number + 1}/{rounds}, {case}: median lag {last} ms")
+        for case, readers in CASES.items():
+            have_readers(cluster, readers)
+            os.sync()
+            for number in range(rounds):
+                if readers != 1:
+                    _use(bench, cluster, found, case, SHORT * seconds)
+                pairs = {case: _sides(cluster, number)} if readers else {}
+                pairs |= {"native": (stock.database, native)} if readers == 1 else {}
+                for asked, name in product(RATES[:1] if number else RATES, pairs):
+                    _lags(bench, pairs[name], found, (asked, name), seconds)
+                    last = f"median {found.p50_ms[asked, name][-1]:.2f}, p99 {found.p99_ms[asked, name][-1]:.2f} ms"
+                    say(f"round {number + 1}/{rounds}, {name}, lag at {found.rates[asked]} a second: {last}")
     return found
 
 
@@ -94,16 +100,13 @@ def _use(bench: PgBench, cluster: Cluster, found: LoadedLag, case: str, seconds:
 
 
 def _lags(
-    bench: PgBench, sides: tuple[Database, Database], found: LoadedLag, case: str, seconds: float
+    bench: PgBench, sides: tuple[Database, Database], found: LoadedLag, key: tuple[int, str], seconds: float
 ) -> None:  # fmt: skip
-    """Measure the lag at each rate."""
-    for asked, rate in found.rates.items():
-        with ThreadPoolExecutor(1) as pool:
-            load = pool.submit(bench.measure, sides[0], clients=CLIENTS, seconds=seconds + SPARE_S, script=_at(rate))
-            taken = probe(*sides, seconds=seconds)
-            load.result()
-        for figures, share in ((found.p50_ms, 0.5), (found.p99_ms, 0.99)):
-            figures.setdefault((asked, case), []).append(1000 * percentile(taken, share))
+    """Measure the lag in one turn. `key` has the rate that is asked for, and the case."""
+    with writing(bench, sides[0], rate=found.rates[key[0]], clients=CLIENTS):
+        taken = probe(*sides, seconds=seconds)
+    for figures, share in ((found.p50_ms, 0.5), (found.p99_ms, 0.99)):
+        figures.setdefault(key, []).append(1000 * percentile(taken, share))
 
 
 def _at(rate: int) -> tuple[str, ...]:
@@ -162,6 +165,9 @@ def summarise(found: LoadedLag) -> dict[str, float]:
             for what, figures in (("p50_ms", found.p50_ms), ("p99_ms", found.p99_ms)):
                 median = statistics.median(figures[asked, case])
                 summary[f"{key.format(f'{asked}tps')}.{what}"] = round(median, 2)
+        for key in (f"lag.{asked}tps", f"lag.readers5.{asked}tps"):
+            native = max(summary[f"lag.native.{asked}tps.p99_ms"], 0.01)  # 0 if the standby was always first
+            summary[f"{key}.p99_vs_native"] = round(summary[f"{key}.p99_ms"] / native, 2)
     writer, storage = found.writer_s, found.storage_s
     both = {case: [a + b for a, b in zip(writer[case], storage[case], strict=True)] for case in writer}
     return {

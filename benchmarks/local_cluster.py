@@ -101,10 +101,10 @@ class LocalCluster(ABC, Generic[D]):
         self._client().create(_CLUSTERS, clusters.render_object("DBCluster", name, spec))
         return replace(self, name=name)
 
-    def delete(self) -> None:
+    def delete(self, *, pause: float = POLL_S) -> None:
         """Delete the cluster, and wait until it is gone. Local mode goes on."""
         self._client().request("DELETE", self._path)
-        self.until(lambda: self._client().find(self._path) is None, f"{self.name} is not deleted")
+        self.until(lambda: self._client().find(self._path) is None, f"{self.name} is not deleted", pause=pause)
 
     def change(self, spec: Mapping[str, object]) -> bool:
         """Merge changes into the spec; None removes a field. Return whether anything differs now."""

@@ -1,7 +1,7 @@
 """What images cost: commits with the materializer at work against without it, and bytes written for each byte of log.
 
-Rounds of both kinds alternate on one cluster. Without the materializer means that its pod has no node to run on. The
-storage nodes then write log and nothing else.
+Each round with the materializer lies between two without it, and is compared with both. Without the materializer means
+that its pod has no node to run on. The storage nodes then write log and nothing else.
 
 TPC-B writes so little log that an image is due only every twenty minutes. So the replay target is a second here, and
 before each round so much other log is written that an image falls into it.
@@ -9,22 +9,22 @@ before each round so much other log is written that an image falls into it.
 
 import statistics
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
 from benchmarks import bulk
 from benchmarks.cluster import Cluster
 from benchmarks.pgbench import PgBench
-from benchmarks.rounds import Say, order, percentile, spread
-from benchmarks.settling import await_idle, processor_s
+from benchmarks.rounds import Say, percentile, spread
+from benchmarks.settling import ASK_S, await_idle, processor_s
 from benchmarks.usage import written_bytes
 
 STORAGE: Final[Mapping[str, object]] = {"size": "50Gi", "replayTarget": "1s"}
 PARAMETERS: Final[Mapping[str, str]] = {"checkpoint_timeout": "30"}  # seconds: an image begins at a checkpoint
 FILL_MB: Final = 150.0  # more than an instance reads in a second
 CLIENTS: Final = 16
-CASES: Final = ("with", "without")
+SETTLE_S: Final = 3.0  # longer than a materializer waits between two attempts at an image
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,17 +42,28 @@ class Round:
 Rounds = Mapping[str, Sequence[Round]]  # by case
 
 
-def measure(bench: PgBench, cluster: Cluster, *, rounds: int, seconds: float, say: Say) -> Rounds:
-    """Return the rounds of both cases."""
-    found: dict[str, list[Round]] = {case: [] for case in CASES}
+def measure(bench: PgBench, cluster: Cluster, *, rounds: int, seconds: float, without_s: float, say: Say) -> Rounds:
+    """Return the rounds of both cases in pairs. A round with the materializer is in two pairs."""
+
+    def take_round(length_s: float) -> Round:
+        bulk.load(cluster.database, FILL_MB)
+        return _round(bench, cluster, length_s)
+
+    def take_round_without() -> Round:
+        await_idle(cluster)
+        with _without(cluster):
+            return take_round(without_s)
+
+    found: dict[str, list[Round]] = {"with": [], "without": []}
+    before = take_round_without()
     for number in range(rounds):
-        for case in order(CASES, number):
-            await_idle(cluster)
-            with nullcontext() if case == "with" else _without(cluster):
-                bulk.load(cluster.database, FILL_MB)
-                found[case].append(_round(bench, cluster, seconds))
-        last = ", ".join(f"{case} {rows[-1].tps:.0f}" for case, rows in found.items())
-        say(f"round {number + 1}/{rounds}, with and without the materializer: {last} tps")
+        cluster.until(lambda: bool(cluster.statuses().materializers()), "no materializer starts", pause=ASK_S)
+        await_idle(cluster, SETTLE_S)
+        during, after = take_round(seconds), take_round_without()
+        say(f"round {number + 1}/{rounds}: {before.tps:.0f} tps without, {during.tps:.0f} with, then {after.tps:.0f}")
+        found["with"] += [during, during]
+        found["without"] += [before, after]
+        before = after
     return found
 
 

@@ -9,7 +9,7 @@ from benchmarks.security import CLIENTS
 
 
 def measure(cluster: Cluster, bench: PgBench, *, pairs: int, seconds: float, say: Say) -> dict[str, float]:
-    """Turn the proxy on, and return the ratio of the rates. Both ways have TLS, as the proxy has to the writer."""
+    """Return the ratio of the rates, with the proxy on meanwhile. Both ways have TLS, as it has to the writer."""
 
     def is_ready() -> bool:
         return any((c["type"], c["reason"]) == ("ProxyReady", "Ready") for c in cluster.status()["conditions"])
@@ -22,4 +22,7 @@ def measure(cluster: Cluster, bench: PgBench, *, pairs: int, seconds: float, say
     direct = replace(cluster.database, sslmode="require")
     through = replace(cluster.instance(cluster.status()["proxies"][0]), sslmode="require")
     take_turn(True)  # warms the caches and fills the pool
-    return compare("proxy.tps_ratio", (True, False), take_turn, pairs, say)
+    found = compare("proxy.tps_ratio", (True, False), take_turn, pairs, say)
+    cluster.change({"proxy": None})
+    cluster.until(lambda: not cluster.status().get("proxies") and not cluster.has_ending_pods(), "the proxy stays")
+    return found

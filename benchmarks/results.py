@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from benchmarks import tables
+from benchmarks import limits, tables
 from benchmarks.machine import QUIET_BUSY
 from benchmarks.mysql import tables as mysql_tables
 from benchmarks.peer import tables as peer_tables
@@ -24,6 +24,7 @@ LATEST: Final = ROOT / "benchmarks" / "results" / "latest.json"
 SCENARIOS: Final = ROOT / "e2e" / "reports" / "scenarios.json"
 PAGE: Final = ROOT / "docs/reference/performance.md"
 PICTURE: Final = ROOT / "docs/reference/filling.svg"
+CHART: Final = ROOT / "docs/reference/ratios.svg"
 _POINT: Final = re.compile(r"\.[0-9.]+(gb|s)$")  # the end of a key in a series
 _BLOCKS: Final = {**peer_tables.BLOCKS, **tables.BLOCKS, **mysql_tables.BLOCKS}
 _DOUBT: Final = "**Not to be quoted**"
@@ -48,30 +49,53 @@ def merge(earlier: Results, later: Results, parts: Sequence[str]) -> Results:
     A series over sizes or seconds is replaced as a whole.
     """
     figures = {key: value for key, value in later.items() if not key.startswith(("machine.", "run."))}
-    measured = {_POINT.sub(".*", key) for key in figures}
-    kept = {key: value for key, value in earlier.items() if key in figures or _POINT.sub(".*", key) not in measured}
-    note = (
-        f"measured on {later['run.date']}, {later['machine.cores']} cores of "
-        f"{later['machine.processor']}. {_caveat(later)}"
-    )
-    return {**kept, **figures, **{f"run.{part}": note.strip() for part in parts}}
+    return {**_keep(earlier, figures), **figures, **{f"run.{part}": _describe_run(later) for part in parts}}
+
+
+def fill_in(earlier: Results, later: Results, parts: Sequence[str]) -> Results:
+    """Return the results of a whole run that lacks some parts, with their earlier figures and a note on each."""
+    kept = {key: value for key, value in _keep(earlier, later).items() if not key.startswith(("machine.", "run."))}
+    return {**kept, **later, **{f"run.{part}": earlier.get(f"run.{part}", _describe_run(earlier)) for part in parts}}
+
+
+def _keep(earlier: Results, later: Results) -> Results:
+    """Return the earlier figures without the points of each series that was measured again."""
+    measured = {_POINT.sub(".*", key) for key in later}
+    return {key: value for key, value in earlier.items() if key in later or _POINT.sub(".*", key) not in measured}
+
+
+def _describe_run(results: Results) -> str:
+    machine = f"{results['machine.cores']} cores of {results['machine.processor']}"
+    return f"measured on {results['run.date']}, {machine}. {_caveat(results)}".strip()
 
 
 def render_page(text: str, results: Results) -> str:
     """Return the page with its blocks rendered anew. Raise ValueError if it lacks a block."""
     blocks = {"results": _caveat(results), "scenarios": _render_scenarios(), "machine": _render_machine(results)}
-    blocks["mysql limits"] = mysql_tables.render_limits(results)
+    for name, title, bounds in (
+        ("limits", f"PostgreSQL {results.get('machine.postgresql', '')}", limits.POSTGRESQL),
+        ("mysql limits", f"MySQL {results.get('mysql.version', '')}", mysql_tables.LIMITS),
+    ):
+        blocks[name] = limits.render_limits(title, bounds, results)
     for name, (part, renderers) in _BLOCKS.items():
         shown = join_paragraphs(render(results) for render in renderers)
-        note = results.get(f"run.{part}", f"measured on {results['run.date']}.") if shown else "not measured."
-        blocks[name] = join_paragraphs((shown, f"Part `{part}`, {note}"))
+        blocks[name] = join_paragraphs(
+            (shown, _render_note(results, part) if shown else f"Part `{part}`, not measured.")
+        )
     return fill_blocks(text, blocks)
+
+
+def _render_note(results: Results, part: str) -> str:
+    """Return the line below a part's tables: its sizes, its date, and how long it took."""
+    sizes, took = (results.get(f"part.{part}.{what}") for what in ("sizes", "took_s"))
+    note = results.get(f"run.{part}", f"measured on {results['run.date']}.")
+    return f"Part `{part}`{f' ({sizes})' if sizes else ''}, {note}{'' if took is None else f' It took {took} s.'}"
 
 
 def _caveat(results: Results) -> str:
     """Return a warning above the tables if the figures are from a quick run or a busy machine."""
     reasons = []
-    if results.get("run.mode") != "full":
+    if results.get("run.mode") not in ("full", "long"):
         reasons.append("from a quick run")
     if (share := float(results.get("machine.busy_before", 0))) > QUIET_BUSY:
         reasons.append(f"from a machine of which other work used {share:.0%}")

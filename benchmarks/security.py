@@ -52,7 +52,7 @@ def measure_encryption(
     _await_condition(pair[0], "KeyAvailable")
     for cluster in pair:
         attach.load(bench, cluster.database, gigabytes)
-        bulk.load(cluster.database, 100)  # so much log that an image is due
+        bulk.make_image_due(cluster.database)
     for cluster in pair:
         await_image(cluster)
     found = compare(

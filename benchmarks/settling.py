@@ -8,7 +8,8 @@ from benchmarks.processes import COMMAND_S
 from benchmarks.usage import beneath
 
 IDLE: Final = 0.1  # share of a processor that a materializer without work uses at most
-IDLE_S: Final = 3.0
+IDLE_S: Final = 1.0
+ASK_S: Final = 0.25  # each question for a status is a TLS handshake
 
 
 def await_idle(cluster: LocalCluster[Any], seconds: float = IDLE_S) -> None:
@@ -31,15 +32,24 @@ def processor_s(cluster: LocalCluster[Any]) -> float:
 def await_image(cluster: LocalCluster[Any]) -> None:
     """Wait until an image has what was loaded."""
     end = cluster.flushed() - cluster.engine.worthwhile_log
-    cluster.until(lambda: cluster.imaged() >= end, "no image is made", seconds=COMMAND_S)
+    cluster.until(lambda: cluster.imaged() >= end, "no image is made", seconds=COMMAND_S, pause=ASK_S)
     await_idle(cluster)
+
+
+def await_pages(cluster: LocalCluster[Any]) -> None:
+    """Wait until the instances and the materializer, if there is one, have all pages."""
+    statuses = cluster.statuses()
+    cluster.until(
+        lambda: not any(each.missing_pages for each in (*statuses.instances(), *statuses.materializers())),
+        "pages stay missing", seconds=COMMAND_S, pause=ASK_S,
+    )  # fmt: skip
 
 
 def have_readers(cluster: LocalCluster[Any], readers: int) -> None:
     """Have so many readers, with all pages, and nothing else to do."""
     cluster.scale(readers)
     cluster.until(lambda: cluster.whole(readers), f"there are not {readers} readers")
-    cluster.until(lambda: not cluster.missing_pages(), "the readers do not get all pages")
+    cluster.until(lambda: not cluster.missing_pages(), "the readers do not get all pages", pause=ASK_S)
     await_idle(cluster)
 
 

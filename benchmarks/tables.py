@@ -33,6 +33,7 @@ FAILOVER: Final = {
     "switchover.max_s": "slowest switchover, s",
     "switchover.lost": "acknowledged commits that switchovers lost",
     "reader.ready_s": "a new reader after all these failovers, s",
+    "reader.backlog_mb": "log since the newest image, which it replays, MB",
 }
 SLOW_MEMBERS: Final = {
     "gray.healthy.p99_ms": "p99 of commits, all healthy, ms",

@@ -1,14 +1,15 @@
 """Seconds from the request to the first query: a Snapshot restored, a clone, a restore to a time, and a backtrack.
 
 The restore to a time reads the volume, and another one reads a backup in a folder of this machine.
-Each point lies some seconds of commits behind the newest image. Beside them stock PostgreSQL makes a base backup of a
-database of the same size, and starts on it. Also the bytes that a Snapshot and a clone add to the storage nodes.
+Each point lies some seconds of commits behind the newest image. Also the bytes that a Snapshot and a clone add to the
+storage nodes.
 """
 
+import os
 import statistics
 import time
-from collections import defaultdict
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -17,59 +18,49 @@ import psycopg
 from borealis_local.connection import connect_to
 from borealis_local.soak.travel import SNAPSHOTS
 from borealis_local.state import State
-from borealis_local.statuses import StatusReader
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.clusters import render_object
 from borealis_manage.operations.times import render_time
 
 from benchmarks import attach, bulk
-from benchmarks.attach import add_standby
 from benchmarks.backup import back_up
 from benchmarks.cluster import Cluster
 from benchmarks.local_cluster import WAIT_S
 from benchmarks.pgbench import SIMPLE, PgBench
 from benchmarks.processes import BenchmarkFailed
 from benchmarks.rounds import Say
-from benchmarks.settling import await_idle, await_image
-from benchmarks.stock import StockServer
+from benchmarks.settling import await_idle, await_image, await_pages
 
-WRITING: Final = (*SIMPLE, "--rate=200")
 WRITE_S: Final = 3.0
 QUERY: Final = "SELECT (SELECT count(*) FROM pgbench_history), abalance FROM pgbench_accounts WHERE aid = 77777"
 CHANGE: Final = "UPDATE pgbench_accounts SET abalance = aid WHERE aid <= (SELECT max(aid) / 100 FROM pgbench_accounts)"
-ROUNDS: Final = 3  # at most: each one makes four clusters
 SPEC: Final = {"readers": 0, "databaseName": "app"}
 ASK_S: Final = 0.2  # each question is a TLS handshake on the processors that the clone needs
 MB: Final = 1e6
 
 
-def measure_native(bench: PgBench, stock: StockServer, *, gigabytes: float, rounds: int) -> dict[str, float]:
-    """Load stock PostgreSQL, and return the median of its base backups."""
-    attach.load(bench, stock.database, gigabytes)
-    return {f"travel.native_s.{gigabytes:g}gb": round(statistics.median(add_standby(stock) for _ in range(rounds)), 2)}
-
-
-def load(bench: PgBench, cluster: Cluster, *, gigabytes: float) -> None:
-    """Load the cluster, wait for the image of it, and begin the backup with that."""
-    attach.load(bench, cluster.database, gigabytes)
-    bulk.load(cluster.database, 100)  # so much log that an image is due
-    await_image(cluster)
-    cluster.change({"backtrackWindow": 1})
-    _store(cluster).mkdir()
-    back_up(cluster, _store(cluster))
-    _await_backup(cluster)
-
-
 def measure(bench: PgBench, cluster: Cluster, *, gigabytes: float, rounds: int, say: Say) -> dict[str, float]:
-    """Return the medians for the size that is loaded."""
-    found = defaultdict[str, list[float]](list)
-    for number in range(rounds):
-        bench.measure(cluster.database, clients=4, seconds=WRITE_S, script=WRITING)
-        figures = _travel(cluster)
-        say(f"round {number + 1}/{rounds}, {gigabytes:g} GB: " + ", ".join(f"{k} {v:.1f}" for k, v in figures.items()))
-        for key, value in figures.items():
-            found[key].append(value)
-    return {f"{key}.{gigabytes:g}gb": round(statistics.median(values), 2) for key, values in found.items()}
+    """Return the medians of so many clones and backtracks, and one restore of each kind, for the size that is loaded.
+
+    Afterwards the writer and the materializer still fetch their pages.
+    """
+    store = cluster.state / f"store-{gigabytes:g}"
+    say("making an image, and a backup that begins with it")
+    _begin_backup(cluster, store)
+    wanted, now = _write(bench, cluster)
+    found = _take_snapshot(cluster)
+    clones = [_time_clone(cluster, wanted) for _ in range(rounds)]
+    say(f"clones: {', '.join(f'{seconds:.2f} s' for seconds, _ in clones)}")
+    found["clone_s"], found["clone.stored_mb"] = map(statistics.median, zip(*clones, strict=True))
+    _drop_table(cluster)
+    found |= _time_restores(cluster, store, wanted, now)
+    backtracks = [_time_backtrack(cluster, wanted, now)]
+    for _ in range(1, rounds):
+        wanted, now = _write(bench, cluster)
+        _drop_table(cluster)
+        backtracks.append(_time_backtrack(cluster, wanted, now))
+    say(f"backtracks: {', '.join(f'{each:.2f} s' for each in backtracks)}")
+    return attach.name_by_size(gigabytes, {**found, "backtrack_s": statistics.median(backtracks)})
 
 
 def measure_many(cluster: Cluster, count: int) -> dict[str, float]:
@@ -82,58 +73,88 @@ def measure_many(cluster: Cluster, count: int) -> dict[str, float]:
         "the clones do not begin", seconds=count * WAIT_S / 4, pause=count * ASK_S,
     )  # fmt: skip
     took = max(_await_clone(clone, wanted) for clone in clones) - began
-    for clone in clones:
-        clone.delete()
+    with ThreadPoolExecutor(count) as pool:
+        list(pool.map(lambda clone: clone.delete(pause=count * ASK_S), clones))
     cluster.until(lambda: not cluster.status().get("clones"), "the source keeps an image for a clone")
     return {"clones.count": count, "clones.all_s": round(took, 1)}
 
 
-def _store(cluster: Cluster) -> Path:
-    return cluster.state / "store"
+def _begin_backup(cluster: Cluster, store: Path) -> None:
+    """Make an image, and begin a backup with it: an older backup would have an older image, and more log to replay."""
+    bulk.make_image_due(cluster.database)
+    await_image(cluster)
+    cluster.change({"backtrackWindow": 1})
+    store.mkdir()
+    back_up(cluster, store)
+    _await_backup(cluster)
+    await_pages(cluster)
+    await_idle(cluster)
+    os.sync()
 
 
 def _await_backup(cluster: Cluster) -> None:
-    """Wait until the backup has all commits, and the materializer all pages."""
-    now, statuses = time.time(), StatusReader.of(_client(cluster), cluster.name)
-    cluster.until(lambda: statuses.is_backed_up(now), "the backup stays behind")
-    cluster.until(lambda: any(not each.missing_pages for each in statuses.materializers()), "pages stay missing")
+    """Wait until the backup has all commits."""
+    now, statuses = time.time(), cluster.statuses()
+    cluster.until(lambda: statuses.is_backed_up(now), "the backup stays behind", pause=ASK_S)
 
 
-def _travel(cluster: Cluster) -> dict[str, float]:
-    """Go to the present point in each way, before and after a table is dropped."""
-    client, stored = _client(cluster), _count_stored(cluster)
-    wanted, now = _ask(cluster), render_time(datetime.now(UTC))
-    began = time.monotonic()
+def _write(bench: PgBench, cluster: Cluster) -> tuple[object, str]:
+    """Commit for some seconds in all copies of the database. Return the answer of then, and that time."""
+    copies = attach.list_copies(cluster.database)
+    script = (*SIMPLE, f"--rate={attach.RATE / len(copies)}")
+    with ThreadPoolExecutor(len(copies)) as pool:
+        list(pool.map(lambda each: bench.measure(each, clients=1, seconds=WRITE_S, script=script), copies))
+    return _ask(cluster), render_time(datetime.now(UTC))
+
+
+def _drop_table(cluster: Cluster) -> None:
+    with cluster.database.connect() as connection:
+        connection.execute("DROP TABLE pgbench_accounts")
+
+
+def _take_snapshot(cluster: Cluster) -> dict[str, float]:
+    client, stored, began = _client(cluster), _count_stored(cluster), time.monotonic()
     client.request("POST", SNAPSHOTS, render_object("Snapshot", "point", {"clusterName": cluster.name}))
     cluster.until(
         lambda: client.request("GET", f"{SNAPSHOTS}/point").get("status", {}).get("restorable"), "no Snapshot"
     )
     found = {"snapshot_s": time.monotonic() - began, "source.stored_mb": stored}
-    found["snapshot.stored_mb"] = max(0.0, _count_stored(cluster) - stored)
-    clone, found["clone_s"] = _clone(cluster, {"cluster": cluster.name, "mode": "copyOnWrite"}, wanted)
-    with clone.database.connect() as connection:
-        connection.execute(CHANGE)
-    found["clone.stored_mb"] = _count_stored(clone)
+    return found | {"snapshot.stored_mb": max(0.0, _count_stored(cluster) - stored)}
+
+
+def _time_clone(cluster: Cluster, wanted: object) -> tuple[float, float]:
+    """Return the seconds until a clone answers, and the MB that it stores after a hundredth of it has changed."""
+    clone, took = _clone(cluster, {"cluster": cluster.name, "mode": "copyOnWrite"}, wanted)
+    for database in attach.list_copies(clone.database):
+        with database.connect() as connection:
+            connection.execute(CHANGE)
+    stored = _count_stored(clone)
     clone.delete()
-    with cluster.database.connect() as connection:
-        connection.execute("DROP TABLE pgbench_accounts")
+    return took, stored
+
+
+def _time_restores(cluster: Cluster, store: Path, wanted: object, now: str) -> dict[str, float]:
+    """Return the seconds of a new cluster from each kind of source, and delete the Snapshot."""
     _await_backup(cluster)
+    found = {}
     sources: dict[str, Mapping[str, object]] = {
         "snapshot.restore_s": {"snapshot": "point"},
         "pitr_s": {"cluster": cluster.name, "time": now},
-        "backup.restore_s": {"backup": {"url": f"file://{_store(cluster)}", "cluster": cluster.name}, "time": now},
+        "backup.restore_s": {"backup": {"url": f"file://{store}", "cluster": cluster.name}, "time": now},
     }
     for key, source in sources.items():
         clone, found[key] = _clone(cluster, source, wanted)
         clone.delete()
+    _client(cluster).request("DELETE", f"{SNAPSHOTS}/point")
+    return found
+
+
+def _time_backtrack(cluster: Cluster, wanted: object, now: str) -> float:
     began = time.monotonic()
     cluster.backtrack(now)
-    found["backtrack_s"] = _await_answer(cluster, wanted) - began
-    client.request("DELETE", f"{SNAPSHOTS}/point")
-    cluster.until(lambda: not cluster.missing_pages(), "the writer does not get all pages")
-    _await_backup(cluster)
-    await_idle(cluster)
-    return found
+    took = _await_answer(cluster, wanted) - began
+    cluster.until(lambda: cluster.whole(0), "the cluster does not become whole after a backtrack")
+    return took
 
 
 def _clone(cluster: Cluster, source: Mapping[str, object], wanted: object) -> tuple[Cluster, float]:
@@ -166,7 +187,7 @@ def _ask(cluster: Cluster) -> object:
 
 def _count_stored(cluster: Cluster) -> float:
     """Return the MB of pages and log on all storage nodes."""
-    nodes = StatusReader.of(_client(cluster), cluster.name).storage()
+    nodes = cluster.statuses().storage()
     return sum(node.page_bytes + node.flush_lsn - node.log_start for node in nodes) / MB
 
 

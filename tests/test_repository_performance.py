@@ -9,10 +9,12 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 import pytest
+from borealis_local.ledger.book import Attempt, Outcome
 
 from benchmarks import (
     attach,
     bulk,
+    chart,
     failover,
     gray,
     history,
@@ -64,6 +66,7 @@ def test_the_page_is_made_from_the_results() -> None:
     page = results.PAGE.read_text()
     assert results.render_page(page, results.read()) == page
     assert picture.render_filling(results.read()) == results.PICTURE.read_text()
+    assert chart.render_ratios(results.read()) == results.CHART.read_text()
 
 
 def test_a_run_of_some_parts_replaces_their_figures_and_whole_series() -> None:
@@ -80,7 +83,7 @@ def test_a_run_of_some_parts_replaces_their_figures_and_whole_series() -> None:
 def test_a_size_that_the_disk_cannot_hold_is_left_out_and_named() -> None:
     said: list[str] = []
     assert attach.choose_sizes([1, 16], 40 * attach.GB, said.append) == [1]
-    assert said == ["16 GB are left out: they need 64 GB of disk, --directory has 40"]
+    assert said == ["16 GB are left out: they need 82 GB of disk, --directory has 40"]
 
 
 def test_another_figure_makes_another_page() -> None:
@@ -317,7 +320,8 @@ def test_every_part_that_was_measured_is_on_the_page() -> None:
     found = dict(results.read())
     reader = NewReader(ready_s=3.5, process_s=3, fetched_mb=40, indexed_ms=7)
     for size in (16, 4):
-        found |= attach.summarise(size, [reader], [2.125]) | attach.summarise_native(size, [9.25])
+        found |= attach.summarise_readers(size, [reader]) | attach.summarise_failovers(size, [2.125])
+        found |= attach.name_by_size(size, {"reader.native_s": 9.25})
     found |= hydrated.summarise({"tpcb": {"attached": [96.5], "native": [100]}})
     turns = [FillingTurn(at_s=3, tps=50, missing=9), FillingTurn(at_s=6, tps=90, missing=0)]
     use = Reading(cold_mb_s=98.5, native_mb_s=200, tps=[56.25], native_tps=[100], filling=turns)
@@ -360,6 +364,7 @@ def test_the_lag_under_load_has_a_row_for_each_rate() -> None:
     found.storage_s |= {"readers0": [1.0, 1.0], "readers5": [1.0, 1.0]}
     figures = loaded_lag.summarise(found)
     assert (figures["lag.2000tps.p50_ms"], figures["lag.native.500tps.p99_ms"]) == (2.5, 1.5)
+    assert (figures["lag.500tps.p99_vs_native"], figures["lag.readers5.500tps.p99_vs_native"]) == (1.67, 2.33)
     assert (figures["lag.writer_processor_ratio"], figures["lag.commit_processor_ratio"]) == (1.375, 1.188)
     page = results.render_page(results.PAGE.read_text(), {**results.read(), **figures})
     assert "| 500 (500) | 2.5 | 2.5 | 3.5 | 3.5 | 1.5 | 1.5 |\n| 720 (2000) |" in page
@@ -382,6 +387,13 @@ def test_a_report_that_is_no_measurement_is_refused(said: str) -> None:
 )
 def test_a_gap_is_the_time_between_commits_around_a_kill(since: float, until: float, longest: float) -> None:
     assert failover.longest([1.0, 2.0, 5.0, 6.0], since, until) == longest
+
+
+def test_the_gap_of_the_last_kill_is_read_from_the_end_of_the_book(tmp_path: Path) -> None:
+    lines = [Attempt(id=end, outcome=Outcome.ACKED, start=end, end=end).to_line() for end in (1, 9, 10, 13, 14)]
+    (book := tmp_path / "book").write_text("\n".join(['{"run": "r"}', *lines, '{"id": 15, "outc']))
+    assert failover.gaps(book, [2.0, 11.0]) == [8, 3]
+    assert failover.gaps(book, [2.0], offset=20) == [3]  # within the first attempt
 
 
 def test_settings_that_differ_are_found_and_an_unknown_reason_is_said() -> None:

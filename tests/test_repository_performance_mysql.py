@@ -4,7 +4,7 @@ import struct
 
 import pytest
 
-from benchmarks import results, usage
+from benchmarks import limits, results, usage
 from benchmarks.mysql import lag, large, plan, sysbench, tables, throughput
 from benchmarks.mysql.receiver import BinlogStream
 from benchmarks.mysql.server import count_gtids
@@ -89,7 +89,7 @@ def test_work_that_replicas_put_off_lowers_only_the_applied_ratio() -> None:
 
 def test_a_figure_beyond_its_limit_is_named() -> None:
     found = {"mysql.c16.vs_semisync4": 1.2, "mysql.c16.vs_replicas": 1.0, "mysql.transaction.reader_mib": 301}
-    assert tables.find_shortcomings({**found, "mysql.failover.lost": 0}) == [
+    assert limits.find_shortcomings(tables.LIMITS, {**found, "mysql.failover.lost": 0}) == [
         "mysql.c16.vs_semisync4 is 1.2, and should be at least 1.4",
         "mysql.transaction.reader_mib is 301, and should be at most 300",
     ]

@@ -15,7 +15,7 @@ from typing import Final
 import pymysql
 from borealis_manage.operations.times import render_time
 
-from benchmarks.attach import CLIENTS, GB, RATE
+from benchmarks.attach import CLIENTS, GB, RATE, name_by_size
 from benchmarks.mysql.cluster import ASK_S, MysqlCluster
 from benchmarks.mysql.server import Server, ask, await_gtids, executed
 from benchmarks.mysql.sysbench import ONE_ROW, Sysbench
@@ -138,7 +138,7 @@ def summarise(gigabytes: float, stored: int, readers: Sequence[float], backtrack
         "backtrack.max_s": max(backtracks),
         "stored_gb": stored / GB,
     }
-    return {f"mysql.{key}.{gigabytes:g}gb": round(figure, 2) for key, figure in figures.items()}
+    return name_by_size(gigabytes, {f"mysql.{key}": figure for key, figure in figures.items()})
 
 
 def _writing(bench: Sysbench, writer: Server, rows: int) -> AbstractContextManager[None]:

@@ -1,29 +1,11 @@
 """MySQL's tables of docs/reference/performance.md, and the limits that its figures have to keep."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final
 
+from benchmarks.limits import Limit
 from benchmarks.tables import FAILOVER, Blocks, Results, by_size, figures, render_cell, sampling
 from tools.markdown_blocks import render_table
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Limit:
-    """What a figure has to be at least, or at most, and what is aimed at."""
-
-    title: str
-    least: float | None = None
-    most: float | None = None
-    aim: float | None = None
-
-    def __str__(self) -> str:
-        return f"at most {self.most:g}" if self.least is None else f"at least {self.least:g}"
-
-    def admits(self, figure: float) -> bool:
-        """Return whether a figure keeps the limit."""
-        return (self.least is None or figure >= self.least) and (self.most is None or figure <= self.most)
-
 
 LIMITS: Final = {
     "mysql.c16.vs_semisync4": Limit(title="commits a second / stock with four of six receivers", least=1.4, aim=5),
@@ -93,30 +75,6 @@ LARGE: Final = {
     "mysql.backtrack.max_s": "slowest",
     "mysql.stored_gb": "files of the tables, GB",
 }
-
-
-def find_shortcomings(results: Results) -> list[str]:
-    """Return a sentence for each measured figure that misses its limit."""
-    return [
-        f"{key} is {results[key]:g}, and should be {limit}"
-        for key, limit in LIMITS.items()
-        if key in results and not limit.admits(float(results[key]))
-    ]
-
-
-def render_limits(results: Results) -> str:
-    """Return the table of the measured figures that have a limit."""
-    rows = (
-        (
-            limit.title,
-            render_cell(results, key),
-            f"{limit}: {'kept' if limit.admits(float(results[key])) else '**missed**'}",
-            "" if limit.aim is None else f"{limit.aim:g}",
-        )
-        for key, limit in LIMITS.items()
-        if key in results
-    )
-    return render_table((f"MySQL {results.get('mysql.version', '')}", "measured", "limit", "aim"), rows)
 
 
 def _grid(results: Results, title: str, rows: Mapping[str, str], columns: Mapping[str, str]) -> str:

@@ -1,75 +1,69 @@
 """The parts on commits: beside stock PostgreSQL, with ailing members, and with each feature that may cost some."""
 
-from collections.abc import Sequence
+import os
+from collections.abc import Mapping
 from contextlib import ExitStack
-from typing import Final
+from functools import partial
 
 from benchmarks import bulk, gray, insights, proxy, repair, security, settings, stages, sustained, tpcb
 from benchmarks.cluster import Cluster
 from benchmarks.gray import Commits
-from benchmarks.pgbench import PgBench
+from benchmarks.plan.course import Course
 from benchmarks.plan.run import Run
 from benchmarks.rounds import BOREALIS
 from benchmarks.settling import await_image
+from benchmarks.tables import Results
 from benchmarks.tpcb import Target
 
-_AGAINST_STOCK: Final = frozenset(("tpcb", "copy"))
-_ALONE: Final = frozenset(("gray", "repair"))
-WRITING: Final = _AGAINST_STOCK | _ALONE  # the parts of `measure_writing`
 
-
-def measure_writing(run: Run, parts: Sequence[str]) -> dict[str, str | float]:
+def measure_writing(run: Run, course: Course) -> None:
     """Measure the parts that need a writer but no readers, all on one cluster."""
-    bench = run.bench
-    found: dict[str, str | float] = {}
     run.say("starting Borealis in local mode")
     with run.running("writing", readers=0) as cluster:
-        if _AGAINST_STOCK & set(parts):
-            found |= _against_stock(run, bench, cluster, parts)
-        if _ALONE & set(parts):
-            found |= _alone(run, Commits.prepare(bench, cluster.database), cluster, parts)
-    return found
+        if course.wants("tpcb", "copy"):
+            with ExitStack() as stack:
+                ours = settings.ask(cluster.database)
+                stocks = [stack.enter_context(run.stock(name, ours)) for name in tpcb.BASELINES]
+                targets = {BOREALIS: Target(database=cluster.database, roots=(cluster.supervisor,))}
+                targets |= {stock.name: Target(database=stock.database, roots=stock.roots) for stock in stocks}
+                course.attempt("tpcb", partial(_measure_tpcb, run, cluster, targets))
+                course.attempt("copy", partial(_measure_copy, run, targets))
+        commits = Commits.prepare(run.bench, cluster.database)
+        course.attempt("gray", partial(_measure_gray, run, cluster, commits))
+        course.attempt("repair", partial(_measure_repair, run, cluster, commits))
 
 
-def _against_stock(run: Run, bench: PgBench, cluster: Cluster, parts: Sequence[str]) -> dict[str, str | float]:
-    size, found = run.size, dict[str, str | float]()
-    with ExitStack() as stack:
-        ours = settings.ask(cluster.database)
-        stocks = [stack.enter_context(run.stock(name, ours)) for name in tpcb.BASELINES]
-        targets = {BOREALIS: Target(database=cluster.database, roots=(cluster.supervisor,))}
-        targets |= {stock.name: Target(database=stock.database, roots=stock.roots) for stock in stocks}
-        if "tpcb" in parts:
-            for name, target in targets.items():
-                run.say(f"loading scale {size.scale} into {name}")
-                bench.load(target.database, size.scale)
-                bench.measure(target.database, clients=16, seconds=size.warm_s)
-            rounds = tpcb.measure(
-                bench, targets, clients=size.clients, rounds=size.rounds, seconds=size.seconds, say=run.say
-            )
-            for script, samples in rounds.items():
-                found |= tpcb.summarise(samples, script)
-            found |= {**tpcb.latencies(rounds["tpcb"]), **tpcb.processor(rounds["tpcb"])}
-        if "copy" in parts:
-            found |= bulk.summarise(
-                bulk.measure(targets, rounds=size.rounds, megabytes=size.copy_mb, say=run.say)
-            )  # fmt: skip
-        differing = settings.differences({name: settings.ask(each.database) for name, each in targets.items()})
-    return {**found, **differing}
+def _measure_tpcb(run: Run, cluster: Cluster, targets: Mapping[str, Target]) -> Results:
+    size, bench, found = run.size, run.bench, dict[str, float]()
+    for name, target in targets.items():
+        run.say(f"loading scale {size.scale} into {name}")
+        bench.load(target.database, size.scale)
+    await_image(cluster)
+    for target in targets.values():
+        bench.measure(target.database, clients=16, seconds=size.warm_s)
+    os.sync()
+    rounds = tpcb.measure(bench, targets, clients=size.clients, rounds=size.rounds, seconds=size.seconds, say=run.say)
+    for script, samples in rounds.items():
+        found |= tpcb.summarise(samples, script)
+    differing = settings.differences({name: settings.ask(each.database) for name, each in targets.items()})
+    return {**found, **tpcb.latencies(rounds["tpcb"]), **tpcb.processor(rounds["tpcb"]), **differing}
 
 
-def _alone(run: Run, commits: Commits, cluster: Cluster, parts: Sequence[str]) -> dict[str, float]:
-    size, found = run.size, dict[str, float]()
-    if "gray" in parts:
-        run.say("commits with two members delayed, and with one frozen")
-        found |= gray.summarise(
-            gray.measure(cluster, commits, rounds=size.rounds, seconds=size.gray_s, say=run.say)
-        )  # fmt: skip
-    if "repair" in parts:
-        took = repair.measure(
-            cluster, commits, rounds=size.repairs, megabytes=size.repair_mb, seconds=size.repair_s, say=run.say
-        )
-        found |= repair.summarise(took)
-    return found
+def _measure_copy(run: Run, targets: Mapping[str, Target]) -> Results:
+    return bulk.summarise(bulk.measure(targets, rounds=run.size.rounds, megabytes=run.size.copy_mb, say=run.say))
+
+
+def _measure_gray(run: Run, cluster: Cluster, commits: Commits) -> Results:
+    run.say("commits with two members delayed, and with one frozen")
+    return gray.summarise(gray.measure(cluster, commits, rounds=run.size.rounds, seconds=run.size.gray_s, say=run.say))
+
+
+def _measure_repair(run: Run, cluster: Cluster, commits: Commits) -> Results:
+    size = run.size
+    took = repair.measure(
+        cluster, commits, rounds=size.repairs, megabytes=size.repair_mb, seconds=size.repair_s, say=run.say
+    )
+    return repair.summarise(took)
 
 
 def measure_stages(run: Run) -> dict[str, float]:
@@ -101,7 +95,7 @@ def measure_encrypted(run: Run) -> dict[str, float]:
         run.running("plain", readers=0, parameters={}) as plain,
     ):
         return security.measure_encryption(
-            bench, (encrypted, plain), gigabytes=size.encrypted_gb, readers=size.rounds, pairs=size.pairs,
+            bench, (encrypted, plain), gigabytes=size.encrypted_gb, readers=size.encrypted_readers, pairs=size.pairs,
             seconds=size.pair_s, say=run.say,
         )  # fmt: skip
 
@@ -117,28 +111,21 @@ def measure_audit(run: Run) -> dict[str, float]:
         return security.measure_audit(bench, (audited, plain), pairs=size.pairs, seconds=size.pair_s, say=run.say)
 
 
-def measure_logins(run: Run) -> dict[str, float]:
-    size, bench = run.size, run.bench
-    run.say("commits beside logins by token, and beside logins by password")
-    with run.running("logins", readers=0, fields=security.BY_IDENTITY, objects=[security.ACCOUNT]) as cluster:
-        return security.measure_logins(bench, cluster, pairs=size.rounds, seconds=size.pair_s, say=run.say)
-
-
-def measure_proxy(run: Run) -> dict[str, float]:
-    run.say("commits through the proxy and without it")
-    with run.running("proxy", readers=0) as cluster:
-        run.bench.load(cluster.database, security.SCALE)
-        await_image(cluster)
-        return proxy.measure(cluster, run.bench, pairs=run.size.pairs, seconds=run.size.pair_s, say=run.say)
-
-
-def measure_insights(run: Run) -> dict[str, float]:
-    size, bench = run.size, run.bench
-    run.say("commits with and without the sampling of sessions")
-    with run.running("insights", readers=0) as cluster:
+def measure_features(run: Run, course: Course) -> None:
+    """Measure the features that one cluster can do with and without by turns."""
+    size, bench, say = run.size, run.bench, run.say
+    say("commits with and without the sampling of sessions, the proxy, and logins by token")
+    with run.running("features", readers=0, fields=security.BY_IDENTITY, objects=[security.ACCOUNT]) as cluster:
         bench.load(writer := cluster.database, security.SCALE)
         await_image(cluster)
-        return insights.measure(
-            "insights", cluster, lambda seconds: bench.measure(writer, clients=security.CLIENTS, seconds=seconds).tps,
-            pairs=size.pairs, seconds=size.pair_s, say=run.say,
-        )  # fmt: skip
+
+        def load(seconds: float) -> float:
+            return bench.measure(writer, clients=security.CLIENTS, seconds=seconds).tps
+
+        sampled = partial(insights.measure, "insights", cluster, load, idle_s=size.idle_s)
+        for part, measure, pairs in (
+            ("insights", sampled, size.pairs),
+            ("proxy", partial(proxy.measure, cluster, bench), size.pairs),
+            ("logins", partial(security.measure_logins, bench, cluster), size.rounds),
+        ):
+            course.attempt(part, partial(measure, pairs=pairs, seconds=size.pair_s, say=say))

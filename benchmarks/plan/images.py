@@ -1,4 +1,4 @@
-"""The parts on images, and on what is made from them: backups, clones and backtracks."""
+"""The parts on images, and on what is made from them: backups and clones."""
 
 import asyncio
 import shutil
@@ -8,17 +8,10 @@ from borealis_engine.images.capture import Capture
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.postgres.image_files import FILES
 
-from benchmarks import (
-    backup,
-    capture,
-    history,
-    pages,
-    rpo,
-    settings,
-    travel,
-)
+from benchmarks import attach, backup, capture, history, pages, rpo, settings, travel
 from benchmarks.peer import accounts
 from benchmarks.plan.run import FIRST_PORT, PORTS, Run
+from benchmarks.settling import await_image
 from benchmarks.stock import StockServer
 
 
@@ -26,8 +19,10 @@ def measure_pages(run: Run) -> dict[str, float]:
     size, bench = run.size, run.bench
     run.say("commits with and without the materializer")
     with run.running("pages", readers=0, parameters=pages.PARAMETERS, storage=pages.STORAGE) as cluster:
-        accounts.load(bench, cluster.database, size.scale)
-        found = pages.measure(bench, cluster, rounds=size.pages_rounds, seconds=size.pages_s, say=run.say)
+        accounts.load(bench, cluster.database, size.pages_scale)
+        found = pages.measure(
+            bench, cluster, rounds=size.pages_rounds, seconds=size.pages_s, without_s=size.pages_without_s, say=run.say
+        )
     return pages.summarise(found)
 
 
@@ -56,7 +51,10 @@ def measure_history(run: Run) -> dict[str, float]:
     size, bench = run.size, run.bench
     run.say(f"{size.history_gb:g} GB of log through claims of {history.CLAIM >> 30} GiB")
     with run.running("history", readers=0, parameters={}, storage=history.STORAGE) as cluster:
-        return history.summarise(history.measure(bench, cluster, gigabytes=size.history_gb, say=run.say))
+        found = history.measure(
+            bench, cluster, gigabytes=size.history_gb, say=run.say, attachments=size.history_readers
+        )
+    return history.summarise(found)
 
 
 def measure_backup(run: Run) -> dict[str, float]:
@@ -70,7 +68,7 @@ def measure_backup(run: Run) -> dict[str, float]:
     ):
         bench.load(cluster.database, size.scale)
         load = backup.measure_load(
-            bench, cluster, store, rounds=size.rounds, seconds=size.backup_s, say=run.say
+            bench, cluster, store, rounds=size.backup_rounds, seconds=size.backup_s, say=run.say
         )  # fmt: skip
         found = backup.summarise(load)
         for gigabytes in size.restore_gb:
@@ -84,22 +82,9 @@ def measure_rpo(run: Run) -> dict[str, float]:
     return rpo.summarise(asyncio.run(rpo.measure(rounds=run.size.disasters, say=run.say)))
 
 
-def measure_travel(run: Run) -> dict[str, float]:
-    bench, found = run.bench, dict[str, float]()
-    run.say("Snapshots, clones and backtracks, beside pg_basebackup")
-    rounds = min(run.size.rounds, travel.ROUNDS)
-    for gigabytes in run.size.travel_gb:
-        with run.running("travel", readers=0, parameters={}) as cluster:
-            ours = settings.ask(cluster.database)
-            travel.load(bench, cluster, gigabytes=gigabytes)
-            found |= travel.measure(bench, cluster, gigabytes=gigabytes, rounds=rounds, say=run.say)
-        with run.stock("fsync", ours, checkpoints={}) as stock:
-            found |= travel.measure_native(bench, stock, gigabytes=gigabytes, rounds=rounds)
-    return found
-
-
 def measure_clones(run: Run) -> dict[str, float]:
     run.say(f"{run.size.clones} clones at once")
     with run.running("clones", readers=0, parameters={}) as cluster:
-        travel.load(run.bench, cluster, gigabytes=0.1)
+        attach.load(run.bench, cluster.database, 0.1)
+        await_image(cluster)
         return travel.measure_many(cluster, run.size.clones)

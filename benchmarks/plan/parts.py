@@ -1,44 +1,54 @@
-"""PostgreSQL's parts by their names, in the order of a run."""
+"""All parts by their names, in the order of a run: those that matter most come first."""
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import Final
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, TypeAlias
 
+from benchmarks.mysql import plan as mysql
 from benchmarks.peer import standbys
-from benchmarks.plan import commits, images, instances
+from benchmarks.plan import commits, growing, images, instances
+from benchmarks.plan.course import Course, Group
 from benchmarks.plan.run import Run
 from benchmarks.tables import Results
 
-_SINGLE: Final[Mapping[str, Callable[[Run], Results]]] = {  # the parts that share no cluster
-    "standbys": standbys.measure,
-    "stages": commits.measure_stages,
-    "cluster": instances.measure_cluster,
-    "sustained": commits.measure_sustained,
-    "lag": instances.measure_lag,
-    "pages": images.measure_pages,
-    "attach": instances.measure_attach,
-    "reading": instances.measure_reading,
-    "hydrated": instances.measure_hydrated,
-    "backup": images.measure_backup,
-    "travel": images.measure_travel,
-    "clones": images.measure_clones,
-    "encrypted": commits.measure_encrypted,
-    "audit": commits.measure_audit,
-    "logins": commits.measure_logins,
-    "insights": commits.measure_insights,
-    "proxy": commits.measure_proxy,
-    "rpo": images.measure_rpo,
-    "history": images.measure_history,
-    "capture": images.measure_capture,
-    "footprint": instances.measure_footprint,
-    "fleet": instances.measure_fleet,
-}
-PARTS: Final = (*sorted(commits.WRITING), *_SINGLE)
+# The parts that share servers, what measures them, and their seconds on two cores in the default size
+Entry: TypeAlias = tuple[tuple[str, ...], Callable[[Run, Course], None], int]
 
 
-def measure(run: Run, parts: Sequence[str]) -> dict[str, str | float]:
-    """Run those of the parts that are PostgreSQL's, and return their figures."""
-    found = commits.measure_writing(run, parts) if commits.WRITING & set(parts) else {}
-    for part, measure_part in _SINGLE.items():
-        if part in parts:
-            found |= measure_part(run)
-    return found
+def _alone(part: str, measure: Callable[[Run], Results], seconds: int) -> Entry:
+    return (part,), lambda run, course: course.attempt(part, partial(measure, run)), seconds
+
+
+_PLAN: Final[Sequence[Entry]] = (
+    _alone("standbys", standbys.measure, 180),
+    _alone("lag", instances.measure_lag, 110),
+    _alone("footprint", instances.measure_footprint, 50),
+    _alone("pages", images.measure_pages, 190),
+    (("tpcb", "copy", "gray", "repair"), commits.measure_writing, 200),
+    (("attach", "reading", "travel"), growing.measure, 420),
+    _alone("clones", images.measure_clones, 120),
+    _alone("cluster", instances.measure_cluster, 50),
+    (("insights", "proxy", "logins"), commits.measure_features, 80),
+    _alone("fleet", instances.measure_fleet, 40),
+    (mysql.SHARING, mysql.measure_sharing, 230),
+    _alone("mysql-large", mysql.measure_large, 220),
+    _alone("sustained", commits.measure_sustained, 60),
+    _alone("stages", commits.measure_stages, 20),
+    _alone("backup", images.measure_backup, 60),
+    _alone("encrypted", commits.measure_encrypted, 60),
+    _alone("audit", commits.measure_audit, 40),
+    _alone("hydrated", instances.measure_hydrated, 25),
+    _alone("rpo", images.measure_rpo, 35),
+    _alone("capture", images.measure_capture, 40),
+    _alone("history", images.measure_history, 60),
+)
+PARTS: Final = tuple(part for parts, _, _ in _PLAN for part in parts)
+ENGINES: Final = {"postgresql": tuple(part for part in PARTS if part not in mysql.PARTS), "mysql": mysql.PARTS}
+
+
+def plan_groups(run: Run, course: Course) -> list[Group]:
+    """Return all groups of a run, in their order."""
+    return [
+        Group(parts=parts, measure=partial(measure, run, course), planned_s=seconds)
+        for parts, measure, seconds in _PLAN
+    ]

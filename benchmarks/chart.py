@@ -1,0 +1,105 @@
+"""Draws the chart that opens the page on performance: each ratio of rates with its spread, on a logarithmic axis."""
+
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from benchmarks import limits
+from benchmarks.mysql import tables as mysql
+from benchmarks.tables import Results
+
+SECTIONS: Final[Mapping[str, Mapping[str, str]]] = {  # the title of each ratio by its key; above 1 is faster
+    "Against a PostgreSQL primary with two standbys": {
+        "standbys.c1.ratio": "TPC-B, 1 client",
+        "standbys.c16.ratio": "TPC-B, 16 clients",
+        "cloud.c16.ratio": "on a cloud's disks, 16 clients",
+        "cloud.c64.ratio": "on a cloud's disks, 64 clients",
+    },
+    "Without readers, against PostgreSQL with six log receivers": {
+        "tpcb.c1.vs_any4": "TPC-B, 1 client",
+        "tpcb.c16.vs_any4": "TPC-B, 16 clients",
+        "tpcb.c64.vs_any4": "TPC-B, 64 clients",
+        "sustained.c16.vs_any4": "after a checkpoint, 16 clients",
+        "copy.vs_any4": "COPY",
+    },
+    "Against stock MySQL, 16 clients that write": {
+        "mysql.c16.vs_replicas": "two readers, two replicas",
+        "mysql.c16.vs_semisync4": "no readers, six log receivers",
+    },
+    "TPC-B with a feature, against Borealis without it": {
+        "pages.tps_ratio": "images",
+        "backup.tps_ratio": "backup",
+        "encrypted.tps_ratio": "encryption at rest",
+        "audit.tps_ratio": "audit log",
+        "insights.tps_ratio": "sampling of sessions",
+        "proxy.tps_ratio": "proxy",
+    },
+}
+WIDTH, LEFT, RIGHT, TOP, ROW = 760, 270, 730, 58, 21  # pixels
+INK, GRID, FASTER, SLOWER = "#1f2328", "#d8dee4", "#1b6ec2", "#c2621b"
+LEGEND: Final = "Dot: median of the rounds. Bar: smallest to largest. Triangle: the limit."
+_LIMITS: Final = {**limits.POSTGRESQL, **mysql.LIMITS}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Axis:
+    """Reaches from one power of two to another."""
+
+    low: int
+    high: int
+
+    def place(self, ratio: float) -> int:
+        """Return the x of a ratio."""
+        return round(LEFT + (RIGHT - LEFT) * (math.log2(ratio) - self.low) / (self.high - self.low))
+
+
+def render_ratios(results: Results) -> str:
+    """Return the chart as SVG. It has a background of its own, so that a dark page does not hide its text."""
+    shown = {title: kept for title, rows in SECTIONS.items() if (kept := [key for key in rows if key in results])}
+    powers = [math.log2(each) for keys in shown.values() for key in keys for each in _spread(results, key)]
+    axis = Axis(low=math.floor(min([-1, *powers])), high=math.ceil(max([1, *powers])))
+    body, y = list[str](), TOP
+    for title, keys in shown.items():
+        body.append(f'<text x="16" y="{y + ROW}" font-weight="bold">{title}</text>')
+        body += _grid(axis, y + ROW + 7, len(keys) * ROW + 4)
+        for number, key in enumerate(keys):
+            body += _row(results, key, SECTIONS[title][key], axis, y + (number + 2) * ROW - 2)
+        y += (len(keys) + 1) * ROW + 14
+    height = y + 34
+    lines = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" font-family="sans-serif" '
+        f'font-size="12" fill="{INK}">',
+        f'<rect x="0.5" y="0.5" width="{WIDTH - 1}" height="{height - 1}" rx="6" fill="white" stroke="{GRID}"/>',
+        '<text x="16" y="24" font-size="14" font-weight="bold">Rate of Borealis / rate of its peer</text>',
+        f'<text x="16" y="42">Above 1 Borealis is faster. {LEGEND}</text>',
+        *body,
+        *(f'<text x="{axis.place(at)}" y="{y + 16}" text-anchor="middle">{at:g}</text>' for at in _ticks(axis)),
+    ]
+    return "\n".join([*lines, "</svg>\n"])
+
+
+def _spread(results: Results, key: str) -> tuple[float, ...]:
+    """Return the smallest ratio, the median and the largest. A ratio that was rounded to 0 has no logarithm."""
+    return tuple(max(0.001, float(results.get(f"{key}{end}", results[key]))) for end in (".min", "", ".max"))
+
+
+def _ticks(axis: Axis) -> list[float]:
+    doubles = [2.0**power for power in range(axis.low, axis.high + 1)]
+    return sorted([*doubles, *(1.5 * each for each in doubles[:-1] if 0.5 <= each <= 2)])
+
+
+def _grid(axis: Axis, top: int, height: int) -> Iterator[str]:
+    for at in _ticks(axis):
+        yield f'<path d="M{axis.place(at)} {top}v{height}" stroke="{INK if at == 1 else GRID}"/>'
+
+
+def _row(results: Results, key: str, title: str, axis: Axis, y: int) -> Iterator[str]:
+    least, median, most = _spread(results, key)
+    colour = FASTER if median >= 1 else SLOWER
+    yield f'<text x="28" y="{y + 4}">{title}</text>'
+    yield f'<text x="{LEFT - 14}" y="{y + 4}" text-anchor="end" font-weight="bold" fill="{colour}">{median:.2f}</text>'
+    yield f'<path d="M{axis.place(least)} {y}H{axis.place(most)}" stroke="{colour}" stroke-width="5" opacity="0.4"/>'
+    yield f'<circle cx="{axis.place(median)}" cy="{y}" r="4.5" fill="{colour}"/>'
+    if key in _LIMITS and (limit := _LIMITS[key].least) is not None:
+        yield f'<path d="M{axis.place(limit)} {y + 3}l4 7h-8z"/>'
