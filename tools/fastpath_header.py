@@ -19,7 +19,7 @@ Constant: TypeAlias = int | float | bytes
 
 def constants() -> Mapping[str, Constant]:
     """Return what C shares with the modules in Python whose work it does."""
-    from borealis_engine.client.log import group_commit
+    from borealis_engine.client.log import group_commit, sparing
     from borealis_engine.contract.volume import WRITE_QUORUM, Lsn
     from borealis_engine.core.leading import leader
     from borealis_engine.core.messages import Feed
@@ -59,6 +59,7 @@ def constants() -> Mapping[str, Constant]:
         "FADE": group_commit.FADE,
         "HOLD_S": group_commit.HOLD_S,
         "SHARE": group_commit.SHARE,
+        **{name: getattr(sparing, name) for name in ("SPARE_S", "OVERDUE_GROUPS", "OVERDUE_S")},
         # PostgreSQL's walsender: postgres/fastpath/source_postgres.c.
         "XLOG_DATA_HEAD": len(pgwire.render_xlog_data(nowhere, nowhere, b"", 0)),  # and the WAL follows
         "KEEPALIVE_SIZE": len(pgwire.render_keepalive(nowhere, 0, reply=False)),

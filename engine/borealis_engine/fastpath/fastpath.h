@@ -44,6 +44,7 @@ int wire_send(wire *w, const void *head, size_t head_size, const void *data, siz
 long wire_pending(wire *w);                        /* bytes that wire_send or wire_flush left behind */
 int wire_flush(wire *w);
 int wire_receive(wire *w);                         /* > 0: bytes came; they stand behind those that are there */
+int wire_gather(wire *w, size_t size);             /* receive what needs no wait, until about `size` bytes are there */
 uint8_t *wire_bytes(wire *w, size_t *size);        /* what has come and was not taken */
 void wire_take(wire *w, size_t size);              /* forget the first of them */
 const char *wire_error(wire *w);

@@ -191,12 +191,14 @@ class LeaderPeer(ctypes.Structure):
         ("generation", u64),  # out: that came with its latest ack
         ("beat_first", u64),  # out: of those in `beats` it was sent, 0: none
         ("beat_last", u64),
+        ("late", u64),  # out: how often D moved without it
         ("result", i64),  # out: what came besides acks, or how sending failed; WIRE_LATER if nothing did
         ("fd", i32),
         ("member", Identity),
         ("sixes", u8),  # a bit for each six that it is one of: 1 for the first, 2 for the second
         ("streaming", u8),  # it is sent log
         ("feeding", u8),  # readers follow there
+        ("spare", u8),  # client.log.sparing; it has all log when the leader is lent, and when it is taken back
     )
 
 
@@ -231,6 +233,7 @@ class LeaderState(ctypes.Structure):
         ("hold_until", f64),  # and until when pieces may wait for company
         ("latency_seconds", f64),  # client.latency
         ("announce_at", f64),  # when D goes out alone; 0: all know it
+        ("announce_pace", f64),  # client.log.announcing
         ("source_fd", i32),
         ("source_result", i32),  # out: SOURCE_..., 0 while all is well
         ("generation", u32),

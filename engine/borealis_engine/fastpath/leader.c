@@ -37,12 +37,19 @@ struct leader {
   int wakeup_fd;              /* ends the thread's wait for the sockets */
   EVP_CIPHER_CTX *cipher;     /* NULL if the log is not encrypted; while lent, its key stream stands at `offered` */
   leader_state at;
+  uint64_t told;              /* D as members hear of it: client.log.announcing */
+  double told_at;
+  uint64_t spared;            /* spares were sent the log up to here: client.log.sparing */
+  double spared_at;           /* when the others were sent the first byte behind it */
   double bounds[LEADER_BUCKETS];
   int buckets;
   size_t have;
   uint8_t inbox[INBOX];       /* what came from the source and is not parsed yet */
   uint8_t log[LEADER_LOG];    /* [first, end) of the log */
 };
+
+static double sooner(double one, double other) { return one < other ? one : other; }
+static double later(double one, double other) { return one > other ? one : other; }
 
 static void notify(int fd) {
   uint64_t one = 1;
@@ -81,17 +88,18 @@ static uint64_t next_beat(leader_state *at, double now) {
   return at->beat;
 }
 
-/* Send `size` bytes of log at `lsn` to the members that have all log before it. With `size` 0, send only D, to the
-   members that feed readers. */
-static void send_out(leader *l, uint64_t lsn, size_t size, uint64_t beat) {
+/* Send `size` bytes of log at `lsn` to the spares, or to the others, if they have all log before it. With `size` 0,
+   send only D, to the members that feed readers. */
+static void send_out(leader *l, int spare, uint64_t lsn, size_t size, uint64_t beat) {
   leader_state *at = &l->at;
+  uint64_t durable = l->told < lsn ? l->told : lsn; /* a node's fast path takes no D beyond its log */
   broadcast_copy copies[LEADER_PEERS];
   leader_peer *peers[LEADER_PEERS];
   int count = 0;
   for (int i = 0; i < LEADER_PEERS; i++) {
     leader_peer *peer = &at->peers[i];
-    if (!peer->wire || !peer->streaming || peer->next != lsn) continue;
-    if (size ? peer->next - peer->acked >= IN_FLIGHT : !peer->feeding || peer->durable_sent >= at->durable) continue;
+    if (!peer->wire || !peer->streaming || peer->next != lsn || peer->spare != spare) continue;
+    if (size ? peer->next - peer->acked >= IN_FLIGHT : !peer->feeding || peer->durable_sent >= durable) continue;
     copies[count] = (broadcast_copy){.wire = peer->wire, .stream = peer->stream, .beat = beat};
     memcpy(copies[count].member, peer->member, 16);
     peers[count++] = peer;
@@ -99,14 +107,54 @@ static void send_out(leader *l, uint64_t lsn, size_t size, uint64_t beat) {
   if (count == 0) return;
   assert(at->first <= lsn && lsn + size <= at->end);
   const uint8_t *data = l->log + (lsn - at->first);
-  broadcast_append(copies, count, at->generation, at->sender, at->epoch, lsn, at->durable, data, size);
+  broadcast_append(copies, count, at->generation, at->sender, at->epoch, lsn, durable, data, size);
   for (int i = 0; i < count; i++) {
-    peers[i]->durable_sent = at->durable, peers[i]->next = lsn + size;
+    peers[i]->durable_sent = durable, peers[i]->next = lsn + size;
     if (beat && !peers[i]->beat_first) peers[i]->beat_first = beat;
     if (beat) peers[i]->beat_last = beat;
     if (copies[i].result == 1 || copies[i].result == WIRE_LATER) continue;
     peers[i]->result = copies[i].result, at->needs_python = 1;
   }
+}
+
+/* Send the spares all log that the others were sent. */
+static void send_spared(leader *l, double now) {
+  leader_state *at = &l->at;
+  while (l->spared < at->offered) {
+    size_t piece = at->offered - l->spared < APPEND_PIECE ? at->offered - l->spared : APPEND_PIECE;
+    send_out(l, 1, l->spared, piece, next_beat(at, now));
+    l->spared += piece;
+  }
+}
+
+/* Do that if it is time; return the time at which to look again. */
+static double attend_spares(leader *l, double now) {
+  leader_state *at = &l->at;
+  int any = 0, needed = at->offered - l->spared >= ENOUGH;
+  for (int i = 0; i < LEADER_PEERS; i++)
+    if (at->peers[i].spare) any = 1, needed |= at->peers[i].feeding;
+  if (!any) l->spared = at->offered;
+  if (l->spared == at->offered) return now + LONG_S;
+  double patience = later(OVERDUE_S, OVERDUE_GROUPS * at->group_seconds), due = l->spared_at + SPARE_S;
+  if (at->groups) due = sooner(due, at->groups_left_at[0] + patience);
+  if (!needed && now < due) return due;
+  send_spared(l, now);
+  return now + LONG_S;
+}
+
+static void tell(leader *l, double now) {
+  if (l->told < l->at.durable) l->told = l->at.durable, l->told_at = now;
+  l->at.announce_at = 0;
+}
+
+/* Send D alone if it is time; return the time at which to look again. */
+static double announce(leader *l, double now) {
+  leader_state *at = &l->at;
+  if (!at->announce_at || now < at->announce_at) return at->announce_at ? at->announce_at : now + LONG_S;
+  tell(l, now);
+  send_out(l, 0, at->offered, 0, 0);
+  send_out(l, 1, at->offered, 0, 0);
+  return now + LONG_S;
 }
 
 /* Send the waiting log that group commit does not hold back; return the time at which to look again. */
@@ -122,12 +170,13 @@ static double send_waiting(leader *l, double now) {
     STAMP("offered", at->offered + leaving);
     group_commit_left(at, at->offered + leaving, now);
     at->bytes += leaving;
-    at->announce_at = 0; /* D rides */
+    if (at->announce_at <= now + ANNOUNCE_S) tell(l, now); /* D rides */
+    if (l->spared == at->offered) l->spared_at = now;
     uint64_t beat = next_beat(at, now);
     while (leaving) {
       size_t piece = leaving < APPEND_PIECE ? leaving : APPEND_PIECE;
       if (l->cipher) encrypt_waiting(l, piece);
-      send_out(l, at->offered, piece, beat);
+      send_out(l, 0, at->offered, piece, beat);
       at->offered += piece, leaving -= piece;
     }
     STAMP("sent", at->offered);
@@ -178,16 +227,20 @@ uint64_t leader_covered(const leader_state *at) {
 static void move_durable(leader *l, double now) {
   leader_state *at = &l->at;
   uint64_t covered = leader_covered(at);
-  int feeding = 0;
-  for (int i = 0; i < LEADER_PEERS; i++) feeding |= at->peers[i].streaming && at->peers[i].feeding;
   if (covered <= at->durable) return;
+  int feeding = 0;
+  for (int i = 0; i < LEADER_PEERS; i++) {
+    feeding |= at->peers[i].streaming && at->peers[i].feeding;
+    at->peers[i].late += at->peers[i].acked < covered;
+  }
   assert(covered <= at->offered);
   at->durable = covered;
   STAMP("durable", at->durable);
   group_commit_durable(at, now, l->bounds, l->buckets);
   report(l);
   STAMP("released", at->durable);
-  if (feeding && !at->announce_at) at->announce_at = now + ANNOUNCE_S;
+  if (!feeding || at->announce_at) return;
+  at->announce_at = at->announce_pace ? later(now, l->told_at + at->announce_pace) + ANNOUNCE_S : now;
 }
 
 static void read_acks(leader *l, leader_peer *peer) {
@@ -207,7 +260,8 @@ static void read_acks(leader *l, leader_peer *peer) {
     }
   } while (count == PEER_ACKS && result == 1);
   if (result != WIRE_LATER) peer->result = result, at->needs_python = 1;
-  if (peer->streaming && peer->next != at->offered) at->needs_python = 1; /* it lacks log, and may have room again */
+  uint64_t sent = peer->spare ? l->spared : at->offered;
+  if (peer->streaming && peer->next != sent) at->needs_python = 1; /* it lacks log, and may have room again */
 }
 
 /* --- from the source */
@@ -303,11 +357,8 @@ static void *serve(void *given) {
     if (l->ended) break;
     leader_state *at = &l->at;
     double now = monotonic(), until = send_waiting(l, now);
-    if (at->announce_at && now >= at->announce_at) {
-      send_out(l, at->offered, 0, 0);
-      at->announce_at = 0;
-    }
-    if (at->announce_at && at->announce_at < until) until = at->announce_at;
+    until = sooner(until, attend_spares(l, now));
+    until = sooner(until, announce(l, now));
     if (at->needs_python) {
       l->lent = 0;
       notify(l->notify_fd);
@@ -362,6 +413,7 @@ int leader_lend(leader *l, const leader_state *state, const void *waiting, const
   l->at.lend_sequence = sequence + 1; /* events that the thread waited for belong to the lending before */
   memcpy(l->log, waiting, state->end - state->first);
   memcpy(l->inbox, rest, size);
+  l->told = state->durable, l->spared = state->offered;
   l->have = size, l->lent = 1;
   pthread_cond_signal(&l->change);
   pthread_mutex_unlock(&l->lock);
@@ -372,6 +424,7 @@ int leader_lend(leader *l, const leader_state *state, const void *waiting, const
 void leader_take_back(leader *l, leader_state *state, const uint8_t **log, const uint8_t **rest, size_t *size) {
   pthread_mutex_lock(&l->lock);
   l->lent = 0;
+  send_spared(l, monotonic()); /* Python knows no spares */
   *state = l->at;
   *log = l->log, *rest = l->inbox, *size = l->have;
   pthread_mutex_unlock(&l->lock);

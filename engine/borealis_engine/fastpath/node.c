@@ -20,6 +20,7 @@
 #include "timing.h"
 
 #define GROUP_BYTES (1 << 20) /* a group takes no more appends from here on */
+#define BULK_BYTES (64 << 10) /* if so much has come at once, more may wait in the socket, and can share the sync */
 #define BUFFER (GROUP_BYTES + JOURNAL_PIECE + 2 * 65536)
 
 /* Appends on their way to the disk: frames of the journal, in the node's buffer. */
@@ -288,6 +289,8 @@ int node_serve(node *n, wire *w, uint64_t conn, int aligned, int wait_ms, int *e
     }
     if (have && !more) return NODE_BYTES;
     int got = wire_receive(w);
+    wire_bytes(w, &have);
+    if (got == 1 && aligned && have >= BULK_BYTES) got = wire_gather(w, GROUP_BYTES);
     if (got != 1) return got;
   }
 }

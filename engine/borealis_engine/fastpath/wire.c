@@ -228,11 +228,11 @@ int wire_send(wire *w, const void *head, size_t head_size, const void *data, siz
 }
 
 /* Take bytes from the socket, when all that came before are decrypted; waits unless the socket does not. */
-static int fetch(wire *w) {
+static int fetch(wire *w, int flags) {
   int fd = __atomic_load_n(&w->fd, __ATOMIC_RELAXED);
   if (fd < 0) return fail(w, "closed");
   ssize_t size;
-  do size = recv(fd, w->chunk, CHUNK, 0);
+  do size = recv(fd, w->chunk, CHUNK, flags);
   while (size < 0 && errno == EINTR);
   if (size == 0) return WIRE_CLOSED;
   if (size < 0) return errno == EAGAIN || errno == EWOULDBLOCK ? WIRE_LATER : fail(w, strerror(errno));
@@ -251,7 +251,7 @@ int wire_handshake(wire *w) {
     pthread_mutex_unlock(&w->lock);
     if (done == 1) return sent;
     if (why != SSL_ERROR_WANT_READ || sent == WIRE_FAILED) return WIRE_FAILED;
-    int got = fetch(w);
+    int got = fetch(w, 0);
     if (got != 1) return got;
   }
 }
@@ -297,7 +297,7 @@ static long decrypt(wire *w) {
   return (long)(w->have - before);
 }
 
-int wire_receive(wire *w) {
+static int receive(wire *w, int flags) {
   for (;;) {
     if (w->first && w->have == 0) w->first = 0;
     pthread_mutex_lock(&w->lock);
@@ -305,9 +305,17 @@ int wire_receive(wire *w) {
     long got = w->at < w->got || SSL_has_pending(w->ssl) ? decrypt(w) : 0;
     pthread_mutex_unlock(&w->lock);
     if (got) return got > 0 ? 1 : WIRE_FAILED;
-    int done = fetch(w);
+    int done = fetch(w, flags);
     if (done != 1) return done;
   }
+}
+
+int wire_receive(wire *w) { return receive(w, 0); }
+
+int wire_gather(wire *w, size_t size) {
+  int got = 1;
+  while (got == 1 && w->have < size) got = receive(w, MSG_DONTWAIT);
+  return got == WIRE_FAILED ? got : 1; /* the next receive finds the socket closed again */
 }
 
 uint8_t *wire_bytes(wire *w, size_t *size) {

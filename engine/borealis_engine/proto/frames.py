@@ -119,6 +119,11 @@ class Decoder:
         """Bytes of an incomplete frame. If there are any when the connection ends, a frame was torn."""
         return self._have
 
+    @property
+    def missing(self) -> int:
+        """Bytes that an incomplete frame lacks, or that its header does; 0 between two frames."""
+        return self._wanted - self._have if self._have else 0
+
     def receive_data(self, data: Buffer) -> list[Envelope]:
         """Return the envelopes that `data` completes. After a ProtocolError the connection is of no further use."""
         if not self._have and (envelope := _parse_ack(data)) is not None:

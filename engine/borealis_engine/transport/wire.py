@@ -85,11 +85,11 @@ class Wire:
         said: bytes = self.library.wire_error(self.pointer)
         return said.decode(errors="replace") or "no answer in time"
 
-    def read_buffered(self) -> bytes:
-        """Return decrypted bytes that have arrived, CHUNK at most."""
+    def read_buffered(self, most: int = CHUNK) -> bytes:
+        """Return decrypted bytes that have arrived, `most` at most."""
         size = ctypes.c_size_t()
         first = self.library.wire_bytes(self.pointer, ctypes.byref(size))
-        some = min(size.value, CHUNK)
+        some = min(size.value, most)
         data = ctypes.string_at(first, some)
         self.library.wire_take(self.pointer, some)
         return data

@@ -19,7 +19,7 @@ from borealis_engine.transport.errors import Disconnected
 from borealis_engine.transport.lending_lock import LendingLock
 from borealis_engine.transport.log_tail import LogTail
 from borealis_engine.transport.stream import SEND_WAIT_S, Stream, set_deadline
-from borealis_engine.transport.wire import FOREVER, Contexts, Wire
+from borealis_engine.transport.wire import CHUNK, FOREVER, Contexts, Wire
 
 SEND_WAIT_MS: Final = int(SEND_WAIT_S * 1000)
 
@@ -52,7 +52,9 @@ class WireStream(Stream):
         if not self._reason:
             match code := self._wait():
                 case layout.NODE_BYTES:
-                    return self._wire.read_buffered()
+                    # Only the rest of a frame: under a steady stream the library would never see the start of one
+                    missing = self._decoder.missing if self._lock else 0
+                    return self._wire.read_buffered(missing or CHUNK)
                 case layout.NODE_WRITTEN:
                     return b""
                 case _:

@@ -20,7 +20,7 @@ from borealis_engine.core.effects import (
 )
 from borealis_engine.core.errors import Misuse
 from borealis_engine.core.leading.campaign import EAGER_S
-from borealis_engine.core.leading.leader import ANNOUNCE_S
+from borealis_engine.core.leading.leader import ANNOUNCE_S, IN_FLIGHT
 from borealis_engine.core.leading.proposer import Proposer
 from borealis_engine.core.leading.window import Window
 from borealis_engine.core.tail import ALIGN, LogEnd
@@ -56,11 +56,12 @@ class Harness:
     scanned: list[tuple[int, int]] = field(default_factory=list)
     keys: KeyRing | None = None
     eager: bool = False
+    window: int = 1000
 
     def __post_init__(self) -> None:
         self.writer = Proposer(
-            config=CONFIG, owner="me", lease=LEASE, scan=self.scan, now=self.now, window=1000, salt=draw_salt(),
-            cipher=LogCipher(self.keys), eager=self.eager,
+            config=CONFIG, owner="me", lease=LEASE, scan=self.scan, now=self.now, window=self.window,
+            salt=draw_salt(), cipher=LogCipher(self.keys), eager=self.eager,
         )  # fmt: skip
         for member in IDS:
             self.writer.connected(member, self.now)
@@ -314,6 +315,16 @@ def test_acks_below_the_start_and_of_other_epochs_count_for_nothing() -> None:
     assert harness.writer.room == 0
     with pytest.raises(Misuse):
         harness.writer.append_wal(Lsn(END - 10), b"x", harness.now)
+
+
+def test_a_bulk_load_does_not_outrun_what_may_be_sent_to_members() -> None:
+    harness = Harness(window=16 * IN_FLIGHT)
+    start = harness.lead()
+    harness.out.clear()
+    size = harness.writer.room
+    harness.writer.append_wal(Lsn(start), bytes(size), harness.now)
+    harness.tick()
+    assert sum(len(each.message.data) for each in harness.sent(m.Append)) == 4 * size > 0  # four members stream
 
 
 def test_wal_is_contiguous_and_bounded() -> None:

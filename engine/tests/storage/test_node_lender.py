@@ -35,6 +35,7 @@ from borealis_engine.core.messages import (
     Subscribe,
 )
 from borealis_engine.fastpath import layout
+from borealis_engine.proto.frames import Decoder, encode
 from borealis_engine.storage.metrics import SYNC_SECONDS
 from borealis_engine.storage.node_lender import NodeLender
 from borealis_engine.store import journal
@@ -190,6 +191,18 @@ async def test_the_library_takes_what_it_may(site: InProcessNode, monkeypatch: p
             pass
     lent = site.shell.lender is not None and NodeLender.lend.__name__ == "lend"
     assert sum(taken) >= 90 * 100 if lent else not taken
+
+
+def test_python_gets_only_the_rest_of_a_frame_so_that_the_library_sees_the_next_one() -> None:
+    append = Append(epoch=EPOCH, stream=1, lsn=WAL_END, durable=WAL_END, data=bytes(500), beat=1)
+    frame = b"".join(encode(append, 1, "candidate", MEMBER))
+    stream = WireStream.__new__(WireStream)
+    stream._reason, stream._decoder, stream._lock, stream._conn, stream.role = "", Decoder(), SimpleNamespace(), 1, ""
+    stream._lock.serve = lambda *given, **named: (layout.NODE_BYTES, 0)
+    stream._wire = SimpleNamespace(read_buffered=lambda most: (frame[100:] + frame[:100])[:most])
+    assert stream.decode(frame[:100]) == []
+    assert [each.message for each in stream.decode(stream.receive())] == [append]
+    assert stream.between_frames
 
 
 async def test_a_promise_in_the_midst_of_appends_ends_them(site: InProcessNode) -> None:

@@ -12,8 +12,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.client.log.announcing import Announcing
 from borealis_engine.client.log.latency import BOUNDS_S
 from borealis_engine.client.log.log_stream import LogStream
+from borealis_engine.client.log.sparing import Sparing
 from borealis_engine.client.members import Members
 from borealis_engine.contract.volume import Lsn, MemberId
 from borealis_engine.core.errors import SafetyViolated
@@ -27,6 +29,7 @@ from borealis_engine.transport.wire_transport import WireTransport
 class _Lent:
     """What the library has now."""
 
+    durable: Lsn  # when it was lent
     members: tuple[MemberId, ...]
     transports: Sequence[WireTransport | None]
 
@@ -53,6 +56,7 @@ class LeaderLender:
             raise MemoryError("no memory for a leader")
         self._state = layout.LeaderState(sender=layout.Identity.from_buffer_copy(sender))
         self._lent: _Lent | None = None
+        self._sparing, self._announcing = Sparing(), Announcing(self._loop.time())
         self._loop.add_reader(self._notify_fd, self._notified)
 
     def close(self) -> None:
@@ -86,10 +90,11 @@ class LeaderLender:
                 return
         self._describe(lent, transports)
         waiting, rest = writer.describe(self._state)
+        self._state.announce_pace = self._announcing.pace(cpu_pressure=self._state.cpu_pressure)
         if not self._library.leader_lend(self._leader, self._state, waiting, rest, len(rest)):
             writer.keep(rest)
             return
-        self._lent = _Lent(members=tuple(peer.id for peer in lent.peers), transports=transports)
+        self._lent = _Lent(durable=lent.durable, members=tuple(peer.id for peer in lent.peers), transports=transports)
         writer.lend()
         for transport in transports:
             if transport is not None:
@@ -101,6 +106,9 @@ class LeaderLender:
         for peer, transport in zip(state.peers, transports, strict=False):
             if transport is not None:
                 peer.wire, peer.fd, peer.member = transport.wire.pointer, transport.fileno, transport.member
+        spares = self._sparing.choose(lent)
+        for peer, known in zip(state.peers, lent.peers, strict=False):
+            peer.spare = known.id in spares
         state.beat_count, state.generation = 0, self._members.config.generation
         state.needs_python = state.violated = 0
 
@@ -118,6 +126,7 @@ class LeaderLender:
         done = state.offered - state.first
         waiting = ctypes.string_at((log.value or 0) + done, state.end - state.offered)
         sent = ctypes.string_at(log, done)
+        self._measure(lent, now)
         try:
             if state.violated:
                 raise SafetyViolated("a member acked log that it was not sent")
@@ -127,6 +136,14 @@ class LeaderLender:
             for transport, peer in zip(lent.transports, state.peers, strict=False):
                 if transport is not None:
                     transport.take_back(peer.result)
+
+    def _measure(self, lent: _Lent, now: float) -> None:
+        state = self._state
+        groups = sum(state.latency_counts)
+        self._announcing.note(groups, now)
+        if groups:
+            late = {id: peer.late for id, peer in zip(lent.members, state.peers, strict=False)}
+            self._sparing.note(first=lent.durable, groups=groups, seconds=state.latency_seconds, late=late)
 
     def _progress(self, lent: _Lent, log: bytes) -> LeaderProgress:
         state = self._state

@@ -31,6 +31,8 @@ RETRY_S: Final = 0.5  # seconds after which an unanswered Prepare is repeated
 ADOPT_S: Final = 0.05  # seconds that a member has to adopt a newer configuration before it is asked again
 PIECE: Final = 256 * 1024  # bytes of one append to a member that is behind
 IN_FLIGHT: Final = 8 * 1024 * 1024  # bytes that may be sent to a member and not be acked
+# Bytes that may have left and not be durable. Far below IN_FLIGHT, so that a bulk load leaves all members in step
+UNDER_WAY: Final = 2 * 1024 * 1024
 LEASE_SHARE: Final = 0.8  # the leader's part of the nodes' lease: it ends first, which leaves time to stop the server
 BEATS_PER_LEASE: Final = 8
 ANNOUNCE_S: Final = 0.001  # seconds that D waits for an append to announce it: saves a message per member and commit
@@ -85,7 +87,8 @@ class Leader:
         self._owner, self._emit = owner, emit
         self._lease_held = NEVER  # end of the lease that an older configuration's quorum has given
         self.electorate = Electorate(config, peers)
-        self._lease, self.limit = lease, limit
+        self._lease, self._limit = lease, limit
+        self.under_way = min(limit // 2, UNDER_WAY)
         self.retention = LeaderRetention(epoch, emit)
         self._image: fx.ImageExtent | None = None  # set if this leadership made the image
         self._zeros = 0  # bytes of padding below the entry's start
@@ -104,7 +107,7 @@ class Leader:
         """Bytes that may be offered now: they keep the log above D bounded, and four members have room for them."""
         if not self.durable:
             return 0
-        room, horizon = self.limit // 2 - (self.window.end - self.durable), self.electorate.horizon
+        room, horizon = self.under_way - (self.window.end - self.durable), self.electorate.horizon
         return max(0, room if horizon is None else min(room, horizon - self.window.end))
 
     def open_log(self, history: m.History, zeros: int, image: fx.ImageExtent | None, now: float) -> None:
@@ -113,7 +116,7 @@ class Leader:
         `image` is the log of the image, if this leadership made it.
         """
         self.history, self._zeros, self._image = history, zeros, image
-        self.window, self._whole_at = Window(history[-1].start, self.limit), now
+        self.window, self._whole_at = Window(history[-1].start, self._limit), now
         self._join_waiting(now)
 
     # --- configuration ------------------------------------------------------------------------------------------

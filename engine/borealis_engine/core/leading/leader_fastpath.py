@@ -81,7 +81,7 @@ def lend(leader: Leader) -> LentLeader | None:
         start=leader.history[-1].start,
         end=end,
         durable=leader.durable,
-        limit=leader.limit // 2,
+        limit=leader.under_way,
         beat=leader.beat,
         announce_at=leader.announce_at,
         sixes=leader.electorate.sixes,

@@ -15,11 +15,14 @@ from pathlib import Path
 import pytest
 from borealis_engine import fastpath
 from borealis_engine.client.creation import open_image
+from borealis_engine.client.log.announcing import Announcing
 from borealis_engine.client.log.latency import Latency
 from borealis_engine.client.log.leadership import Leadership
+from borealis_engine.client.log.sparing import Sparing
 from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.leading.peer import PeerStage
+from borealis_engine.core.messages import Subscribe
 from borealis_engine.encryption.log import LogCipher
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.postgres.formats.pgwire import Inbox, packet, parse_reply, render_keepalive, render_xlog_data
@@ -28,6 +31,7 @@ from borealis_engine.postgres.log.logwriter import LogWriter
 from borealis_engine.proto.image import Image
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.driver import WAL_END, make_image
+from borealis_engine.transport.dial import converse
 
 pytestmark = [
     pytest.mark.slow,  # six nodes for each test
@@ -185,6 +189,49 @@ async def test_two_frozen_members_cost_no_commit_and_catch_up(leading: Leading) 
     await leading.until(lambda: all(each.behind == 0 for each in leading.owner.member_health))
     for number in (1, 4):
         assert await leading.held(number) == leading.postgres.log
+
+
+@ENCRYPTED
+async def test_spares_get_all_log_and_stand_in_for_frozen_members(leading: Leading, monkeypatch) -> None:
+    nodes, owner, postgres = leading.nodes, leading.owner, leading.postgres
+    monkeypatch.setattr(Sparing, "choose", lambda self, leader: [nodes.known(number).id for number in (4, 5)])
+    owner.take_back()
+    await leading.lent()
+    for number in range(100):
+        postgres.commit(1 + 37 * number)
+    owner.take_back()
+    assert [peer.late > 50 for peer in owner._lender._state.peers[4:6]] == [True, True]
+    assert {peer.next for peer in owner._lender._state.peers[:6]} == {postgres.end}
+    async with nodes.frozen(0, 3):
+        await leading.lent()
+        for _ in range(10):
+            postgres.commit(300)
+    await leading.until(lambda: all(each.behind == 0 for each in owner.member_health))
+    for number in range(6):
+        assert await leading.held(number) == postgres.log
+
+
+@pytest.mark.parametrize("pace_s", [0.0, 0.004])
+async def test_a_reader_at_a_spare_hears_of_the_last_commit(leading: Leading, monkeypatch, pace_s: float) -> None:
+    """The leader is not taken back meanwhile, so the library alone can have sent the log and D."""
+    owner, postgres, member = leading.owner, leading.postgres, leading.nodes.known(5)
+    monkeypatch.setattr(Sparing, "choose", lambda self, leader: [member.id])
+    monkeypatch.setattr(Announcing, "pace", lambda self, cpu_pressure: pace_s)
+    async with converse(owner._members._endpoint, member) as reader:
+        await reader.send(Subscribe(start=WAL_END))
+        await reader.receive()
+        owner.take_back()
+        await leading.lent()
+        with monkeypatch.context() as lent:
+            lent.setattr(owner, "take_back", lambda: None)
+            lent.setattr(owner, "_input", lambda give: None)
+            for _ in range(50):
+                postgres.commit(100)
+            fed = b""
+            async with asyncio.timeout(DEADLINE_S):
+                while len(fed) < len(postgres.log):
+                    fed += (await reader.receive()).data
+        assert fed == postgres.log
 
 
 async def test_without_four_nothing_is_reported(leading: Leading) -> None:
