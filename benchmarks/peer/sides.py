@@ -31,7 +31,6 @@ READER_AGENTS: Final = "reader_agents"
 MATERIALIZER: Final = "materializer"
 CONTROL: Final = "control"
 _REPLAYED: Final = "SELECT pg_last_wal_replay_lsn() - '0/0' >= %s"
-_FLUSHED: Final = "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"
 _STREAMING: Final = f"SELECT count(*) = {REPLICAS} FROM pg_stat_replication WHERE sync_state = 'quorum'"
 
 
@@ -40,7 +39,7 @@ class Side(Protocol):
 
     @property
     def database(self) -> Database:
-        """The writer."""
+        """Address of the writer."""
 
     def replicas(self) -> Sequence[Database]:
         """Return the readers or standbys."""
@@ -94,7 +93,7 @@ class StockSide:
 
     @property
     def database(self) -> Database:
-        """The primary."""
+        """Address of the primary."""
         return self.primary.database
 
     def replicas(self) -> Sequence[Database]:
@@ -140,8 +139,18 @@ def _standby(primary: StockServer, root: Path, number: int) -> Iterator[tuple[in
 
 def flushed(side: Side) -> int:
     """Return the end of the writer's log, in bytes."""
-    with side.database.connect() as connection:
-        ((position,),) = connection.execute(_FLUSHED).fetchall()
+    return _ask_position(side.database, "pg_current_wal_flush_lsn")
+
+
+def count_behind(side: Side) -> int:
+    """Return the bytes of log that the slower replica has yet to replay."""
+    position = flushed(side)
+    return max(0, *(position - _ask_position(replica, "pg_last_wal_replay_lsn") for replica in side.replicas()))
+
+
+def _ask_position(database: Database, function: str) -> int:
+    with database.connect() as connection:
+        ((position,),) = connection.execute(f"SELECT ({function}() - '0/0')::bigint".encode()).fetchall()
     return int(str(position))
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from benchmarks.tables import Blocks, Results, clients_of, render_cell
+from benchmarks.tables import Blocks, Results, clients_of, figures, render_cell
 from tools.markdown_blocks import render_table
 
 SIDES: Final = {"borealis": "Borealis", "stock": "stock"}
@@ -24,6 +24,23 @@ STANDBYS: Final = {
     **PROCESSOR,
     "catch_up_s": "from the end of a turn until both replicas have replayed it, s",
     "other_percent": "CPU that the resting side uses meanwhile, % of a core",
+}
+CLOUD: Final = {
+    **COMMITS,
+    **PROCESSOR,
+    "cpu_percent": "all, % of a core",
+    "disk.reads_s": "the writer's disk: reads a second",
+    "disk.writes_s": "writes a second",
+    "disk.read_mb_s": "read, MB/s",
+    "disk.written_mb_s": "written, MB/s",
+    "storage_disk.writes_s": "the first storage node's disk: writes a second",
+    "storage_disk.written_mb_s": "written, MB/s",
+    "behind_s": "log that the slower replica has yet to replay after a turn, s of load",
+}
+PROBE: Final = {
+    "cloud.probe.written_mb_s": "background writeback, MB/s",
+    "cloud.probe.writes_s": "background writeback of scattered pages, writes a second",
+    "cloud.probe.reads_s": "scattered reads a second",
 }
 
 
@@ -48,4 +65,5 @@ def compared(part: str, rows: Mapping[str, str]) -> Callable[[Results], str]:
 
 BLOCKS: Final[Blocks] = {
     "standbys": ("standbys", (compared("standbys", STANDBYS),)),
+    "cloud": ("cloud", (compared("cloud", CLOUD), figures("the probe of a limited disk", PROBE))),
 }

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from benchmarks.mysql import plan as mysql
-from benchmarks.peer import standbys
+from benchmarks.peer import cloud, standbys
 from benchmarks.plan import commits, growing, images, instances
 from benchmarks.plan.course import Course, Group
 from benchmarks.plan.run import Run
@@ -21,6 +21,7 @@ def _alone(part: str, measure: Callable[[Run], Results], seconds: int) -> Entry:
 
 _PLAN: Final[Sequence[Entry]] = (
     _alone("standbys", standbys.measure, 180),
+    _alone("cloud", cloud.measure, 310),
     _alone("lag", instances.measure_lag, 110),
     _alone("footprint", instances.measure_footprint, 50),
     _alone("pages", images.measure_pages, 190),

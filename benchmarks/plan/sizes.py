@@ -70,7 +70,7 @@ class Size:
     standbys_rounds: int
     standbys_s: float  # of one turn
     cloud_scale: int
-    cloud_s: float  # of one turn; each side has four, and half of one to warm up
+    cloud_s: float  # of one turn; each side has four, after a shorter one to warm up
     mysql: MysqlSize
     clients: tuple[int, ...] = (1, 4, 16, 64)
 
@@ -117,6 +117,7 @@ SIZES: Final[Mapping[str, Size]] = {"full": FULL, "long": LONG, "quick": QUICK}
 _PAIRS: Final = "pairs of turns: {pairs} of {pair_s} s"
 _DESCRIPTIONS: Final = {  # what the page says below a part's table, if the table does not show it
     "standbys": "rounds: {standbys_rounds} of {standbys_s} s",
+    "cloud": "turns: 2 of {cloud_s} s",
     "tpcb": "scale {scale}; rounds: {rounds} of {seconds} s",
     "sustained": "scale {long_scale}; rounds: {long_rounds} of {long_s} s",
     "copy": "{copy_mb} MB in all; rounds: {rounds}",
