@@ -4,7 +4,6 @@ import errno
 import os
 import sys
 from collections.abc import Mapping
-from importlib.metadata import version
 from typing import Annotated, ClassVar
 
 import typer
@@ -53,6 +52,8 @@ app = typer.Typer(
 
 def _print_version(asked: bool) -> None:
     if asked:
+        from importlib.metadata import version  # its import is slow
+
         typer.echo(f"borealis {version('borealis')}")
         raise typer.Exit
 

@@ -3,9 +3,9 @@
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass
-from functools import partial
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import dataclass, replace
+from functools import cache, partial
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -48,7 +48,7 @@ class ApiClient:
     namespace: str  # in which the command works: the option's, else the context's
     server: str  # URL
     local: bool  # whether it is local mode, whose Services this machine reaches
-    open_pool: Callable[[], urllib3.PoolManager]
+    open_pool: Callable[[], AbstractContextManager[urllib3.PoolManager]]
     credentials: Callable[[], Mapping[str, str]]  # headers; called for each request, because tokens expire
     configuration: Any = None  # the kubernetes package's, for port-forwards; None for a state directory
 
@@ -56,6 +56,11 @@ class ApiClient:
         """Return `what` with its Kubernetes and its namespace, unless its `kind` has none."""
         scope = "" if kind and not kind.namespaced else f" namespace {namespace or self.namespace} of"
         return f"{what} in{scope} {self.place}"
+
+    def keep_connection(self) -> "ApiClient":
+        """Return a client whose requests share a connection, for a caller that repeats a request which fails."""
+        pool = cache(lambda: self.open_pool().__enter__())  # urllib3 closes the connection with the last reference
+        return replace(self, open_pool=lambda: nullcontext(pool()))
 
     def request(
         self, method: str, path: str, body: object = None, *, kind: str = "application/json", accept: str = ""

@@ -8,7 +8,9 @@ from borealis_manage.errors import CommandError, NotInstalled, RequestFailed, Ti
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.progress import Progress
 
-POLL_S: Final = 0.2
+POLL_S: Final = 0.2  # between two looks, at most
+SHORTEST_S: Final = 0.04
+POLL_SHARE: Final = 1 / 100  # of the time waited so far: the pause until the next look
 UNNOTICED_S: Final = 45.0  # longer than a new operator needs to take the Lease over
 AWAY_S: Final = 60.0  # longer than an API server needs to restart
 BUSY: Final = (429, 500, 502, 503, 504)  # HTTP statuses that pass
@@ -23,13 +25,15 @@ class Wait:
         self._progress, self._seconds, self._overdue = progress, seconds, overdue
         self._began = time.monotonic()
         self._uid = ""  # of the object that the first look has found
+        self._client: ApiClient | None = None  # that of the first look, with its connection
 
     def find(self, client: ApiClient, path: str) -> Object | None:
         """Return the object at `path`, or None. It outlasts an API server that is away for a short time."""
         began = time.monotonic()
+        kept = self._client = self._client or client.keep_connection()
         while True:
             try:
-                return client.find(path)
+                return kept.find(path)
             except (Unreachable, RequestFailed) as error:
                 if isinstance(error, RequestFailed) and error.code not in BUSY:
                     raise
@@ -60,7 +64,7 @@ class Wait:
         if waited > self._seconds:
             raise TimedOut(f"{self._overdue} after {self._seconds:.0f} s, and goes on trying: {message}")
         self._progress(message)
-        time.sleep(POLL_S)
+        time.sleep(min(POLL_S, max(SHORTEST_S, POLL_SHARE * waited)))
 
 
 def conditions_of(obj: Mapping[str, Any]) -> dict[str, dict[str, str]]:

@@ -1,9 +1,13 @@
 """A wait outlasts an API server that restarts, and ends when its object is deleted."""
 
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from types import SimpleNamespace
 
 import pytest
+import urllib3
 from borealis_manage.errors import CommandError, RequestFailed, Unreachable
+from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations import backtracks, creation, deletion, scaling, snapshots, waiting
 
 PENDING = {"metadata": {"name": "shop", "uid": "1", "generation": 1}, "spec": {}}
@@ -34,7 +38,8 @@ def answering(*answers):
             raise answer
         return answer
 
-    return SimpleNamespace(namespace="default", find=find, items=lambda _: [])
+    client = SimpleNamespace(namespace="default", find=find, items=lambda _: [], keep_connection=lambda: client)
+    return client
 
 
 @pytest.mark.parametrize("goal", WAITS)
@@ -62,3 +67,25 @@ def test_a_refusal_and_a_long_outage_end_the_wait(monkeypatch):
 def test_a_deletion_ends_the_wait(goal, end):
     with pytest.raises(CommandError, match="somebody has deleted it"):
         WAITS[goal](answering(PENDING, ENDS[end]))
+
+
+def test_the_looks_of_a_wait_share_a_connection():
+    ports = []
+
+    class Server(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_GET(self):
+            ports.append(self.client_address[1])
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}")
+            self.close_connection = len(ports) == 2
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Server) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        url = f"http://127.0.0.1:{server.server_port}"
+        client = ApiClient(
+            place="there", namespace="", server=url, local=False, open_pool=urllib3.PoolManager, credentials=dict
+        )
+        wait = waiting.Wait(pytest.fail, 60, "overdue")
+        assert [wait.find(client, "/shop"), wait.find(client, "/shop")] == [{}, {}]
+    assert ports[0] == ports[1]
