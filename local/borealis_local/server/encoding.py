@@ -2,7 +2,9 @@
 
 import json
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Any
 
 from aiohttp import web
@@ -19,6 +21,7 @@ from borealis_local.server.paths import RequestTarget
 from borealis_local.server.watch import DEFAULT_TIMEOUT_S, WatchRequest
 from borealis_local.server.writes import Object, WriteOptions
 
+LISTED = 512  # objects whose JSON is kept: each pass of the operator lists the same ones again
 _NEEDED = "Required value: is required for apply patch"
 
 # --- in ------------------------------------------------------------------------------------------------------------
@@ -170,11 +173,31 @@ def list_response(request: web.Request, resource: Resource, items: list[Object],
     if wanted == "Table":
         include = request.query.get("includeObject", "Metadata")
         return json_response(table(resource, items, version=str(version), now=datetime.now(UTC), include=include))
-    kind, api_version = f"{resource.kind}List", resource.api_version
+    listed = {"kind": f"{resource.kind}List", "apiVersion": resource.api_version}
+    metadata = {"metadata": {"resourceVersion": str(version)}}
     if wanted.startswith("PartialObjectMetadata"):
-        items = [metadata_only(o) for o in items]
-        kind, api_version = "PartialObjectMetadataList", "meta.k8s.io/v1"
-    elif not resource.custom:  # as in Kubernetes, items of typed lists have neither kind nor apiVersion
-        items = [{k: v for k, v in o.items() if k not in ("kind", "apiVersion")} for o in items]
-    listing = {"kind": kind, "apiVersion": api_version, "metadata": {"resourceVersion": str(version)}, "items": items}
-    return json_response(listing)
+        listed = {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
+        return json_response({**listed, **metadata, "items": [metadata_only(o) for o in items]})
+    texts = ",".join(_render_item(_Same(each), typed=not resource.custom) for each in items)
+    text = f'{json.dumps(listed | metadata, separators=(",", ":"))[:-1]},"items":[{texts}]}}'
+    return web.Response(text=text, content_type="application/json")
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class _Same:
+    """A stored object as the key of a cache. It never changes, so its identity stands for its content."""
+
+    obj: Object
+
+    def __hash__(self) -> int:
+        return id(self.obj)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Same) and other.obj is self.obj
+
+
+@lru_cache(maxsize=LISTED)
+def _render_item(item: _Same, *, typed: bool) -> str:
+    """Return an item of a list as JSON. As in Kubernetes, those of `typed` lists have neither kind nor apiVersion."""
+    left_out = ("kind", "apiVersion") if typed else ()
+    return json.dumps({k: v for k, v in item.obj.items() if k not in left_out}, separators=(",", ":"))
