@@ -14,6 +14,7 @@ from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.errors import KubeError
 from borealis_operator.api.fields import section
 from borealis_operator.api.names import GROUP, LABEL_CLUSTER, LABEL_MANAGED, MANAGER, VERSION
+from borealis_operator.handlers.echoes import is_echo
 from borealis_operator.kube.credentials import find_credentials
 from borealis_operator.reconcile.metrics import CLUSTERS, PASSES
 from borealis_operator.reconcile.orphans import (
@@ -64,6 +65,8 @@ def _wire_clusters(registry: kopf.OperatorRegistry, wiring: Wiring) -> None:
 
     @kopf.on.event(GROUP, VERSION, "dbclusters", registry=registry)
     async def wake(event: kopf.RawEvent, namespace: str | None, body: kopf.Body, memo: kopf.Memo, **_: Any) -> None:
+        if is_echo(event, memo, body):
+            return
         before, memo["source"] = memo.get("source"), dict(section(body, "status", "source"))
         for concerned in find_concerned(body, source_before=None if event["type"] == "DELETED" else before):
             wiring.wakeups.wake(ClusterKey(namespace=namespace or "", name=concerned))
@@ -119,9 +122,12 @@ def _wire_children(registry: kopf.OperatorRegistry, wiring: Wiring) -> None:
         kopf.on.event(*resource, registry=registry, labels={LABEL_MANAGED: MANAGER})(child)
 
     @kopf.on.event(GROUP, VERSION, "dbinstances", registry=registry)
-    async def instance(event: kopf.RawEvent, namespace: str | None, name: str, body: kopf.Body, **_: Any) -> None:
+    async def instance(
+        event: kopf.RawEvent, namespace: str | None, name: str, body: kopf.Body, memo: kopf.Memo, **_: Any
+    ) -> None:
         key = ClusterKey(namespace=namespace or "", name=str(section(body, "spec").get("clusterName", "")))
-        wiring.wakeups.wake(key)
+        if not is_echo(event, memo, body):
+            wiring.wakeups.wake(key)
         if event["type"] == "DELETED" or wiring.wakeups.expects(key):
             return
         executor, raw = wiring.reconciler.executor, dict(body)
@@ -132,9 +138,12 @@ def _wire_requests(
     registry: kopf.OperatorRegistry, wiring: Wiring, plural: str, report_orphan: Callable[..., Awaitable[None]]
 ) -> None:
     @kopf.on.event(GROUP, VERSION, plural, id=plural, registry=registry)
-    async def request(event: kopf.RawEvent, namespace: str | None, name: str, body: kopf.Body, **_: Any) -> None:
+    async def request(
+        event: kopf.RawEvent, namespace: str | None, name: str, body: kopf.Body, memo: kopf.Memo, **_: Any
+    ) -> None:
         cluster = str(section(body, "spec").get("clusterName", ""))
-        wiring.wakeups.wake(ClusterKey(namespace=namespace or "", name=cluster))
+        if not is_echo(event, memo, body):
+            wiring.wakeups.wake(ClusterKey(namespace=namespace or "", name=cluster))
         if event["type"] == "DELETED":
             return
         executor, raw = wiring.reconciler.executor, dict(body)

@@ -9,6 +9,10 @@ from borealis_operator.kube.client import PAGE
 class NoDiffBase(kopf.DiffBaseStorage):
     """Stores no last-handled state in users' objects: passes are level-triggered and need none."""
 
+    def build(self, *, body: kopf.Body, extra_fields: object = None) -> kopf.BodyEssence:
+        """Return no state. Kopf would copy the whole object twice for each event, and no handler asks for a diff."""
+        return {}
+
     def fetch(self, *, body: kopf.Body) -> kopf.BodyEssence | None:
         """Return the present state, as if it had been handled before."""
         return self.build(body=body)

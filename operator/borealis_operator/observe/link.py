@@ -8,12 +8,13 @@ import asyncio
 import logging
 import ssl
 from collections.abc import Callable, Coroutine
+from dataclasses import replace
 from typing import Any, Final
 
 import aiohttp
 from borealis_engine.contract.names import CONTROL_PORT, EVENTS, STATUS
 from borealis_engine.contract.proxy import ProxyStatus
-from borealis_engine.contract.status import InstanceStatus, StorageStatus
+from borealis_engine.contract.status import BacktrackStage, InstanceStatus, Role, StorageStatus
 from borealis_engine.service.status_stream import read_statuses
 
 from borealis_operator.observe.clock import RunningClock
@@ -28,6 +29,7 @@ PROBE_S: Final = 1.0
 PAUSE_S: Final = 0.25  # between two attempts to connect
 SHORTEST_S: Final = 0.03  # the same for a pod that has only just started
 STARTING_SHARE: Final = 1 / 8  # of the time for which a new pod has refused: the pause until the next attempt
+PROGRESS_S: Final = 0.5  # for which the next step of a start waits for a pass that something else calls for
 TURN_S: Final = 0.001  # at least between two new connections of all links
 ANSWERLESS: Final = (
     TimeoutError,
@@ -62,6 +64,7 @@ class Link:
         self._suspect = self._refused = False
         self._logged: dict[type[BaseException], str] = {}  # the last message of each kind of error
         self._sending: tuple[str, asyncio.Task[None]] | None = None  # digest and request of the last settings
+        self._progress: asyncio.TimerHandle | None = None  # tells of a step that no pass has been called for yet
         self._task = asyncio.create_task(self._run(), name=f"link to {pod.name} at {pod.address}")
 
     @property
@@ -105,6 +108,8 @@ class Link:
         tasks = [self._task, *([self._sending[1]] if self._sending else [])]
         for task in tasks:
             task.cancel()
+        if self._progress is not None:
+            self._progress.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _run(self) -> None:
@@ -153,10 +158,16 @@ class Link:
         if essence(before)[:1] != essence(status)[:1]:
             self._role_since = self._clock.now
         self.decided.set()
-        if suspected or essence(before) != essence(status) or (self._lags(status) and not self._lags(before)):
+        was, now = essence(_without_step(before)), essence(_without_step(status))
+        if suspected or was != now or (self._lags(status) and not self._lags(before)):
             self._tell_change()
+        elif self._progress is None and essence(before) != essence(status):
+            self._progress = asyncio.get_running_loop().call_later(PROGRESS_S, self._tell_change)
 
     def _tell_change(self) -> None:
+        if self._progress is not None:
+            self._progress.cancel()
+            self._progress = None
         self._changed.set()
         self._on_change()
 
@@ -188,6 +199,17 @@ def decide_pause(agent: Agent) -> float:
     if agent.last is not None or not agent.refused:
         return PAUSE_S
     return min(PAUSE_S, max(SHORTEST_S, STARTING_SHARE * agent.silent_for))
+
+
+def _without_step(status: PodStatus | None) -> PodStatus | None:
+    """Return a status without the words for the present step of a start or a backtrack. No decision rests on them."""
+    if not isinstance(status, InstanceStatus):
+        return status
+    if status.role in (Role.ATTACHING, Role.PROMOTING):
+        return replace(status, message="")
+    if status.backtrack and status.backtrack.stage is BacktrackStage.RESTORING:
+        return replace(status, backtrack=replace(status.backtrack, message=""))
+    return status
 
 
 def essence(status: PodStatus | None) -> tuple[object, ...]:

@@ -139,6 +139,28 @@ async def test_a_change_calls_for_a_pass_and_a_position_does_not(agent: Agent, l
     assert link.latest("u1").status == agent.status
 
 
+async def test_the_steps_of_a_start_share_a_pass(
+    agent: Agent, links: Linked, authority: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    link, wakeups = links
+
+    async def say(role: Role, message: str) -> None:
+        agent.status = InstanceStatus(name="pod", role=role, message=message)
+        await until(lambda: link.latest("u1").status == agent.status)
+
+    monkeypatch.setattr("borealis_operator.observe.link.PROGRESS_S", 3600)
+    await link.listen(KEY, credentials(authority), {"u1": PLACE})
+    await say(Role.ATTACHING, "choosing")
+    wakeups.clear()
+    await say(Role.ATTACHING, "reading")
+    assert wakeups == []
+    await say(Role.PROMOTING, "asking")
+    assert wakeups == [KEY]
+    monkeypatch.setattr("borealis_operator.observe.link.PROGRESS_S", 0)
+    await say(Role.PROMOTING, "replaying")
+    await until(lambda: wakeups == [KEY, KEY])
+
+
 async def test_a_stream_has_a_small_buffer_and_other_connections_do_not(
     agent: Agent, links: Linked, authority: Pair
 ) -> None:
