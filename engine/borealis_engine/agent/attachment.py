@@ -232,7 +232,7 @@ class Attachment:
             await self.replica.server.stop(choose_grace(self._identity.lease))
 
     async def detach(self) -> None:
-        """Stop the replica and all that runs beside it, and begin to delete its directory."""
+        """Stop the replica and all that runs beside it, and have its directory deleted."""
         self.choice.release()
         await stop_tasks(*self._companions)
         if self.replica is not None:
@@ -278,6 +278,7 @@ class Attachment:
 
     def _note_ready(self) -> None:
         self.serving.set()
+        self._trash.begin_deleting()
         self._release_log()
 
     def _release_log(self) -> None:

@@ -64,7 +64,7 @@ SWITCHOVER_S: Final = 1.0
 # Seconds that a writer refuses connections after a planned end, while the writer endpoint may still lead to it. A
 # missing address would not answer at all, and a new replica would take clients that cannot write.
 LINGER_S: Final = 2.0
-CATCH_UP_S: Final = 0.05  # seconds between two looks at a new replica, which is ready once it has caught up
+CATCH_UP_S: Final = 0.03  # seconds between two looks at a new replica, which is ready once it has caught up
 RESTORE_S: Final = 5.0  # seconds until the source is read again after an error
 POLITE_S: Final = 5.0  # seconds for the server to end its sessions after DRAIN_S
 
@@ -104,9 +104,8 @@ class Instance:
         self._copies = open_origin is not None  # a new volume begins with the content of another one
         self._again = ""  # ends the message of a further attempt to copy it: why the last one has failed
         first = partial(make_first_image, open_origin, engine, setup, members, images, zone=identity.zone)
-        self._image_maker = ImageMaker(
-            partial(first, tell=lambda step: self._state.become(Role.ATTACHING, step + self._again))
-        )
+        first = partial(first, tell=lambda step: self._state.become(Role.ATTACHING, step + self._again))
+        self._image_maker = ImageMaker(lambda: first(is_repeated=bool(self._again)))
 
     # --- requests ---------------------------------------------------------------------------------------------
 
@@ -201,8 +200,8 @@ class Instance:
         if self._backtracker.is_prepared:
             self._state.become(Role.PROMOTING, "writing a backtrack into the log")
             await self._backtracker.switch()
-            await self._become_writer()
-            await self._backtracker.abandon()
+            owner = self._leadership if await self._become_writer() else None
+            await self._backtracker.abandon(owner.elected.result().history if owner else ())
         while self._state.role is not Role.WRITER:
             if attachment.replica is None:
                 # Without a history, the volume is to be created here

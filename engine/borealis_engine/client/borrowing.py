@@ -29,7 +29,7 @@ log = logging.getLogger(__name__)
 TOO_SMALL: Final = "the storage nodes have no room for the source's pages: raise spec.storage.size, and it goes on"
 NOT_LENT: Final = "the source does not keep its pages for this cluster: see the source's conditions"
 LOAN_S: Final = 120.0  # seconds for the operator to have the origin keep an image
-LOOK_S: Final = 0.05
+LOOK_S: Final = 0.02
 RENEW_S: Final = 3600.0  # seconds between two renewals of a loan in a backup
 AGAIN_S: Final = 5.0  # seconds between two rounds over the borrowed blobs
 RETRY_S: Final = 60.0  # seconds until a step that has failed is repeated; a round may take hours
@@ -37,17 +37,18 @@ LOAN: Final = "loan"  # the step that renews the loan; a step that copies a blob
 LISTING: Final = "listing"  # the step that finds the borrowed blobs
 
 
-async def await_loan(members: Members, image: str) -> None:
-    """Wait until four members of the origin have an image, and know that it is lent. ImageNotMade after LOAN_S."""
+async def await_loan(members: Members, image: str, connections: Connections) -> None:
+    """Wait until four members of the origin have an image, and know that it is lent. ImageNotMade after LOAN_S.
+
+    `connections` lead to the origin. A busy one may not finish a handshake and an answer within a second.
+    """
     until, loan = time.monotonic() + LOAN_S, LentImage(clone=members.config.cluster_uid, image=image)
     if not members.origins:
         raise ImageNotMade(NOT_LENT)
-    # The same connections for all questions: a busy source may not finish a handshake and an answer within a second
-    with closing(Connections(members.origins[0])) as connections:
-        while not await _is_lent(members, connections, loan):
-            if time.monotonic() > until:
-                raise ImageNotMade(NOT_LENT)
-            await asyncio.sleep(LOOK_S)
+    while not await _is_lent(members, connections, loan):
+        if time.monotonic() > until:
+            raise ImageNotMade(NOT_LENT)
+        await asyncio.sleep(LOOK_S)
 
 
 async def _is_lent(members: Members, connections: Connections, loan: LentImage) -> bool:

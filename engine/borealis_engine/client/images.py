@@ -52,18 +52,23 @@ BACKUP: Final = "the backup"  # names the backup in errors, beside the nodes
 class ImageClient:
     """Reads and publishes images from one process; for its event loop alone."""
 
-    def __init__(self, volume: Members, *, zone: str) -> None:
-        """`zone` is that of this process. Its nodes are asked first."""
+    def __init__(self, volume: Members, *, zone: str, connections: Connections | None = None) -> None:
+        """`zone` is that of this process. Its nodes are asked first. The `connections` of another client stay open."""
         self._volume, self._zone = volume, zone
         self._origin: ImageClient | None = ImageClient(volume.origins[0], zone=zone) if volume.origins else None
         self._borrowed: set[str] = set()  # blobs that the origin gave last time, which is then asked first
         self._stored: dict[str, float] = {}  # when no node gave a blob that the backup may have; monotonic clock
-        self._connections = Connections(volume)
+        self._connections, self._is_owner = connections or Connections(volume), connections is None
         self._batches = Batches(self._read_batch)
         self._slots = asyncio.Semaphore(READS)
         self._orders: tuple[VolumeConfig, dict[str, list[Member]]] = (volume.config, {})  # see `_sources`
         self._checks: dict[tuple[MemberId, str], asyncio.Task[None]] = {}  # see `_have_checked`
         self._away: set[MemberId] = set()  # see `Publication`
+
+    @property
+    def connections(self) -> Connections:
+        """The connections to the volume, for other questions too: a handshake costs more than most of those."""
+        return self._connections
 
     @property
     def keys(self) -> KeyRing | None:
@@ -188,7 +193,8 @@ class ImageClient:
         for check in checks:
             check.cancel()
         await asyncio.gather(*checks, return_exceptions=True)
-        self._connections.close()
+        if self._is_owner:
+            self._connections.close()
 
     def _is_stored(self, blob: str) -> bool:
         return blob in self._stored and time.monotonic() - self._stored[blob] < STORED_S

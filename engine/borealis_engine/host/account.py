@@ -75,7 +75,7 @@ def own(directory: Path, account: Account | None) -> None:
     os.chown(directory, account.uid, account.gid)
     for folder, folders, files in os.walk(directory):
         for name in (*folders, *files):
-            os.chown(Path(folder, name), account.uid, account.gid, follow_symlinks=False)
+            os.chown(f"{folder}/{name}", account.uid, account.gid, follow_symlinks=False)
 
 
 def require_reachable(directory: Path, account: Account | None, variable: str) -> None:

@@ -11,6 +11,7 @@ from typing import Final
 
 from borealis_engine.host.account import Account, make_private
 
+DEFER_S: Final = 3.0  # seconds for which a deletion leaves the processor to a start
 _GET_FLAGS: Final = 0x80086601  # FS_IOC_GETFLAGS (linux/fs.h)
 _SET_FLAGS: Final = 0x40086602  # FS_IOC_SETFLAGS
 _TOP: Final = 0x00020000  # FS_TOPDIR_FL
@@ -28,20 +29,36 @@ def discard(data: Path) -> None:
 
 
 class Trash:
-    """Deletes directories in the background, one at a time. That takes most of a second for each GB."""
+    """Deletes directories in the background, one at a time. That takes most of a second for each GB.
+
+    So the next server starts first: a deletion begins at `begin_deleting` or `wait_empty`, or after DEFER_S.
+    """
 
     def __init__(self) -> None:
         self._deleting: asyncio.Task[None] | None = None
+        self._due = asyncio.Event()  # `put` clears it
 
     async def put(self, data: Path) -> None:
-        """Begin to delete a directory, once the last one is gone."""
+        """Have a directory deleted, once the last one is gone."""
         await self.wait_empty()
-        self._deleting = asyncio.create_task(asyncio.to_thread(discard, data))
+        self._due.clear()
+        self._deleting = asyncio.create_task(self._delete(data))
+
+    def begin_deleting(self) -> None:
+        """Put off the deletion of the last directory no longer."""
+        self._due.set()
 
     async def wait_empty(self) -> None:
         """Wait until the last directory is gone."""
+        self.begin_deleting()
         if self._deleting is not None:
             await asyncio.shield(self._deleting)
+
+    async def _delete(self, data: Path) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DEFER_S):
+                await self._due.wait()
+        await asyncio.to_thread(discard, data)
 
 
 def spread(parent: Path) -> None:

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.disk_space import DiskSpace
@@ -16,6 +16,7 @@ from borealis_engine.proto.manifest import Manifest, ManifestMalformed
 from borealis_engine.proto.pages import PAGE
 from borealis_engine.proto.tree import FileEntry, FileTree
 
+FILES_A_TURN: Final = 32  # that are created in one turn of the event loop
 OnProgress: TypeAlias = Callable[[int, int], None]  # gets the bytes that are written, and the bytes to write in all
 
 
@@ -63,14 +64,17 @@ async def _create(tree: FileTree, data: Path, reserved: Callable[[FileEntry], bo
     """Create all directories, and all files with the right length, some with disk space reserved for their content."""
     for directory in sorted(tree.directories):
         (data / directory).mkdir(mode=0o700)
-    for path, file in tree.files.items():
-        descriptor = os.open(data / path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600)
-        if reserved(file):
-            os.posix_fallocate(descriptor, 0, file.size)
-        else:
-            os.truncate(descriptor, file.size)
-        os.close(descriptor)
-        await asyncio.sleep(0)  # there may be a million, and a leader in this process has a lease to keep
+    for number, (path, file) in enumerate(tree.files.items()):
+        descriptor = os.open(f"{data}/{path}", os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600)
+        try:
+            if reserved(file):
+                os.posix_fallocate(descriptor, 0, file.size)
+            elif file.size:
+                os.truncate(descriptor, file.size)
+        finally:
+            os.close(descriptor)
+        if not number % FILES_A_TURN or reserved(file):
+            await asyncio.sleep(0)  # there may be a million, and a leader in this process has a lease to keep
 
 
 class _Writer:
@@ -81,8 +85,11 @@ class _Writer:
 
     def write(self, path: str, stretches: Iterable[Stretch]) -> None:
         size = self._tree.files[path].size
-        with (self._data / path).open("r+b", buffering=0) as file:
+        descriptor = os.open(f"{self._data}/{path}", os.O_WRONLY)
+        try:
             for offset, content in stretches:
                 part = content[: size - offset]  # the last page may be cut short
-                if os.pwrite(file.fileno(), part, offset) != len(part):
+                if os.pwrite(descriptor, part, offset) != len(part):
                     raise AttachFailed(f"{self._data / path} cannot be written as a whole")
+        finally:
+            os.close(descriptor)

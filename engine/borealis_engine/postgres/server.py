@@ -48,7 +48,7 @@ from borealis_engine.transport.tasks import start_task, stop_tasks
 
 CLOSED: Final = "waits for a transaction with more than 64 subtransactions: a standby sees nothing before it has ended"
 CLOSED_S: Final = 1.0  # seconds for which a consistent PostgreSQL admits no session before CLOSED is the reason
-POLL_S: Final = 0.02
+POLL_S: Final = 0.01
 LAST_LINES: Final = 3  # lines of PostgreSQL's log that explain a failed start
 
 

@@ -137,6 +137,15 @@ async def test_images_go_on_from_that_of_a_backtrack_and_survive_a_restart(pods:
     assert "differs" not in maker.log()
 
 
+async def test_the_new_writer_answers_without_another_request(pods: list[Agent]) -> None:
+    writer, point = pods[0], await insert(pods[0], 1)
+    request = BacktrackRequest(uid="once", name="asked once", point=point, epoch=(await writer.status()).epoch)
+    assert await writer.post(names.BACKTRACK, request.to_json()) == 202
+    status = await writer.until(lambda status: status.role is Role.WRITER and status.epoch > request.epoch)
+    assert status.backtrack is not None
+    assert (status.backtrack.uid, status.backtrack.stage) == ("once", BacktrackStage.DONE)
+
+
 async def test_a_point_that_cannot_be_reached_disturbs_no_client(pods: list[Agent]) -> None:
     async with await pods[0].connect(SPEC) as client:
         for point, words in (

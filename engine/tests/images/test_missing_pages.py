@@ -164,6 +164,7 @@ async def test_announced_pages_are_fetched_together(tmp_path: Path) -> None:
         while missing.of("tables/5/0", 0) & sum(1 << page for page in pages):  # noqa: ASYNC110 - shared memory
             await asyncio.sleep(0.01)
     assert most >= len(pages) // 2
+    assert missing.of("tables/5/0", 0).bit_count() == 1024 - len(pages), "no other page of their chunks is written"
 
 
 async def test_announced_pages_that_never_come_hold_up_no_others(

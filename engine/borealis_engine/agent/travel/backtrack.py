@@ -16,7 +16,7 @@ import logging
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -31,7 +31,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.core.journal import NOBODY
-from borealis_engine.core.messages import BacktrackMark
+from borealis_engine.core.messages import BacktrackMark, History
 from borealis_engine.core.placement import largest_blob
 from borealis_engine.core.point import Point
 from borealis_engine.host.disk_space import LEAST, DiskSpace
@@ -70,6 +70,7 @@ class Backtracker:
         self._engine, self._setup, self._identity, self._members = engine, setup, identity, members
         self._images, self._on_change = images, on_change
         self._preparing: asyncio.Task[None] | None = None
+        self._asked: BacktrackRequest | None = None  # the last request that was begun
         self._prepared: _Prepared | None = None  # from the end of the leadership until `switch`
         self._stack = AsyncExitStack()  # deletes the restored directory, and unpins its image
 
@@ -86,15 +87,13 @@ class Backtracker:
         point, history = Point.parse(request.point), leadership.elected.result().history
         if self.is_prepared or (self._preparing is not None and not self._preparing.done()):
             return
-        for entry in history:
-            if entry.backtrack is not None and entry.backtrack.name == request.name:
-                done = BacktrackStatus(uid=request.uid, stage=BacktrackStage.DONE)
-                self._report(replace(done, left_lsn=entry.start, at=entry.backtrack.at))
-                return
-        if sum(entry.epoch > request.epoch for entry in history) >= ATTEMPTS:
+        if done := _find_done(request, history):
+            self._report(done)
+        elif sum(entry.epoch > request.epoch for entry in history) >= ATTEMPTS:
             self._tell(request.uid, BacktrackStage.FAILED, f"{ATTEMPTS} writers ended meanwhile: see their logs")
         elif self.status is None or self.status.uid != request.uid:
             self._tell(request.uid, BacktrackStage.RESTORING, "choosing an image")
+            self._asked = request
             self._preparing = start_task(self._prepare(request, point, leadership, writer), "the backtrack")
 
     async def switch(self) -> None:
@@ -113,16 +112,18 @@ class Backtracker:
         except FAILURES as error:
             log.warning("backtrack %s is interrupted: %s", mark.name, str(error) or "the storage nodes are too slow")
         finally:
-            await leadership.aclose(resign=True)
-            await self._stack.pop_all().aclose()
+            await asyncio.gather(leadership.aclose(resign=True), self._stack.pop_all().aclose())
 
-    async def abandon(self) -> None:
-        """Stop whatever is under way, and delete what it has left."""
+    async def abandon(self, history: History = ()) -> None:
+        """Stop whatever is under way, and delete what it has left.
+
+        If the `history` of a new writer has the backtrack, the status says so before the operator asks again.
+        """
         preparing, self._preparing = self._preparing, None
         if preparing is not None:
             await stop_tasks(preparing)
         self._prepared = None
-        self._report(None)
+        self._report(_find_done(self._asked, history) if self._asked else None)
         await self._stack.pop_all().aclose()
 
     async def _prepare(self, request: BacktrackRequest, point: Point, leadership: Leadership, writer: Writer) -> None:
@@ -133,7 +134,7 @@ class Backtracker:
             self._tell(request.uid, BacktrackStage.RESTORING, step)
 
         try:
-            origin = VolumeOrigin(point, self._members, zone=self._identity.zone)
+            origin = VolumeOrigin(point, self._members, zone=self._identity.zone, connections=self._images.connections)
             await self._stack.enter_async_context(aclosing(origin))
             async with sparing_disk(self._setup.data):
                 restoring = restore_point(origin, self._engine, self._setup, keys=self._members.keys, tell=tell)
@@ -186,6 +187,15 @@ class Backtracker:
         if status != self.status:
             self.status = status
             self._on_change()
+
+
+def _find_done(request: BacktrackRequest, history: History) -> BacktrackStatus | None:
+    """Return the answer to a request that the history has carried out; None if it has not."""
+    for entry in history:
+        if entry.backtrack is not None and entry.backtrack.name == request.name:
+            stage = BacktrackStage.DONE
+            return BacktrackStatus(uid=request.uid, stage=stage, left_lsn=entry.start, at=entry.backtrack.at)
+    return None
 
 
 @asynccontextmanager

@@ -28,6 +28,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.placement import largest_blob
+from borealis_engine.host.errors import PromotionFailed, ServerDied
 from borealis_engine.images.initial_image import encrypt_image
 from borealis_engine.proto.image import Image, ImageDescription, assemble_image
 from borealis_engine.proto.manifest import Loan, parse_manifest, render_manifest
@@ -37,15 +38,17 @@ from borealis_engine.sql_engine.setup import InstanceSetup
 log = logging.getLogger(__name__)
 APART: Final = 1 << 24  # each attempt skips a random number of alignments of log, below this one
 NOT_RESTORED: Final = "the source's content cannot be restored"  # the `borealis` command stops waiting at these words
+INTERRUPTED: Final = "the restore was interrupted, and begins again"
 
 
 async def make_first_image(
     open_origin: OpenOrigin | None, engine: SqlEngine, setup: InstanceSetup, members: Members, images: ImageClient,
-    *, zone: str, tell: Callable[[str], None],
+    *, zone: str, tell: Callable[[str], None], is_repeated: bool = False,
 ) -> Image:  # fmt: skip
     """Return image 0 of a new volume. Raise ImageNotMade with the reason if the origin's point cannot be reached.
 
-    `members` and `images` are those of the new volume. `tell` is called with the present step.
+    `members` and `images` are those of the new volume. `tell` is called with the present step. The end of the server
+    blames the source only in an attempt that `is_repeated`: something may have killed it once.
     """
     if open_origin is None:
         return await asyncio.to_thread(lambda: encrypt_image(engine.create(setup), members.keys))
@@ -56,7 +59,8 @@ async def make_first_image(
             async with restore_point(origin, engine, setup, keys=members.keys, tell=tell) as restored:
                 made = await _publish(origin, restored, members, images, tell)
     except FAILURES as error:
-        raise ImageNotMade(f"{NOT_RESTORED}: {error}") from error
+        may_pass = isinstance(error, ServerDied | PromotionFailed) and not is_repeated
+        raise ImageNotMade(f"{INTERRUPTED if may_pass else NOT_RESTORED}: {error}") from error
     log.info("restored the source's content in %.1f s", time.monotonic() - began)
     return encrypt_image(made, members.keys)
 

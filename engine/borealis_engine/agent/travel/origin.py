@@ -93,10 +93,14 @@ class VolumeOrigin:
 
     shares_blobs, is_distant = True, False
 
-    def __init__(self, point: Point, members: Members, *, zone: str, kms_key: KmsKey | None = None) -> None:
+    def __init__(
+        self, point: Point, members: Members, *, zone: str, kms_key: KmsKey | None = None,
+        connections: Connections | None = None,
+    ) -> None:  # fmt: skip
+        """`connections` are those that this process has to the volume already."""
         self.point, self._members, self.kms_key = point, members, kms_key
         self._log = NearestLogSource(self._members, zone=zone)
-        self._images = _PatientImageClient(self._members, zone=zone)
+        self._images = _PatientImageClient(self._members, zone=zone, connections=connections)
         self._choice = ImageChoice(self._images, self._initial_image, lazily=is_available())
 
     async def find_key_ring(self) -> WrappedRing | None:
@@ -108,16 +112,13 @@ class VolumeOrigin:
         at = self.point.time
         if at is not None and at.timestamp() > time.time():
             raise ImageNotMade(f"{at.isoformat()} lies in the future")
-        connections = Connections(self._members)
         try:
             async with asyncio.timeout(ANSWER_S):
-                history, durable = await find_committed_end(connections, self._log)
+                history, durable = await find_committed_end(self._images.connections, self._log)
         except TimeoutError as error:
             raise ImageNotMade(
                 "the source has no writer, or fewer than three storage nodes of this release answer"
             ) from error
-        finally:
-            connections.close()
         end = durable if self.point.lsn is None else self.point.lsn
         if end > durable:
             raise ImageNotMade(f"its log ends at {format_lsn(durable)}, before {format_lsn(end)}")
@@ -143,7 +144,7 @@ class VolumeOrigin:
 
     async def await_loan(self, borrower: Members, image: str) -> None:
         """Wait until the operator has had the storage nodes keep the image."""
-        await await_loan(borrower, image)
+        await await_loan(borrower, image, self._images.connections)
 
     async def aclose(self) -> None:
         """Let the volume drop the image, and close all connections."""

@@ -43,7 +43,7 @@ log = logging.getLogger(__name__)
 REPLAY_S: Final = 60.0  # seconds without progress of the server, which has log to replay
 SOURCE_S: Final = 600.0  # seconds for which the source may be away
 BRIEF_S: Final = 5.0  # seconds for which only the pages that replay needs are fetched from a distant origin
-LOOK_S: Final = 0.05
+LOOK_S: Final = 0.02
 STEP: Final = 16 * MIB  # bytes between two messages of progress: each message wakes the operator
 # Why a restoration may fail
 FAILURES: Final = (InstanceError, VolumeError, ManifestMalformed, EncryptionError, OSError)

@@ -215,7 +215,7 @@ class PageFaults:
                     await self._await_space()
                 elif self.evicts and (disk := DiskSpace.of(self.map.data)).free < disk.size // 4:
                     continue  # nothing evicts here, and a server also announces pages that it never reads
-                await self._fetch_together(wanted, BATCH_S)
+                await self._fetch_together(wanted, hinted=True)
 
     async def _try(self, path: str, first: int, count: int) -> bool:
         """Fetch the missing ones of `count` pages from `first` on. Return False if that fails."""
@@ -241,14 +241,18 @@ class PageFaults:
             self._report(path, extent, pages, error)
             raise
 
-    async def _fetch_together(self, wanted: Wanted, seconds: float | None = None) -> None:
-        """Fetch what is missing of pages of any extents, with few requests. TimeoutError if they take `seconds`."""
+    async def _fetch_together(self, wanted: Wanted, *, hinted: bool = False) -> None:
+        """Fetch what is missing of pages of any extents, with few requests.
+
+        `hinted` pages raise TimeoutError after BATCH_S. They are scattered, and the server names all that it needs.
+        So the other pages of their chunks are not written, which would cost more than all else.
+        """
         left = dict(wanted)
         while left:
             async with self._lock(left) as locked:
                 if missing := self._find_missing({extent: left.pop(extent) for extent in locked}):
-                    async with asyncio.timeout(seconds):
-                        files = await self._reader.read(missing)
+                    async with asyncio.timeout(BATCH_S if hinted else None):
+                        files = await self._reader.read(missing, exactly=hinted)
                     await asyncio.to_thread(self._write, files)
 
     def _find_missing(self, wanted: Wanted) -> Wanted:

@@ -26,23 +26,23 @@ class PageReader:
         self._extents = lru_cache(maxsize=FILES)(tree.extents)
         self._tables: dict[Piece, bytes] = {}  # the oldest first
 
-    async def read(self, wanted: Wanted) -> dict[str, Iterator[Stretch]]:
-        """Return for each file the content of the wanted pages, and of those that lie in the same chunks.
+    async def read(self, wanted: Wanted, *, exactly: bool = False) -> dict[str, Iterator[Stretch]]:
+        """Return for each file the content of the wanted pages, and unless `exactly`, of their whole chunks.
 
         The iterators unpack one chunk at a time. This call or an iterator raises ManifestMalformed if the image is
         malformed. `read` raises its own errors.
         """
         layers = [
-            (Placement(path=path, extent=extent, layer=layer, live=live), layer.table, live & pages)
+            (Placement(path=path, extent=extent, layer=layer, live=live & pages if exactly else live), live & pages)
             for (path, extent), pages in sorted(wanted.items())
             for layer, live in find_live(self._extents(path)[extent], count_pages(self._files[path].size, extent))
             if live & pages
         ]
-        tables = await self._read_tables({table for _, table, _ in layers})
+        tables = await self._read_tables({placement.layer.table for placement, _ in layers})
         chunks = defaultdict[str, list[_Chunk]](list)
-        for placement, table, pages in layers:
+        for placement, pages in layers:
             chunks[placement.path] += (
-                (placement, *each) for each in find_chunks(tables[table], placement.layer, pages)
+                (placement, *each) for each in find_chunks(tables[placement.layer.table], placement.layer, pages)
             )
         pieces = (piece for each in chunks.values() for _, _, piece, _ in each)
         texts = await read_pieces(pieces, self._read, MAX_RANGES)

@@ -1,0 +1,36 @@
+"""An old data directory is deleted once the next server has started, or its space is needed."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+from borealis_engine.host import directories
+
+
+async def test_a_deletion_waits_until_it_is_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    begun: list[Path] = []
+
+    async def note(_: object, data: Path) -> None:
+        begun.append(data)
+
+    monkeypatch.setattr(directories, "DEFER_S", 3600)
+    monkeypatch.setattr(asyncio, "to_thread", note)
+    trash = directories.Trash()
+    await trash.put(tmp_path / "1")
+    await trash.put(tmp_path / "2")
+    for _ in range(10):
+        await asyncio.sleep(0)
+    assert begun == [tmp_path / "1"]
+    await trash.wait_empty()
+    assert begun == [tmp_path / "1", tmp_path / "2"]
+
+
+async def test_a_deletion_is_not_put_off_for_ever(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(directories, "DEFER_S", 0)
+    trash = directories.Trash()
+    (data := tmp_path / "data").mkdir()
+    await trash.put(data)
+    async with asyncio.timeout(60):
+        while data.exists():  # noqa: ASYNC110 - there is no event for it
+            await asyncio.sleep(0.01)
+    await trash.wait_empty()
