@@ -281,7 +281,8 @@ async def test_a_reader_whose_server_dies_is_back_in_the_same_process_each_time(
         await reader.until(lambda status: not status.ready)
         await reader.ready(Role.READER)
         assert not before & reader.server_pids()
-        assert len(list((reader.directory / f"data-{reader.number}").iterdir())) == 1
+        # The old directory is deleted once the reader is ready
+        await reader.until(lambda _: len(list((reader.directory / f"data-{reader.number}").iterdir())) == 1)
         assert await ask(reader, query) == value
 
 
