@@ -15,18 +15,17 @@ from benchmarks.local_cluster import MATERIALIZER, LocalCluster
 from benchmarks.usage import Process, beneath, group
 
 READERS: Final = 2
-REST_S: Final = 10.0  # after the start, until pods have slowed their timers and trimmed their heaps
+REST_S: Final = 28.0  # after the start; a new writer lists its hot pages after 10 and 20 s, which writes log
 WATCH_S: Final = 20.0
 PODS: Final = ("storage", "agents", "postgres")  # the groups that make up the cluster
 _GROUPS: Final = {"storage nodes": "storage", "log writer": "agents", "postgres": "postgres", "walsenders": "postgres"}
 _SCHEDULED: Final = 2  # CPUCLOCK_SCHED of Linux's posix-timers.h
 
 
-def measure(cluster: LocalCluster[Any]) -> dict[str, float]:
-    """Return the figures of a cluster that has just been started with READERS."""
-    cluster.until(lambda: cluster.whole(READERS), "the cluster does not become whole")
+def measure(cluster: LocalCluster[Any], whole_at: float) -> dict[str, float]:
+    """Return the figures of a cluster that has been whole since `whole_at`, a time of the monotonic clock."""
     supervisor = cluster.supervisor
-    time.sleep(REST_S)
+    time.sleep(max(0.0, whole_at + REST_S - time.monotonic()))
     before, began = add_up_seconds(beneath([supervisor])), time.monotonic()
     time.sleep(WATCH_S)
     processes = beneath([supervisor])

@@ -1,6 +1,7 @@
 """The parts on instances: failover, lag, and what missing pages and an idle cluster cost."""
 
 import asyncio
+import time
 
 from benchmarks import failover, fleet, footprint, hydrated, idle, lag, loaded_lag, settings
 from benchmarks.plan.run import Run
@@ -57,8 +58,10 @@ def measure_hydrated(run: Run) -> dict[str, float]:
 def measure_footprint(run: Run) -> dict[str, float]:
     run.say("an idle cluster")
     with run.running("idle", readers=idle.READERS, parameters={}) as cluster:
-        found = idle.measure(cluster)
-    return found | footprint.measure(run.scratch / "footprint")
+        cluster.until(lambda: cluster.whole(idle.READERS), "the cluster does not become whole")
+        whole_at = time.monotonic()
+        found = footprint.measure(run.scratch / "footprint")  # while the cluster comes to rest
+        return found | idle.measure(cluster, whole_at)
 
 
 def measure_fleet(run: Run) -> dict[str, float]:

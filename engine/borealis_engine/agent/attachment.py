@@ -41,6 +41,7 @@ from borealis_engine.images.image_choice import ImageChoice
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.proto.image import Image
+from borealis_engine.service.grid import until_next
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
 from borealis_engine.sql_engine.values import ReplayProgress
@@ -49,6 +50,7 @@ from borealis_engine.transport.tls import Tls
 
 log = logging.getLogger(__name__)
 OBSERVE_S: Final = 0.2  # seconds between two looks at the progress of replay
+REST_LOOK_S: Final = 0.25  # seconds between two looks whether log has come, while the server has replayed all
 Launch: TypeAlias = Callable[[Replica], Awaitable[None]]  # lays out a new replica and starts it, as its role needs it
 
 
@@ -133,6 +135,13 @@ class Attachment:
             message=self.state.message,
         )
 
+    @property
+    def progress(self) -> object:
+        """Return what of the status changes without a call of `on_change`."""
+        seen, faults = self.following, self.replica.faults if self.replica else None
+        pages = (faults.left, faults.error) if faults else None
+        return seen.progress, seen.lag_seconds, pages, self._members.config.version
+
     async def tune(self, settings: Settings) -> bool:
         """Apply the user's parameters. Return False if they have to wait for the server's start."""
         self.tuning.want(settings)
@@ -210,19 +219,28 @@ class Attachment:
     async def pause(
         self, *signs: asyncio.Event, seconds: float = OBSERVE_S, again: Callable[[], bool] = lambda: False
     ) -> None:
-        """Wait for `seconds`, and as long again while `again` says so. End if a sign is set or the server ends."""
+        """Wait for `seconds`, and on while `again` says so every REST_LOOK_S. End at a sign or the server's end."""
+        loop = asyncio.get_running_loop()
+        over: asyncio.Future[None] = loop.create_future()
+
+        def look() -> None:
+            nonlocal timer
+            if again():
+                timer = loop.call_later(until_next(REST_LOOK_S), look)
+            else:
+                over.set_result(None)
+
+        timer = loop.call_later(until_next(REST_LOOK_S) if again() else seconds, look)
         waiting = [asyncio.create_task(sign.wait()) for sign in signs]
-        ends: set[asyncio.Future[Any]] = {*waiting}
+        ends: set[asyncio.Future[Any]] = {over, *waiting}
         if self.replica is not None:
             ends.add(self.replica.server.process.died)
-        while ends:
-            done, _ = await asyncio.wait(ends, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
-            if done or not again():
-                break
-        else:
-            await asyncio.sleep(seconds)
-        for task in waiting:
-            task.cancel()
+        try:
+            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            timer.cancel()
+            for task in waiting:
+                task.cancel()
 
     async def halt(self, reason: str) -> None:
         """Show that the incarnation ends, and stop its server within the lease."""

@@ -1,6 +1,5 @@
 """What an instance counts during its whole process. The metrics read these plain numbers when they are scraped."""
 
-import asyncio
 from collections import Counter
 from contextlib import suppress
 from typing import Final
@@ -11,6 +10,7 @@ from borealis_engine.client.log.latency import Latency
 from borealis_engine.host.errors import ServerDied, StatementFailed
 from borealis_engine.logins.attempts import LoginCounters
 from borealis_engine.service.accept_limiter import Drop
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.server import Server
 from borealis_engine.sql_engine.values import SessionCounts
 
@@ -62,6 +62,6 @@ class Counters:
             while True:
                 with suppress(ServerDied, StatementFailed):
                     self.sessions = await server.count_sessions()
-                await asyncio.sleep(SESSIONS_S)
+                await sleep_on_grid(SESSIONS_S)
         finally:
             self.sessions = SessionCounts()

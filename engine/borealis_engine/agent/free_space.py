@@ -20,6 +20,7 @@ from borealis_engine.client.errors import Cause
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.room import ALLOWANCE, MIB
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.writer import RunningWrites, Writer
 
 log = logging.getLogger(__name__)
@@ -159,7 +160,7 @@ class SpaceKeeper:
             await self._hold(FULL if stopped else "")
             self._held = stopped
         self._end_leadership(now, stopped and horizon is not None and end > horizon)
-        await asyncio.sleep(brake.choose_rest(horizon) - LOOK_S)  # `watch_writes` waits for LOOK_S itself
+        await sleep_on_grid(brake.choose_rest(horizon))  # `watch_writes` waits only for what is left of LOOK_S
 
     def _end_leadership(self, now: float, beyond: bool) -> None:
         """End the leadership if its log does not fit.

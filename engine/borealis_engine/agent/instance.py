@@ -427,7 +427,7 @@ class Instance:
             leadership, attachment.images, lambda: members.config, history=elected.history,
             alignment=replica.image.alignment, on_change=self._on_change,
         )  # fmt: skip
-        leadership.tasks.spawn(retention.run())
+        leadership.tasks.spawn(retention.run(lambda: leadership.ticker.is_still))
         leadership.tasks.spawn(writer.keep_checkpoints(members, lambda: retention.newest))
 
     async def _stand_back(self, leadership: Leadership, error: LeadershipEnded | PromotionFailed) -> None:

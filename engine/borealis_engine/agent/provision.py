@@ -16,6 +16,7 @@ from typing import Final
 
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.host.errors import ServerDied, SpecInvalid, StatementFailed
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.writer import Provisioner
 from borealis_engine.transport.tasks import start_task
 
@@ -86,7 +87,7 @@ class Provision:
             if loop.time() - made_at >= EXTENSIONS_EVERY_S:
                 made_at = loop.time()
                 await self._extend(provisioner, spec)
-            await asyncio.sleep(EVERY_S)
+            await sleep_on_grid(EVERY_S)
             end = self._log_end()
             if list(checked) != [end, end] or loop.time() - checked_at >= IDLE_S:
                 checked_at = loop.time()

@@ -13,12 +13,14 @@ from typing import Final
 from borealis_engine.agent.attachment import Attachment
 from borealis_engine.agent.kept_settings import keep_value, read_kept_value
 from borealis_engine.client.connections import Connections
-from borealis_engine.client.log.committed_end import ask_pre_vote
+from borealis_engine.client.log.committed_end import NOBODY, ask_pre_vote
 from borealis_engine.client.members import Members
 from borealis_engine.contract.status import Role, Turn, Vacancy
 from borealis_engine.contract.volume import Member, MemberId
 from borealis_engine.core.leading.elector import Elector, Stand
+from borealis_engine.core.messages import WATCH, PreVote
 from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
@@ -64,12 +66,13 @@ class Succession:
         return vacancy
 
     async def watch_writer(self) -> None:
-        """Look for the writer for as long as one replica runs."""
+        """Look for the writer for as long as one replica runs, and is not the writer itself."""
         try:
-            while True:
-                await asyncio.sleep(self._elector.interval)
+            while self._attachment.state.role is not Role.WRITER:
+                await sleep_on_grid(self._elector.interval)
                 if self._is_eligible():
-                    self._ask(self._elector.look(self._members.config, self._attachment.where, time.monotonic()))
+                    wanted = self._elector.look(self._members.config, self._attachment.where, time.monotonic())
+                    self._ask(wanted, WATCH if len(wanted) == 1 else NOBODY)  # only a witness is asked alone
         finally:
             asking, self._asking, self._vacancy = self._asking, {}, None
             await stop_tasks(*asking.values())
@@ -80,15 +83,17 @@ class Succession:
         sound = replica is not None and not (replica.records.gone or progress.error or progress.differing)
         return self.turn.allowed and state.role is Role.READER and state.ready and sound
 
-    def _ask(self, wanted: Iterable[MemberId]) -> None:
-        due = set(wanted) - self._asking.keys()
+    def _ask(self, wanted: Iterable[MemberId], question: PreVote = NOBODY) -> None:
+        if not (due := set(wanted) - self._asking.keys()):
+            return
         for member in self._members.config.everyone:
             if member.id in due:
-                self._asking[member.id] = start_task(self._hear(member), f"the question to {member.name} for a writer")
+                hearing = self._hear(member, question)
+                self._asking[member.id] = start_task(hearing, f"the question to {member.name} for a writer")
 
-    async def _hear(self, member: Member) -> None:
+    async def _hear(self, member: Member, question: PreVote) -> None:
         try:
-            reply = await ask_pre_vote(self._connections, member)
+            reply = await ask_pre_vote(self._connections, member, question)
         finally:
             self._asking.pop(member.id, None)
         if reply is None or not self._is_eligible():

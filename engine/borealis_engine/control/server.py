@@ -27,11 +27,15 @@ from borealis_engine.contract.names import (
 )
 from borealis_engine.contract.volume import VolumeConfig, parse
 from borealis_engine.service.accept_limiter import HANDSHAKE_S, Drop
+from borealis_engine.service.grid import Nap, until_next
 from borealis_engine.service.http import listening
 from borealis_engine.transport.errors import PeerRejected
+from borealis_engine.transport.tasks import describe_faults
 from borealis_engine.transport.tls import ROLES, Tls
 
 MIN_EVENT_GAP_S = 0.02  # a burst of changes becomes one line
+SETTLE_S = 3.0  # after a change, each line is built anew for so long
+REBUILD_S = 5.0  # later only so often, for what changes without a sign, such as free space
 MAX_BODY = 1 << 20
 PROBE_S = 10.0  # for a whole connection to the probes: the longest that Prometheus waits by default
 
@@ -60,6 +64,8 @@ class Surface:
     """What a main shows and obeys. `configure` gives the configuration in force after the call."""
 
     status: Callable[[], Status]
+    # What of the status changes without a word to `Changes`, and is urgent. None: anything may, so no line is repeated
+    progress: Callable[[], object] | None = None
     configure: Callable[[VolumeConfig], VolumeConfig] | None = None  # both are None in a pod that has no volume
     configuration: Callable[[], VolumeConfig] | None = None
     ready: Callable[[], bool]
@@ -74,29 +80,48 @@ class Changes:
     """Wakes every event stream when the status has changed."""
 
     def __init__(self) -> None:
-        self._event = asyncio.Event()
+        self.count = 0  # of changes so far
         self.closing = False
+        self._naps: set[Nap] = set()
 
     def changed(self) -> None:
         """Say that the status differs from what was last sent."""
-        self._event.set()
-        self._event = asyncio.Event()
+        self.count += 1
+        for nap in self._naps:
+            nap.wake()
 
     def close(self) -> None:
         """End every stream."""
         self.closing = True
         self.changed()
 
-    def mark(self) -> asyncio.Event:
-        """Return the event that the next change sets. Take it before reading the status, so that no change is
-        missed."""
-        return self._event
+    async def wait(self, count: int, seconds: float) -> None:
+        """Wait for so long, or until there were more than `count` changes."""
+        if count == self.count:
+            self._naps.add(nap := Nap())
+            try:
+                await nap.sleep(seconds)
+            finally:
+                self._naps.remove(nap)
 
 
-async def _wait(event: asyncio.Event, timeout: float) -> None:
-    with suppress(TimeoutError):
-        async with asyncio.timeout(timeout):
-            await event.wait()
+class StatusLine:
+    """The line of one stream. A pod at rest repeats it, for building a status costs more than all else that it does."""
+
+    def __init__(self, surface: Surface) -> None:
+        self._surface, self._line = surface, b""
+        self._signs: object = None  # all that says cheaply whether the status has changed
+        self._changed_at = self._built_at = 0.0
+
+    def render(self, changes: int, now: float) -> bytes:
+        """Return the line after so many `changes`."""
+        progress = self._surface.progress
+        signs = (changes, progress(), describe_faults()) if progress else None
+        if signs is None or signs != self._signs:
+            self._signs, self._changed_at = signs, now
+        if now - self._changed_at < SETTLE_S or now - self._built_at >= REBUILD_S:
+            self._line, self._built_at = self._surface.status().to_json().encode() + b"\n", now
+        return self._line
 
 
 @asynccontextmanager
@@ -159,14 +184,13 @@ def _events(surface: Surface, changes: Changes) -> RequestHandler:
     async def handler(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "application/x-ndjson"})
         await response.prepare(request)
-        clock = asyncio.get_running_loop().time
+        clock, line = asyncio.get_running_loop().time, StatusLine(surface)
         with suppress(ConnectionError):
             while not changes.closing:
-                change = changes.mark()
-                await response.write(surface.status().to_json().encode() + b"\n")
-                earliest = clock() + MIN_EVENT_GAP_S
-                await _wait(change, EVENTS_HEARTBEAT_S)
-                if (early := earliest - clock()) > 0:
+                count, now = changes.count, clock()
+                await response.write(line.render(count, now))
+                await changes.wait(count, until_next(EVENTS_HEARTBEAT_S))
+                if (early := now + MIN_EVENT_GAP_S - clock()) > 0:
                     await asyncio.sleep(early)
         return response
 

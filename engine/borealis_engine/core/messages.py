@@ -105,6 +105,10 @@ class PreVote:
     owner: str
 
 
+# Asks for no vote. A node that hears a leader may hold its answer back for a part of the lease, or until it hears none
+WATCH: Final = PreVote(epoch=Epoch(0), owner="watch")
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Prepare:
     """Ask the node to promise `epoch` to `owner`."""

@@ -97,7 +97,8 @@ class NodeProgress(ctypes.Structure):
         ("sync_counts", u64 * NODE_BUCKETS),  # by seconds
         ("sync_seconds", f64),
         ("heard_at", f64),  # when the last append came
-        ("announced", u64),  # the last D that came alone, or 0
+        ("announced", u64),  # the last D that came alone or with a heartbeat, or 0
+        ("heartbeat_at", f64),  # when the last heartbeat came, or 0
         ("unfinished", u64),  # 1: there is one, and the rest is about it
         ("unfinished_conn", u64),
         ("unfinished_epoch", u64),

@@ -103,6 +103,12 @@ double node_syncing_since(node *n) {
   return since;
 }
 
+/* The time of storage.clock at `now`. */
+static double clock_of(const node_terms *at, double now) {
+  double passed = now - at->clock_read;
+  return at->clock_base + (passed < at->clock_most ? passed : at->clock_most);
+}
+
 /* Size of the frame at `data` if it begins like an append that fits the terms; 0 if not, or too little is there. */
 static size_t append_size(const node_terms *at, const uint8_t *data, size_t have) {
   if (have < FRAME_CRC || memcmp(data, FRAME_MAGIC, 4)) return 0;
@@ -181,8 +187,8 @@ static size_t gather(node *n, uint64_t conn, const uint8_t *data, size_t have, i
   }
   if (taken == 0) return 0;
   seal(n, g);
-  double now = monotonic(), passed = now - at->clock_read;
-  g->heard_at = at->clock_base + (passed < at->clock_most ? passed : at->clock_most);
+  double now = monotonic();
+  g->heard_at = clock_of(at, now);
   n->write = WRITING;
   __atomic_store(&n->writing_since, &now, __ATOMIC_RELAXED);
   return taken;
@@ -256,16 +262,21 @@ static int write_group(node *n, wire *w, int wait_ms, int *error) {
   return sent == 1 ? 0 : sent;
 }
 
-/* Take D if it has come alone; 0 if something else has. */
-static int take_announcement(node *n, wire *w, uint64_t conn, const uint8_t *data, size_t have) {
+/* Take D if it has come alone or with a heartbeat, which is acked: 0 if something else has come, else 1. `sent` is that
+   of `wire_send`. The heartbeat is noted before its ack leaves, for the leader's lease rests on the ack. */
+static int take_announcement(node *n, wire *w, uint64_t conn, const uint8_t *data, size_t have, int wait_ms, int *sent) {
   pthread_mutex_lock(&n->lock);
   uint64_t durable = n->lent && n->write == IDLE && conn == n->at.conn ? tail_announced(&n->at, data, have) : 0;
+  uint64_t beat = durable ? be64(data + APPEND_BEAT) : 0;
   if (durable) {
     n->done.announced = n->at.durable = durable;
+    if (beat) n->done.heartbeat_at = clock_of(&n->at, monotonic());
     tail_extend(n->at.tail, 0, NULL, 0, durable);
     wire_take(w, APPEND_HEAD);
   }
+  node_terms at = n->at;
   pthread_mutex_unlock(&n->lock);
+  *sent = beat ? acknowledge(w, &at, beat, wait_ms) : 1;
   return durable != 0;
 }
 
@@ -285,7 +296,11 @@ int node_serve(node *n, wire *w, uint64_t conn, int aligned, int wait_ms, int *e
         if (done) return done;
         continue;
       }
-      if (take_announcement(n, w, conn, data, have)) continue;
+      int sent;
+      if (take_announcement(n, w, conn, data, have, wait_ms, &sent)) {
+        if (sent != 1) return sent;
+        continue;
+      }
     }
     if (have && !more) return NODE_BYTES;
     int got = wire_receive(w);

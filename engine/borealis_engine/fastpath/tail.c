@@ -82,7 +82,7 @@ uint64_t tail_announced(const node_terms *at, const uint8_t *data, size_t have) 
   if (be32(data + FRAME_GENERATION) != at->generation || memcmp(data + FRAME_RECIPIENT, at->member, 16)) return 0;
   if (be64(data + APPEND_EPOCH) != at->epoch || be64(data + APPEND_STREAM) != at->stream) return 0;
   uint64_t durable = be64(data + APPEND_DURABLE);
-  return be64(data + APPEND_BEAT) == 0 && at->durable <= durable && durable <= at->flush ? durable : 0;
+  return at->durable <= durable && durable <= at->flush ? durable : 0;
 }
 
 /* Wait for news, copy the log that the feed lacks and count it as sent. Return its size; -1 if Python has to go on. */

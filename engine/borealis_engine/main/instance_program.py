@@ -31,7 +31,7 @@ from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import InstanceStatus
 from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.control.server import Changes, Command, Reply, Surface, serve_control, serve_probes
-from borealis_engine.core.leading.fault_detection import MemberHealth
+from borealis_engine.core.leading.fault_detection import MemberHealth, slow_members
 from borealis_engine.core.point import Point
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.account import choose_account
@@ -47,6 +47,7 @@ from borealis_engine.main.environment import ConfigInvalid, Environment
 from borealis_engine.main.log_export import export_logs, read_trail
 from borealis_engine.main.logs import JsonLines, log_as_json
 from borealis_engine.service.accept_limiter import raise_descriptor_limit
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.heap import share_one_heap, trim_heap_when_idle
 from borealis_engine.service.startup import lasting_objects
 from borealis_engine.sql_engine.engine import SqlEngine
@@ -298,6 +299,7 @@ class InstanceProgram(Generic[R]):
         counters = instance.attachment.counters
         surface = Surface(
             status=lambda: role.status,
+            progress=lambda: (instance.where, instance.attachment.progress, slow_members(instance.member_health)),
             configure=role.configure,
             configuration=lambda: members.config,
             ready=lambda: instance.attachment.state.ready,
@@ -325,4 +327,4 @@ class InstanceProgram(Generic[R]):
 async def _reap() -> None:
     while True:
         reap_orphans()
-        await asyncio.sleep(REAP_S)
+        await sleep_on_grid(REAP_S)

@@ -92,6 +92,7 @@ def make_surface(storage: StorageNode) -> Surface:
     """
     return Surface(
         status=storage.status,
+        progress=storage.progress,
         configure=storage.configure,
         configuration=lambda: storage.node.config,
         ready=lambda: storage.fit,

@@ -155,6 +155,10 @@ class AcceptLimiter:
             self._unauthenticated[accepted] = None
         if self._timer is None:
             self._drop_late()
+        self.serve(sock, accepted)
+
+    def serve(self, sock: socket.socket, accepted: AcceptedSocket) -> None:
+        """Pass a socket to the function that serves it, and drop it if that raises."""
         try:
             self._serve(sock, accepted)
         except Exception as error:  # noqa: BLE001 - no memory, no thread, or the client has left: the port goes on
@@ -181,6 +185,8 @@ class AcceptLimiter:
     def _in_the_way_of(self, address: str) -> AcceptedSocket | None:
         """Return the connection to drop for a new one from `address`, or None while no limit is reached."""
         with self._lock:
+            if len(self._unauthenticated) < min(PER_ADDRESS, UNAUTHENTICATED):
+                return None
             there = Counter(accepted.address for accepted in self._unauthenticated)
             if there[address] < PER_ADDRESS:
                 if len(self._unauthenticated) < UNAUTHENTICATED:

@@ -7,13 +7,15 @@ all threads share it. They seldom meet there: Python's lock admits one at a time
 Another C library has neither of the two functions, and is left alone.
 """
 
-import asyncio
 import ctypes
 import time
 from typing import Final
 
+from borealis_engine.service.grid import sleep_on_grid
+
 LOOK_S: Final = 5.0  # seconds between two looks
 IDLE_SHARE: Final = 0.03  # of a CPU; a program that uses more would soon need the memory again
+WORK_S: Final = 0.05  # CPU time between two trims, at least: with less, little was freed
 _M_ARENA_MAX: Final = -8  # malloc.h
 _LIBC: Final = ctypes.CDLL(None)
 
@@ -25,9 +27,11 @@ def share_one_heap() -> None:
 
 
 async def trim_heap_when_idle() -> None:
-    """Trim the heap after each LOOK_S in which the program was idle, until cancelled."""
+    """Trim the heap after each LOOK_S in which the program was idle, if it has worked before, until cancelled."""
+    trimmed = -WORK_S  # CPU time at the last trim
     while hasattr(_LIBC, "malloc_trim"):
         before = time.process_time()
-        await asyncio.sleep(LOOK_S)
-        if time.process_time() - before < IDLE_SHARE * LOOK_S:
+        await sleep_on_grid(LOOK_S)
+        if (used := time.process_time()) - before < IDLE_SHARE * LOOK_S and used - trimmed >= WORK_S:
             _LIBC.malloc_trim(0)
+            trimmed = used

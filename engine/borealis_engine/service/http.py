@@ -73,6 +73,7 @@ class _HttpServer:
     ) -> None:  # fmt: skip
         self._tls, self._probes = tls, None if tls else probes
         self._tasks: set[asyncio.Task[None]] = set()
+        self._silent: dict[socket.socket, AcceptedSocket] = {}  # may be probes, and have sent nothing yet
         self.limiter = AcceptLimiter(self._serve, patience_s=patience_s, dropped=dropped)
         log = _Log(self.limiter)
         self.runner = web.AppRunner(app, access_log=None, shutdown_timeout=0.2, handle_signals=False, logger=log)
@@ -80,20 +81,39 @@ class _HttpServer:
     async def close(self) -> None:
         """Accept no more connections, and drop those whose handshake is under way."""
         self.limiter.close()
+        while self._silent:
+            sock, accepted = self._silent.popitem()
+            asyncio.get_running_loop().remove_reader(sock.fileno())
+            self.limiter.forget(accepted)
+            sock.close()
         for task in list(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _serve(self, sock: socket.socket, accepted: AcceptedSocket) -> None:
+        sock.setblocking(False)
+        is_probe = answer_probe(sock, self._probes) if self._probes else False
+        if is_probe is None:
+            self._silent[sock] = accepted
+            asyncio.get_running_loop().add_reader(sock.fileno(), self._hear, sock)
+        elif is_probe:
+            self.limiter.forget(accepted)
+            sock.close()
+        else:
+            self._hand_over(sock, accepted)
+
+    def _hear(self, sock: socket.socket) -> None:
+        """Go on with a connection whose first bytes have come."""
+        asyncio.get_running_loop().remove_reader(sock.fileno())
+        self.limiter.serve(sock, self._silent.pop(sock))
+
+    def _hand_over(self, sock: socket.socket, accepted: AcceptedSocket) -> None:
         task = asyncio.create_task(self._connect(sock, accepted))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     async def _connect(self, sock: socket.socket, accepted: AcceptedSocket) -> None:
-        sock.setblocking(False)
         try:
-            if self._probes and await self._answer_probe(sock, accepted, self._probes):
-                return
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: _HttpConnection(self._handler(), self.limiter, accepted, self._tls),
                 sock,
@@ -104,20 +124,6 @@ class _HttpServer:
             if self.limiter.forget(accepted):
                 self.limiter.count_drop(Drop.REJECTED, str(error) or "the peer has given the handshake up")
             sock.close()
-
-    async def _answer_probe(self, sock: socket.socket, accepted: AcceptedSocket, probes: Probes) -> bool:
-        """Return whether the connection was a probe, and is closed. It is closed too if the server stops meanwhile."""
-        is_over = False
-        try:
-            is_over = await answer_probe(sock, probes)
-        except asyncio.CancelledError:
-            is_over = True
-            raise
-        finally:
-            if is_over:
-                self.limiter.forget(accepted)
-                sock.close()
-        return is_over
 
     def _handler(self) -> asyncio.Protocol:
         if self.runner.server is None:

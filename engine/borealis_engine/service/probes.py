@@ -5,7 +5,6 @@ Each probe is a new connection, every second, and setting aiohttp up for it woul
 Invariant: no byte is taken from a connection that is not answered here, so aiohttp gets each other request whole.
 """
 
-import asyncio
 import re
 import socket
 from collections.abc import Callable, Mapping
@@ -21,16 +20,15 @@ _PASSED: Final = b"HTTP/1.1 200 OK\r\n" + _HEADERS + b"ok\n"
 _FAILED: Final = b"HTTP/1.1 503 Service Unavailable\r\n" + _HEADERS + b"no\n"
 
 
-async def answer_probe(sock: socket.socket, probes: Probes) -> bool:
+def answer_probe(sock: socket.socket, probes: Probes) -> bool | None:
     """Answer if the first bytes on a non-blocking socket are a whole probe that asks to close. Return whether they are.
 
-    The caller closes the socket.
+    None: no bytes have come yet. The caller closes the socket.
     """
     request = _peek(sock)
     if request is None:
-        await _await_bytes(sock)
-        request = _peek(sock)
-    found = _REQUEST.fullmatch(request or b"")
+        return None
+    found = _REQUEST.fullmatch(request)
     if found is None or b"connection: close" not in found[2].lower().splitlines():
         return False
     if (passes := probes.get(found[1].decode())) is None:
@@ -50,12 +48,3 @@ def _peek(sock: socket.socket) -> bytes | None:
         return None
     except ConnectionError:
         return b""
-
-
-async def _await_bytes(sock: socket.socket) -> None:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(sock.fileno(), readable.set)
-    try:
-        await readable.wait()
-    finally:
-        loop.remove_reader(sock.fileno())

@@ -4,7 +4,6 @@ Invariant: the server gets a certificate only if the copy loads together with it
 the last good one in force, or TLS off, and never keeps the database from starting.
 """
 
-import asyncio
 import logging
 import os
 import ssl
@@ -14,12 +13,14 @@ from typing import Final
 
 from borealis_engine.host.account import Account
 from borealis_engine.host.errors import InstanceError
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.transport.errors import TlsInvalid
-from borealis_engine.transport.tls_files import LOOK_S, TlsFiles, read_tls_files
+from borealis_engine.transport.tls_files import TlsFiles, read_tls_files
 
 log = logging.getLogger(__name__)
 CERTIFICATE: Final = "server.crt"  # file name in the data directory
 KEY: Final = "server.key"
+LOOK_S: Final = 2.0  # seconds between two looks at the Secret; the kubelet takes a minute to renew it
 
 
 class ServerCertificate:
@@ -46,7 +47,7 @@ class ServerCertificate:
                 else:
                     self.digest = digest
                     log.info("clients get the certificate that %s has now", self._source)
-            await asyncio.sleep(LOOK_S)
+            await sleep_on_grid(LOOK_S)
 
     def _copy_new(self) -> str:
         """Copy the Secret's files and return their digest. Return "" if they are in force already, or unusable."""

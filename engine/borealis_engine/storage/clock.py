@@ -9,10 +9,18 @@ Never faster than real time, so leases measured with it are respected for too lo
 import time
 from collections.abc import Callable
 
-BEAT_S = 0.05
-IDLE_BEAT_S = 0.15  # waking up is most of what an idle node costs
+BEAT_S = 0.05  # while log comes fast, or the node catches up
+CALM_BEAT_S = 0.1  # while little log comes
+IDLE_BEAT_S = 0.5  # waking up is most of what an idle node costs
 IDLE_AFTER_S = 1.0  # seconds without a write, after which a node is idle
+FAST = 256 << 10  # bytes of log between two beats, from which it comes fast
 MOST_S = 0.25  # time that may pass between two beats before the rest counts as a stall
+LATE_S = 0.1  # the same beyond a longer pause
+
+
+def choose_idle_beat(lease: float) -> float:
+    """Return the seconds between the beats of an idle node. A stall may count for so long: the lease bounds it."""
+    return min(max(lease / 8, CALM_BEAT_S), IDLE_BEAT_S)
 
 
 class StallFreeClock:
@@ -21,21 +29,17 @@ class StallFreeClock:
     def __init__(self, monotonic: Callable[[], float] = time.monotonic) -> None:
         self._monotonic = monotonic
         began = monotonic()
-        self._beaten = (began, began)  # real time of the last beat, and our time then: one value for all threads
+        # Real time of the last beat, our time then, and by how much ours may go on: one value for all threads
+        self.read = (began, began, MOST_S)
         self.stalled = 0.0  # seconds left out so far
 
     def now(self) -> float:
         """Return the time, in any thread."""
-        last, base = self._beaten
-        return base + min(self._monotonic() - last, MOST_S)
+        last, base, most = self.read
+        return base + min(self._monotonic() - last, most)
 
-    @property
-    def read(self) -> tuple[float, float]:
-        """Return real time and our time of the last beat: ours goes on from there by MOST_S at most."""
-        return self._beaten
-
-    def beat(self) -> None:
-        """Note that the event loop runs. Time beyond MOST_S since the last call counts as a stall."""
-        now, (last, base) = self._monotonic(), self._beaten
-        self._beaten = (now, base + min(now - last, MOST_S))
-        self.stalled += max(0.0, now - last - MOST_S)
+    def beat(self, pause: float = BEAT_S) -> None:
+        """Note that the event loop runs, and beats again within `pause`. If it comes much later, that is a stall."""
+        now, (last, base, most) = self._monotonic(), self.read
+        self.read = (now, base + min(now - last, most), max(MOST_S, pause + LATE_S))
+        self.stalled += max(0.0, now - last - most)

@@ -6,6 +6,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from borealis_engine.contract.encryption import may_replace
@@ -19,7 +20,7 @@ from borealis_engine.core.journal import EMPTY
 from borealis_engine.core.member.node import Node
 from borealis_engine.core.room import LEAST_STEP
 from borealis_engine.storage.background import PACE, Pace
-from borealis_engine.storage.clock import StallFreeClock
+from borealis_engine.storage.clock import StallFreeClock, choose_idle_beat
 from borealis_engine.storage.metrics import StorageMetrics
 from borealis_engine.storage.offline_repair import OfflineRepair
 from borealis_engine.storage.pages.inventory import PageView
@@ -29,7 +30,7 @@ from borealis_engine.storage.shell import Shell
 from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.errors import DiskCorrupt, DiskFailed, DiskForeign, DiskFull, DiskLost, Exhausted
 from borealis_engine.store.member import VOLUME, Store, open_store
-from borealis_engine.transport.tasks import describe_faults, start_task
+from borealis_engine.transport.tasks import describe_faults
 from borealis_engine.transport.tls import Tls
 
 log = logging.getLogger(__name__)
@@ -62,6 +63,7 @@ class StorageNode:
         """Open the disk; DiskForeign if it is another member's. A lost or broken one makes a node that only reports."""
         self._settings = settings
         self._lost = False
+        self._watched: object = None  # what `_watch` saw last
         self._began = time.monotonic()
         self._failure: Exception | None = None  # why the disk could not be opened
         self._disk = RealDisk(settings.data)
@@ -87,9 +89,9 @@ class StorageNode:
             unfit=unfit,
             disk_id=held.disk_id if held else None,
         )
-        self.clock = clock
-        self.node = node
-        self.shell = Shell(node=node, store=store, tls=tls, clock=clock, metrics=self.metrics)
+        self.clock, self.node = clock, node
+        idle_s = choose_idle_beat(settings.lease_s)
+        self.shell = Shell(node=node, store=store, tls=tls, clock=clock, metrics=self.metrics, idle_s=idle_s)
         self.repair = self._choose_repair()
         self.keeper = self._make_keeper()
         self.metrics.watch(self.status, lambda: self.clock.stalled)
@@ -131,7 +133,9 @@ class StorageNode:
         store, pages = self.shell.store, self.shell.pages
         if store is None or pages is None:
             return None
-        return PageKeeper(self.shell, pages, store.journal, pace=self._settings.page_pace)
+        keeper = PageKeeper(self.shell, pages, store.journal, pace=self._settings.page_pace)
+        keeper.on_view = self.shell.pulse.stir
+        return keeper
 
     def _try_to_open(self) -> None:
         self._open_store(allow_format=False).journal.close()
@@ -187,6 +191,7 @@ class StorageNode:
     def hold_to(self, claim: Claim) -> None:
         """Limit the node's use of the disk to the size of its claim."""
         self.shell.space.claim = claim.size
+        self.shell.pulse.stir()
 
     def status(self) -> StorageStatus:
         """Return the status that `/status` shows."""
@@ -241,15 +246,13 @@ class StorageNode:
         background = [each for each in (self.repair, self.keeper) if each is not None]
         for each in background:
             each.start()
-        watching = start_task(self._watch(changes), "the watch over the status")
+        self.shell.pulse.on_beat = partial(self._watch, changes)
         try:
             yield
         finally:
-            watching.cancel()
             for each in background:
                 await asyncio.get_running_loop().run_in_executor(None, each.stop)
             await self.shell.aclose()
-            await asyncio.gather(watching, return_exceptions=True)
 
     def _worth_another_start(self) -> bool:
         """Return whether a new process could serve: the disk was full and has space, or was damaged and is repaired.
@@ -264,30 +267,22 @@ class StorageNode:
             return time.monotonic() - self._began >= RENEWAL_S
         return self.repair is not None and self.repair.healed
 
-    async def _watch(self, changes: Changes) -> None:
-        """Notify `changes` when the status changes. Log positions do not count: the streams' heartbeat has them."""
-        before = None
-        while True:
-            durable, config = self.node.durable, self.node.config
-            damaged = len(self.repair.damaged) if self.repair else 0
-            told = (self._shortage(), self.shell.space.claim, *self._page_news())
-            now = (
-                self.state,
-                durable.promised,
-                durable.epoch,
-                self.node.acceptor.has_image,
-                config.version,
-                damaged,
-                told,
-            )
-            if self.node.unfit and not self.renewal.is_set() and self._worth_another_start():
-                log.warning("beginning anew: %s is over", self.node.unfit)
-                self.renewal.set()
-            if now != before:
-                changes.changed()
-                before = now
-            await self.shell.beaten.wait()
-            self.shell.beaten.clear()
+    def _watch(self, changes: Changes) -> None:
+        """Notify `changes` if the status has changed. Log positions do not count: the streams' heartbeat has them."""
+        node, durable = self.node, self.node.durable
+        damaged = len(self.repair.damaged) if self.repair else 0
+        told = (self._shortage(), self.shell.space.claim, *self._page_news())
+        now = (self.state, durable.promised, durable.epoch, node.acceptor.has_image, node.config.version, damaged, told)
+        if node.unfit and not self.renewal.is_set() and self._worth_another_start():
+            log.warning("beginning anew: %s is over", node.unfit)
+            self.renewal.set()
+        if now != self._watched:
+            self._watched = now
+            changes.changed()
+
+    def progress(self) -> object:
+        """Return what the streams' next heartbeat must show if it has changed."""
+        return self.node.durable, self.node.readable, self._troubles()
 
 
 def recall(store: Store, given: VolumeConfig) -> VolumeConfig:

@@ -18,7 +18,7 @@ from borealis_engine.core.effects import Conn
 from borealis_engine.core.errors import SafetyViolated
 from borealis_engine.core.journal import DurableState
 from borealis_engine.fastpath import layout
-from borealis_engine.storage.clock import MOST_S, StallFreeClock
+from borealis_engine.storage.clock import StallFreeClock
 from borealis_engine.storage.inputs import NodeLock
 from borealis_engine.storage.metrics import SYNC_SECONDS, StorageMetrics
 from borealis_engine.store.errors import StoreError
@@ -75,7 +75,7 @@ class NodeLender:
         self._shell = shell
         self._unfinished: _Unfinished | None = None  # set when the node is taken back, reset by `finish`
         self._relieved = False  # another thread reads the connection of what is unfinished
-        self._progressed = False  # the library took appends since `check` ran last
+        self._progressed = False  # the library took appends since `fill_ahead` ran last
         self._withheld = False
         self._member = identity(shell.node.member)
         self.tail = LogTail(library, shell.node)
@@ -102,8 +102,8 @@ class NodeLender:
         terms.nonce = layout.Nonce.from_buffer_copy(frontier.nonce)
         terms.file_end, terms.file_limit = frontier.end, min(frontier.limit, frontier.end + room)
         terms.batch = frontier.batch
-        terms.clock_read, terms.clock_base = self._shell.clock.read
-        terms.clock_most, terms.member, terms.feeding = MOST_S, self._member, node.feeding
+        terms.clock_read, terms.clock_base, terms.clock_most = self._shell.clock.read
+        terms.member, terms.feeding = self._member, node.feeding
         terms.tail = self.tail.pointer if node.feeding else None
         return True
 
@@ -127,6 +127,8 @@ class NodeLender:
                 self._shell.metrics.syncs(progress.sync_counts, progress.bytes, progress.sync_seconds)
             if progress.announced:
                 node.fast_path.take_announced(Lsn(progress.announced), self._shell.clock.now())
+            if progress.heartbeat_at:
+                node.fast_path.take_heartbeat(progress.heartbeat_at)
             if progress.unfinished:
                 self._unfinished, self._relieved = self._take_unfinished(progress), False
         except (SafetyViolated, StoreError) as error:
@@ -180,13 +182,15 @@ class NodeLender:
             shell.extended(conn, stream, done.epoch, done.after.flush, done.beat)
 
     def check(self) -> None:
-        """Learn what was done, write zeros ahead of it, and relieve a reader that hangs in the disk."""
-        with self.lock:
+        """Relieve a reader that hangs in the disk; under the lock."""
+        if self._unfinished is not None and not self._relieved:
             since = self.lock.syncing_since
-            hangs = since and time.monotonic() - since > HANG_S
-            if self._unfinished is not None and hangs and not self._relieved:
+            if since and time.monotonic() - since > HANG_S:
                 self._relieved = True  # once: two readers of one connection would tear its frames apart
                 self._shell.port.relieve(self._unfinished.conn, None)
+
+    def fill_ahead(self) -> None:
+        """Have zeros written ahead of what the library has appended since the last call."""
         if self._progressed:
             self._progressed = False
             self._shell.fill_ahead()

@@ -22,10 +22,10 @@ from borealis_engine.contract.volume import Epoch, Lsn, VolumeConfig
 from borealis_engine.core import effects as fx
 from borealis_engine.core.journal import DurableState, Logged
 from borealis_engine.core.member.node import Node
-from borealis_engine.core.messages import Ack, Refused
+from borealis_engine.core.messages import WATCH, Ack, Publish, Refused
 from borealis_engine.proto.frames import parse_append
 from borealis_engine.storage.bulk_reads import BulkReads
-from borealis_engine.storage.clock import BEAT_S, IDLE_AFTER_S, IDLE_BEAT_S, StallFreeClock
+from borealis_engine.storage.clock import CALM_BEAT_S, StallFreeClock
 from borealis_engine.storage.configuration import ConfigAdopter
 from borealis_engine.storage.damage import DamageReport
 from borealis_engine.storage.fault_isolation import isolate_connection, isolate_task
@@ -35,6 +35,7 @@ from borealis_engine.storage.metrics import StorageMetrics
 from borealis_engine.storage.node_lender import HANG_S, NodeLender
 from borealis_engine.storage.pages.answers import Pages
 from borealis_engine.storage.peer_fetch import PeerFetch
+from borealis_engine.storage.pulse import Pulse
 from borealis_engine.storage.space import Space
 from borealis_engine.store.disk import DIRECT_FROM
 from borealis_engine.store.member import Store
@@ -59,8 +60,9 @@ class Shell:
     """Runs a node; `store` is None for a disk that cannot be used."""
 
     def __init__(
-        self, *, node: Node, store: Store | None, tls: Tls, clock: StallFreeClock, metrics: StorageMetrics
-    ) -> None:
+        self, *, node: Node, store: Store | None, tls: Tls, clock: StallFreeClock, metrics: StorageMetrics,
+        idle_s: float = CALM_BEAT_S,
+    ) -> None:  # fmt: skip
         self.node = node
         self.store = store
         self.clock = clock
@@ -86,12 +88,13 @@ class Shell:
         self._uploads = ImageUploads(self)
         self.pages = Pages(self, store) if store is not None else None
         self.port = Port(self)
-        self.beaten = asyncio.Event()  # set by each beat; the one task that waits for it clears it
+        self._closing = False
+        self.pulse = Pulse(self, idle_s)
 
     def start(self) -> None:
         """Begin, in a running loop."""
         self._loop = asyncio.get_running_loop()
-        self.tasks.spawn(self._beat())
+        self.tasks.spawn(self.pulse.run())
 
     # --- inputs --------------------------------------------------------------------------------------------------
 
@@ -111,6 +114,8 @@ class Shell:
             return
         if not (envelopes := stream.decode(data)):
             return
+        if len(envelopes) == 1 and envelopes[0].message == WATCH:
+            self._hold_watch()
 
         def receive(now: float) -> None:
             for envelope in envelopes:
@@ -119,6 +124,15 @@ class Shell:
         self._work_off(self._step(receive), conn)
         if self.node.backlog > BACKLOG_HIGH:
             self.wait_for_disk(BACKLOG_LOW)
+
+    def _hold_watch(self) -> None:
+        """Wait while the node hears a leader, for a part of the lease, so that an idle reader asks less often."""
+
+        def choose_hold() -> float:
+            return 0.0 if self.node.unfit or self._closing else self.node.acceptor.choose_hold(self.clock.now())
+
+        with self.lock:
+            self.changed.wait_for(lambda: not choose_hold(), choose_hold())
 
     def _extend(self, conn: fx.Conn, stream: Stream, frame: bytes) -> bool:
         """Take the next append of a steady leadership: check, write, sync and ack it here.
@@ -187,7 +201,9 @@ class Shell:
 
     def configure(self, config: VolumeConfig) -> VolumeConfig:
         """Adopt a higher configuration of this cluster, durably; return the one in force."""
-        return self._configuration.adopt(config)
+        kept = self._configuration.adopt(config)
+        self.pulse.stir()
+        return kept
 
     def fail(self, error: Exception) -> None:
         """Take the node out of service for good."""
@@ -232,6 +248,7 @@ class Shell:
         return left
 
     def _carry_out_rare(self, effect: fx.NodeEffect) -> None:
+        self.pulse.stir()
         match effect:
             case fx.Readable():
                 self.changed.notify_all()
@@ -281,10 +298,13 @@ class Shell:
                 case fx.Adopt(config=config):
                     self.configure(config)  # before this connection's next message is taken
                 case fx.StoreImage():
+                    self.pulse.stir()
                     self._for_one(effect.conn, partial(self._uploads.store_piece, effect))
                 case fx.ServeLog() | fx.ServeFeed() | fx.ServeImage():
                     self._for_one(effect.conn, partial(self.bulk_reads.serve, effect))
                 case fx.AnswerPages():
+                    if isinstance(effect.request, Publish):
+                        self.pulse.stir()
                     if self.pages is not None:  # else the node is out of service
                         self._for_one(effect.conn, partial(self.pages.answer, effect))
                 case _:
@@ -298,6 +318,7 @@ class Shell:
     def _persist(self, persist: fx.Persist, conn: fx.Conn | None) -> list[Work]:
         """Write and sync, for the reader of `conn` or a background thread; return what the node wants next."""
         store, before = self.store, self.node.durable
+        self.pulse.stir()
         size = sum(len(record.data) for record in persist.records if isinstance(record, Logged))
         if store is None or not self._writer.sync(conn, size, store.journal.append, persist.records):
             return []
@@ -320,23 +341,12 @@ class Shell:
 
     # --- the event loop ------------------------------------------------------------------------------------------
 
-    async def _beat(self) -> None:
-        """Let the clock go on, do what is due, and replace threads that hang in the disk."""
-        written, written_at = self.node.durable, self.clock.now()
-        while True:
-            self.clock.beat()
-            if (due := self.node.next_deadline()) is not None and due <= self.clock.now():
-                self.input(self.node.tick)
-            if self.lender:
-                self.lender.check()
-            if (hanging := self._writer.hanging(HANG_S)) is not None:
-                self.port.relieve(*hanging)
-            self.beaten.set()
-            if self.node.durable != written:
-                written, written_at = self.node.durable, self.clock.now()
-            is_idle = due is None and self.clock.now() - written_at > IDLE_AFTER_S
-            self.space.measure(idle=is_idle)
-            await asyncio.sleep(IDLE_BEAT_S if is_idle else BEAT_S)
+    def relieve_readers(self) -> None:
+        """Replace the threads that hang in the disk; under the lock."""
+        if self.lender:
+            self.lender.check()
+        if (hanging := self._writer.hanging(HANG_S)) is not None:
+            self.port.relieve(*hanging)
 
     async def aclose(self) -> None:
         """Stop: drop connections and tasks; an append that is under way is waited for."""
@@ -346,6 +356,9 @@ class Shell:
             self.disk_thread.shutdown()
             self._writer.close()
 
+        with self.lock:
+            self._closing = True
+            self.changed.notify_all()
         self.port.close()
         await self.tasks.aclose()
         if self.pages is not None:

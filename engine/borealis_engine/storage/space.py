@@ -12,7 +12,10 @@ FOR_LOG: Final = "the room that is left on this disk is for log"
 LOG_STAYS_OFF: Final = 1.5  # reserves that log leaves free; the half is for pages, without which no log is dropped
 PAGES_STAY_OFF: Final = 2  # reserves that pages leave free for log, unless old log fills the disk
 FILL_BYTES: Final = 2 << 20  # that filling ahead takes in one step, and as many again
-IDLE_S: Final = 1.0  # seconds between two measurements while the node writes no log
+IDLE_S: Final = 0.9  # seconds between two measurements while the node writes no log: every second beat
+AMPLE: Final = 4 << 30  # free bytes from which a node that writes log measures only every AMPLE_S
+AMPLE_S: Final = 0.5
+NOTABLE: Final = 256  # an idle node with ample room overlooks a change of less than 1/256
 
 
 class Space:
@@ -22,7 +25,9 @@ class Space:
         self._store, self._node, self._host = store, node, host
         self.claim = 0  # bytes that the member may take, where its disk does not end before; 0: the disk alone counts
         self.tight = False
-        self._measured = (float("-inf"), 0)  # when `measure` did so last, and under which claim
+        self._measured_at = float("-inf")
+        self._occasion: tuple[object, ...] = ()  # claim and leader of the last measurement
+        self._told = 0  # the free bytes that the node knows
 
     @property
     def free(self) -> int:
@@ -34,15 +39,19 @@ class Space:
         return min(free, max(0, self.claim - store.bytes_used)) if self.claim else free
 
     def measure(self, *, idle: bool = False) -> None:
-        """Measure how much room there is, and tell the node. An `idle` node does so only every IDLE_S."""
-        store, now, (at, claim) = self._store, time.monotonic(), self._measured
-        if store is None or self._node.unfit or (idle and claim == self.claim and now - at < IDLE_S):
+        """Measure how much room there is, if that is due, and tell the node. A new claim or leader makes it due."""
+        store, node, now = self._store, self._node, time.monotonic()
+        occasion = (self.claim, node.room.owner, node.durable.promised)
+        is_usual = occasion == self._occasion
+        pause = IDLE_S if idle else AMPLE_S if self._told >= AMPLE else 0.0
+        if store is None or node.unfit or (is_usual and now - self._measured_at < pause):
             return
-        self._measured = now, self.claim
-        free = self.free
+        self._measured_at, self._occasion, free = now, occasion, self.free
+        if idle and is_usual and free >= AMPLE and abs(free - self._told) < free // NOTABLE:
+            return
         reserve = int(LOG_STAYS_OFF * choose_reserve(store.bytes_used + free))
-        self.tight = free < reserve + FILL_BYTES
-        self._host.input(lambda now: self._node.measured(free + store.journal.ahead, reserve))
+        self._told, self.tight = free, free < reserve + FILL_BYTES
+        self._host.input(lambda now: node.measured(free + store.journal.ahead, reserve))
 
     def takes_pages(self, size: int, *, urgent: bool = False) -> bool:
         """Return whether `size` more bytes of pages leave the log its room.

@@ -154,6 +154,11 @@ class Channel(asyncio.Protocol):
         """Return the transport, or None once the connection is closed."""
         return self._transport if self.open else None
 
+    @property
+    def writable(self) -> bool:
+        """Whether `drain` would return at once."""
+        return self._writable.is_set()
+
     async def drain(self) -> None:
         """Wait until the peer has read enough of what was sent, or the channel is closed."""
         await self._writable.wait()

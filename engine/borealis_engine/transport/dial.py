@@ -75,6 +75,8 @@ class Conversation:
         if self._channel is None or not self._channel.open:
             raise Disconnected(self._closed or "not connected")
         self._channel.send(message)
+        if self._channel.writable:
+            return
         try:
             async with asyncio.timeout(ANSWER_S):
                 await self._channel.drain()

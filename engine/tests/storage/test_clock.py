@@ -1,6 +1,6 @@
 """The clock that stands still while its process does."""
 
-from borealis_engine.storage.clock import MOST_S, StallFreeClock
+from borealis_engine.storage.clock import IDLE_BEAT_S, LATE_S, MOST_S, StallFreeClock
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -48,3 +48,15 @@ def test_beats_in_time_lose_nothing() -> None:
         clock.beat()
     assert abs(clock.now() - real.seconds) < 1e-6
     assert clock.stalled == 0
+
+
+def test_a_long_pause_that_was_announced_is_no_stall_and_bounds_the_next_one() -> None:
+    real = Real()
+    clock = StallFreeClock(real)
+    clock.beat(IDLE_BEAT_S)
+    real.seconds += IDLE_BEAT_S
+    clock.beat(IDLE_BEAT_S)
+    assert (clock.now(), clock.stalled) == (real.seconds, 0)
+    began = clock.now()
+    real.seconds += 60
+    assert clock.now() == began + IDLE_BEAT_S + LATE_S

@@ -1,6 +1,5 @@
 """Asks a server once a second which sessions are active, for as long as the user wants that."""
 
-import asyncio
 import logging
 import time
 from collections.abc import Callable
@@ -9,6 +8,7 @@ from typing import Final
 
 from borealis_engine.agent.load.history import LoadHistory
 from borealis_engine.host.errors import ServerDied, StatementFailed
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.server import Server
 from borealis_engine.transport.tasks import STEP_S, expect_within
@@ -31,7 +31,7 @@ async def sample_sessions(engine: SqlEngine, server: Server, history: LoadHistor
             except (ServerDied, StatementFailed) as error:
                 if str(error) != said and server.process.alive:
                     log.info("a sample of the sessions is missing: %s", said := str(error))
-            await asyncio.sleep(SAMPLE_S)
+            await sleep_on_grid(SAMPLE_S)
 
 
 async def _sample_while_enabled(
@@ -42,4 +42,4 @@ async def _sample_while_enabled(
             sessions = await anext(looks)
             history.add(sessions, engine.hide_literals, time.monotonic())
             allow(STEP_S)
-            await asyncio.sleep(SAMPLE_S)
+            await sleep_on_grid(SAMPLE_S)

@@ -11,7 +11,7 @@ from borealis_engine.core.history import epoch_of
 from borealis_engine.sql_engine.values import ReplayProgress
 
 SILENCE_S: Final = 5.0  # seconds without a message from any storage node, after which the lag is unknown
-REST_S: Final = 1.0  # seconds between two questions to a server that has replayed all log
+REST_S: Final = 0.9  # seconds after which a server that has replayed all log is asked again, at the next look
 UNKNOWN: Final = ReplayProgress(receive=Lsn(0), replay=Lsn(0), epoch=Epoch(0), connected=False)
 
 

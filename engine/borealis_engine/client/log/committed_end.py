@@ -51,11 +51,11 @@ async def find_committed_end(
         await asyncio.sleep(PAUSE_S)
 
 
-async def ask_pre_vote(connections: Connections, member: Member) -> PreVoteReply | None:
+async def ask_pre_vote(connections: Connections, member: Member, question: PreVote = NOBODY) -> PreVoteReply | None:
     """Return a member's position, and whether it hears a leader; None, after a pause, if it does not answer."""
     try:
         async with asyncio.timeout(ANSWER_S), connections.conversation(member) as conversation:
-            await conversation.send(NOBODY)
+            await conversation.send(question)
             return expect(await conversation.receive(), PreVoteReply)
     except (NetError, TimeoutError):
         await asyncio.sleep(PAUSE_S)

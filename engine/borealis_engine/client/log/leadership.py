@@ -258,7 +258,8 @@ class Leadership(LeadershipState):
         """Carry out the core's effects, and schedule the next lending and the announcement of D."""
         self._drain.run()
         self.ticker.review()
-        if self._lender is not None and self._lend_timer is None:
+        # Lending and taking back around each heartbeat would be most of an idle writer's work
+        if self._lender is not None and self._lend_timer is None and not self.ticker.is_still:
             self._lend_timer = self._loop.call_soon(self._lend)
         announce_at = self._core.announce_at
         if announce_at != self._announcer.at:

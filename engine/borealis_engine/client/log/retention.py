@@ -13,9 +13,11 @@ from typing import Final, Protocol
 from borealis_engine.contract.volume import Lsn, MemberId, VolumeConfig, format_lsn
 from borealis_engine.core.messages import HeldImage, History, ImageList
 from borealis_engine.core.retention import Retention, plan_retention
+from borealis_engine.service.grid import sleep_on_grid
 
 log = logging.getLogger(__name__)
 LOOK_S: Final = 2.0  # seconds between two rounds
+REST_S: Final = 7.0  # the same at rest, at least
 
 
 class RetainingLeader(Protocol):
@@ -47,16 +49,26 @@ class RetentionKeeper:
         self.newest: HeldImage | None = None  # the newest image that counts; None while none does
         self._leadership, self._images, self._config = leadership, images, config
         self._history, self._alignment, self._on_change = history, alignment, on_change
+        self._state: object = None  # plan and version of the configuration at `_changed_at`
+        self._changed_at = self._looked_at = float("-inf")
 
-    async def run(self) -> None:
-        """Plan every LOOK_S until cancelled."""
+    async def run(self, is_still: Callable[[], bool] = lambda: False) -> None:
+        """Plan whenever that is due, until cancelled. `is_still` says whether the log stands still."""
         clock = asyncio.get_running_loop().time
         while True:
-            await self.look(clock())
-            await asyncio.sleep(LOOK_S)
+            if self.is_due(clock(), is_still=is_still()):
+                await self.look(clock())
+            await sleep_on_grid(LOOK_S)
+
+    def is_due(self, now: float, *, is_still: bool) -> bool:
+        """Return whether to plan. After REST_S without a change of log, plan or configuration, that is every REST_S."""
+        if (state := (self.plan, self._config().version)) != self._state or not is_still:
+            self._state, self._changed_at = state, now
+        return now - self._changed_at < REST_S or now - self._looked_at >= REST_S
 
     async def look(self, now: float) -> None:
         """Ask the members once, and tell them what has changed."""
+        self._looked_at = now
         lists = await self._images.list_images()
         before = replace(self.plan, floor=max(self.plan.floor, self._leadership.floor))
         plan = plan_retention(lists, self._config(), self._history, before=before, alignment=self._alignment, now=now)

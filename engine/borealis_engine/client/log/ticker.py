@@ -3,10 +3,14 @@
 Invariant: after any input that gives the core something to do, the next tick comes as if there had been no rest.
 """
 
+import time
 from collections.abc import Callable
+from typing import Final
 
 from borealis_engine.client.log.alarm import Alarm
 from borealis_engine.core.leading.proposer import Proposer
+
+STILL_S: Final = 2.0
 
 
 class Ticker:
@@ -16,12 +20,19 @@ class Ticker:
         self.on_tick: Callable[[], None] = lambda: None  # called after each tick, while the core's state is fresh
         self._core, self._alarm = core, Alarm(tick)
         self._end = core.end  # of the log at the last tick
+        self._grew_at = time.monotonic()  # the last tick at which it had grown
         self._resting = False  # the alarm is later than the core's deadline
+
+    @property
+    def is_still(self) -> bool:
+        """Whether the log has not grown for STILL_S."""
+        return self._core.end == self._end and time.monotonic() - self._grew_at > STILL_S
 
     def schedule(self) -> None:
         """Set the next tick. While the log grows there is no rest: each tick samples how late the members are."""
         core = self._core
         due, rest = core.next_deadline(), core.rests_until if core.end == self._end else None
+        self._grew_at = self._grew_at if core.end == self._end else time.monotonic()
         self._end, self._resting = core.end, rest is not None and rest > due
         self._alarm.set(rest if self._resting else due)
         self.on_tick()

@@ -78,6 +78,10 @@ class Acceptor:
         reply = self._lease.answer(pre_vote, self._pipe.seen, self.position, now)
         self._emit(fx.Send(conn=conn, message=reply))
 
+    def choose_hold(self, now: float) -> float:
+        """Return for how many seconds the answer to `messages.WATCH` may wait."""
+        return self._lease.choose_hold(self._pipe.seen, now)
+
     def prepare(self, conn: fx.Conn, prepare: m.Prepare, now: float) -> None:
         """Promise the epoch, or refuse to.
 

@@ -5,11 +5,14 @@ other candidates neither a pre-vote nor a promise. So two leaders never both hol
 know when it last heard the leader, and counts from its start.
 """
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from borealis_engine.contract.volume import Epoch
 from borealis_engine.core.journal import DurableState, Resigned, Withdrawn
 from borealis_engine.core.messages import Position, PreVote, PreVoteReply, Reason, Resign
+
+HOLD: Final = 7 / 32  # of a lease; less than `elector.FRESH`, after which a reader asks all nodes
+LONGEST_HOLD_S: Final = 1.0  # a reader waits 2 s for an answer
 
 
 class ReplacedPromise(NamedTuple):
@@ -34,6 +37,12 @@ class Lease:
     def expired(self, state: DurableState, now: float) -> bool:
         """Return whether nothing is promised, the promised owner has resigned, or its lease is over."""
         return not state.promised or state.resigned or now - self.heard_at >= self._lease
+
+    def choose_hold(self, state: DurableState, now: float) -> float:
+        """Return for how many seconds the answer to `messages.WATCH` may wait: never beyond the end of the lease."""
+        if self.expired(state, now):
+            return 0.0
+        return min(HOLD * self._lease, LONGEST_HOLD_S, self.heard_at + self._lease - now)
 
     def admits(self, owner: str, state: DurableState, now: float) -> bool:
         """Return whether an epoch may be promised to `owner`: it is the promised owner, or that one's lease is over."""

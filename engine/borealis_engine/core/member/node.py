@@ -134,7 +134,7 @@ class Node:
 
     def receive(self, conn: fx.Conn, envelope: m.Envelope, now: float) -> None:
         """Process a message of any peer: leader, candidate, member or reader."""
-        if not isinstance(envelope.message, m.PageRequest):
+        if not isinstance(envelope.message, m.PageRequest) and envelope.message != m.WATCH:
             self.fast_path.revoke()
         config = self.config
         if isinstance(envelope.message, m.Refused):

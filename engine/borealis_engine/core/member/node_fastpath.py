@@ -78,10 +78,14 @@ class NodeFastPath:
         self._beats[self.holder[0]] = beat
         return after
 
+    def take_heartbeat(self, heard_at: float) -> None:
+        """Renew the lease by a heartbeat that the native library has acked, after `take_back`."""
+        self._lease.heard_at = max(self._lease.heard_at, heard_at)
+
     def take_announced(self, durable: Lsn, now: float) -> None:
         """Take a D that came alone to the native library, after `take_back`; SafetyViolated as there.
 
-        It has no beat, so the leader's lease does not rest on it, and it renews none here.
+        It renews no lease here: the leader's lease rests only on messages with a beat.
         """
         if self.holder is None or durable > self._pipe.held.flush:
             raise SafetyViolated(f"D {durable} was taken for nobody, or lies above the log")

@@ -7,6 +7,7 @@ count as log already: else a large transaction could not be stopped before it fi
 import asyncio
 import math
 import os
+import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -76,11 +77,12 @@ async def watch_writes(
     """Call `look` every `every_s` seconds until cancelled. `find_end` returns the end of the binlog as an LSN."""
     cancelled: dict[tuple[int, int], float] = {}
     while True:
+        due = time.monotonic() + every_s
         with suppress(ServerDied, StatementFailed):  # the next look tries again
             committed = find_end()  # first: a transaction that commits meanwhile must not count twice
             uncommitted = await asyncio.to_thread(measure_uncommitted, pid)
             await look(OpenWrites(sessions, Lsn(committed + uncommitted), cancelled))
-        await asyncio.sleep(every_s)
+        await asyncio.sleep(max(0.0, due - time.monotonic()))
 
 
 def measure_uncommitted(pid: int) -> int:

@@ -17,6 +17,7 @@ from borealis_engine.images.replay_rate import ASSUMED
 from borealis_engine.postgres.configuration_file import ConfigurationFile
 from borealis_engine.postgres.log.checkpoints import choose_log_limit, is_other
 from borealis_engine.postgres.sql.session import SqlAddress, session
+from borealis_engine.service.grid import sleep_on_grid
 
 log = logging.getLogger(__name__)
 LOOK_S: Final = 5.0  # seconds between two looks
@@ -43,7 +44,7 @@ class CheckpointKeeper:
                 await self.look(clock())
             except (ServerDied, psycopg.Error) as error:  # commits do not depend on it
                 log.warning("no care for checkpoints now: %s", error)
-            await asyncio.sleep(LOOK_S)
+            await sleep_on_grid(LOOK_S)
 
     async def look(self, now: float) -> None:
         """Adapt the distance of checkpoints to the rate of replay, and make one if the log rests."""

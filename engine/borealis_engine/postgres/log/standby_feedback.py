@@ -4,7 +4,6 @@ PostgreSQL's own protocol says it on both sides: a reader's walreceiver tells it
 walsender of the writer. Between them the storage nodes pass it on.
 """
 
-import asyncio
 from collections.abc import Callable
 from typing import Final
 
@@ -14,6 +13,7 @@ from borealis_engine.core.messages import StandbyFeedback
 from borealis_engine.postgres.configuration_file import ConfigurationFile
 from borealis_engine.postgres.log.feed import FeedServer
 from borealis_engine.postgres.log.logwriter import LogWriter
+from borealis_engine.service.grid import sleep_on_grid
 
 PARAMETER: Final = "hot_standby_feedback"
 EVERY_S: Final = 1.0
@@ -26,7 +26,7 @@ async def tell_feedback(feed: FeedServer, volume: Volume, name: str, is_promoted
         while not is_promoted():
             if xmin := feed.xmin:
                 await exchange_feedback(connections, StandbyFeedback(instance=name, xmin=xmin))
-            await asyncio.sleep(EVERY_S)
+            await sleep_on_grid(EVERY_S)
     finally:
         connections.close()
 
@@ -42,6 +42,6 @@ async def heed_feedback(writer: LogWriter, file: ConfigurationFile, volume: Volu
             wanted = PARAMETER in file.current.parameters
             xmin = await exchange_feedback(connections, StandbyFeedback(), otherwise=xmin) if wanted else 0
             writer.hold_back(xmin)
-            await asyncio.sleep(EVERY_S)
+            await sleep_on_grid(EVERY_S)
     finally:
         connections.close()

@@ -5,6 +5,7 @@ here. So no parameter keeps the agent from its work.
 """
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ import psycopg
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.volume import Lsn, parse_lsn
 from borealis_engine.host.errors import InstanceError, ServerDied, SessionLost, StatementFailed
+from borealis_engine.service.grid import until_next
 from borealis_engine.transport.tasks import expect_within
 
 AGENT: Final = "borealis agent"  # application_name
@@ -148,8 +150,9 @@ async def again_and_again(sql_address: SqlAddress, look: Callable[[Session], Awa
         with suppress(ServerDied, StatementFailed, psycopg.Error):
             async with session(sql_address) as connection:
                 while True:
+                    due = time.monotonic() + until_next(every_s)
                     await look(connection)
-                    await asyncio.sleep(every_s)
+                    await asyncio.sleep(max(0.0, due - time.monotonic()))
         await asyncio.sleep(every_s)
 
 

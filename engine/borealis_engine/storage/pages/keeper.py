@@ -9,6 +9,7 @@ this node knows all images. A blob that belongs elsewhere goes once the nodes th
 import logging
 import random
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -66,6 +67,7 @@ class PageKeeper:
         self._learnt_up_to = Lsn(0)  # the end of its log then
         self._log_start: Lsn | None = None  # what the core knows of the newest complete image
         self.view: PageView | None = None  # of the last look; None until this node has known all images once
+        self.on_view: Callable[[], None] = lambda: None  # called in the thread when `view` has changed
         self._trouble = ""  # why the last look was not finished; empty if it was
 
     def start(self) -> None:
@@ -112,12 +114,18 @@ class PageKeeper:
         if freed := self._journal.trim():
             log.info("removed %d bytes of log that images replace", freed)
         view = self._inventory.survey()
-        self._thread.ask(self._fetch.want(view.missing | view.awaited))
+        if not rests or view != self.view:
+            self._thread.ask(self._fetch.want(view.missing | view.awaited))
         if time.monotonic() - self._learnt_at < TRUST * self._pace.learn_s:
-            self.view = view
+            self._show(view)
             self._drop(view)
         elif rests:
-            self.view = view  # if it shows work, the next look asks the members first
+            self._show(view)  # if it shows work, the next look asks the members first
+
+    def _show(self, view: PageView) -> None:
+        before, self.view = self.view, view
+        if view != before:
+            self.on_view()
 
     def _is_at_rest(self) -> bool:
         """Return whether the members need not be asked: nothing is to be fetched or dropped, and nothing has happened.

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from borealis_engine import fastpath
 from borealis_engine.client.creation import open_image
+from borealis_engine.client.log import ticker
 from borealis_engine.client.log.announcing import Announcing
 from borealis_engine.client.log.latency import Latency
 from borealis_engine.client.log.leadership import Leadership
@@ -119,8 +120,11 @@ class Leading:
 
 
 @pytest.fixture
-async def leading(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Leading]:
-    """The parameter is the key ring."""
+async def leading(
+    tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Leading]:
+    """The parameter is the key ring. The leader is lent however long the log stands still."""
+    monkeypatch.setattr(ticker, "STILL_S", float("inf"))
     keys = getattr(request, "param", None)
     digest, blob = make_image(LogCipher(keys).key_id)
 
@@ -173,6 +177,23 @@ async def test_commits_need_no_event_loop(leading: Leading) -> None:
     await leading.until(lambda: all(each.behind == 0 for each in leading.owner.member_health))
     for number in range(6):
         assert await leading.held(number) == leading.postgres.log
+
+
+async def test_a_leader_whose_log_stands_still_is_lent_again_after_a_commit(
+    leading: Leading, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    owner, lender = leading.owner, leading.owner._lender
+    assert lender is not None
+    await leading.lent()
+    monkeypatch.setattr(ticker, "STILL_S", 0.0)
+    owner.take_back()
+    await asyncio.sleep(0)  # it would be lent in this turn of the loop
+    assert not lender.lent
+    grew_at = owner.ticker._grew_at
+    await asyncio.to_thread(leading.postgres.commit, 300)
+    await leading.until(lambda: owner.ticker._grew_at > grew_at)
+    monkeypatch.setattr(ticker, "STILL_S", DEADLINE_S)
+    await leading.lent()
 
 
 @ENCRYPTED

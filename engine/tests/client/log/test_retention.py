@@ -59,3 +59,13 @@ async def test_too_few_answers_change_nothing_and_a_floor_that_members_know_is_n
     volume.answering, volume.floor = 4, Lsn(600)
     await volume.keeper.look(200.0)
     assert volume.told[-1].floor == 600
+
+
+async def test_rounds_are_rare_only_while_log_and_plan_stand_still() -> None:
+    volume, looked = Volume(), list[int]()
+    for now in range(0, 50, 2):
+        volume.images = (image("a", 420),) if now >= 20 else ()
+        if volume.keeper.is_due(now, is_still=now != 42):
+            await volume.keeper.look(now)
+            looked.append(now)
+    assert looked == [0, 2, 4, 6, 8, 16, 24, 26, 28, 30, 32, 40, 42, 44, 46, 48]
