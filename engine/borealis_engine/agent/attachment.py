@@ -222,6 +222,7 @@ class Attachment:
         """Wait for `seconds`, and on while `again` says so every REST_LOOK_S. End at a sign or the server's end."""
         loop = asyncio.get_running_loop()
         over: asyncio.Future[None] = loop.create_future()
+        timer: asyncio.TimerHandle
 
         def look() -> None:
             nonlocal timer
