@@ -62,8 +62,8 @@ def measure(
     """
     for database in (cluster.database, stock.database):
         bench.load(database, SCALE)
-    await_image(cluster)
     have_readers(cluster, max(CASES.values()))
+    await_image(cluster)
     most = bench.measure(cluster.database, clients=CLIENTS, seconds=SHORT * seconds, script=SIMPLE).tps
     found = LoadedLag(rates={rate: max(min(RATES), min(rate, round(SHARE * most))) for rate in RATES})
     say(f"at most {most:.0f} commits a second with five readers; rates: {found.rates}")

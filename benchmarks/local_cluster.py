@@ -20,6 +20,7 @@ from typing import Any, ClassVar, Final, Generic, Self, TypeVar
 import yaml
 from borealis_engine.contract.engines import EngineProfile
 from borealis_engine.contract.volume import MEMBERS
+from borealis_engine.postgres.postmaster import release_memory
 from borealis_local.connection import connect_to
 from borealis_local.soak.processes import find_processes
 from borealis_local.state import State
@@ -34,7 +35,7 @@ from borealis_manage.operations.status.load import Sampling, read_load
 
 from benchmarks.members import Member
 from benchmarks.processes import COMMAND_S, BenchmarkFailed, run, start
-from benchmarks.usage import age_of, command_of
+from benchmarks.usage import age_of, beneath, command_of, group
 
 NAME: Final = "bench"
 ROOMY: Final[Mapping[str, object]] = {"size": "50Gi"}
@@ -123,8 +124,22 @@ class LocalCluster(ABC, Generic[D]):
 
     def stop(self) -> None:
         """Stop everything and delete its data."""
-        if self.state.exists():
+        if not self.state.exists():
+            return
+        try:
+            with suppress(CommandError):  # local mode is not up, so no pod runs
+                self._cut_power()
+        finally:
             self._borealis("local", "down", "--purge")
+
+    def _cut_power(self) -> None:
+        """End all pods at once, since an orderly end takes seconds. Release what their agents would have released."""
+        nodes = self._client().items("/api/v1/nodes")
+        for process in beneath([self.supervisor]):
+            if group(process.command) == "postgres":
+                release_memory(Path(f"/proc/{process.pid}/cwd"))  # Linux frees it when its last process has ended
+        for node in nodes:
+            self.power(node["metadata"]["name"], on=False)
 
     @property
     def state(self) -> Path:
