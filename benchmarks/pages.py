@@ -4,7 +4,7 @@ Each round with the materializer lies between two without it, and is compared wi
 that its pod has no node to run on. The storage nodes then write log and nothing else.
 
 TPC-B writes so little log that an image is due only every twenty minutes. So the replay target is a second here, and
-before each round so much other log is written that an image falls into it.
+before each round with the materializer so much other log is written that an image falls into it.
 """
 
 import statistics
@@ -37,6 +37,7 @@ class Round:
     log_bytes: int  # that PostgreSQL wrote
     written_bytes: int
     materializer_s: float  # processor seconds of the materializer and its PostgreSQL
+    has_image: bool = False  # one was completed meanwhile
 
 
 Rounds = Mapping[str, Sequence[Round]]  # by case
@@ -45,21 +46,18 @@ Rounds = Mapping[str, Sequence[Round]]  # by case
 def measure(bench: PgBench, cluster: Cluster, *, rounds: int, seconds: float, without_s: float, say: Say) -> Rounds:
     """Return the rounds of both cases in pairs. A round with the materializer is in two pairs."""
 
-    def take_round(length_s: float) -> Round:
-        bulk.load(cluster.database, FILL_MB)
-        return _round(bench, cluster, length_s)
-
     def take_round_without() -> Round:
         await_idle(cluster)
         with _without(cluster):
-            return take_round(without_s)
+            return _round(bench, cluster, without_s)
 
     found: dict[str, list[Round]] = {"with": [], "without": []}
     before = take_round_without()
     for number in range(rounds):
         cluster.until(lambda: bool(cluster.statuses().materializers()), "no materializer starts", pause=ASK_S)
         await_idle(cluster, SETTLE_S)
-        during, after = take_round(seconds), take_round_without()
+        bulk.load(cluster.database, FILL_MB)
+        during, after = _round(bench, cluster, seconds), take_round_without()
         say(f"round {number + 1}/{rounds}: {before.tps:.0f} tps without, {during.tps:.0f} with, then {after.tps:.0f}")
         found["with"] += [during, during]
         found["without"] += [before, after]
@@ -81,6 +79,7 @@ def _without(cluster: Cluster) -> Iterator[None]:
 def _round(bench: PgBench, cluster: Cluster, seconds: float) -> Round:
     pids = [member.pid for member in cluster.members()]
     log, written, used = cluster.flushed(), sum(map(written_bytes, pids)), processor_s(cluster)
+    imaged = cluster.imaged()
     measured = bench.measure(cluster.database, clients=CLIENTS, seconds=seconds)
     return Round(
         tps=measured.tps,
@@ -89,6 +88,7 @@ def _round(bench: PgBench, cluster: Cluster, seconds: float) -> Round:
         log_bytes=cluster.flushed() - log,
         written_bytes=sum(map(written_bytes, pids)) - written,
         materializer_s=processor_s(cluster) - used,
+        has_image=cluster.imaged() > imaged,
     )
 
 
@@ -101,6 +101,7 @@ def summarise(found: Rounds) -> dict[str, float]:
         **spread("pages.p99_ratio", [each.p99_ms for each in rows], [each.p99_ms for each in without]),
         "pages.with.tps": round(statistics.median(each.tps for each in rows), 1),
         "pages.without.tps": round(statistics.median(each.tps for each in without), 1),
+        "pages.with_image": round(statistics.mean(each.has_image for each in rows), 2),
         "log.written_per_wal": round(log, 2),
         "pages.written_per_wal": round(_written_per_log(rows) - log, 2),
         "pages.materializer_s": round(

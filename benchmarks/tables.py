@@ -54,6 +54,7 @@ REPAIR: Final = {
 IMAGE_COST: Final = {
     "pages.tps_ratio": "TPC-B with an image in each turn / without a materializer: commits a second",
     "pages.p99_ratio": "the same: p99 of a commit",
+    "pages.with_image": "share of the turns with the materializer in which an image was completed",
     "pages.materializer_s": "CPU seconds of the materializer for 1,000 commits",
     "log.written_per_wal": "bytes that six storage nodes write for each byte of WAL: log",
     "pages.written_per_wal": "the same: pages",
