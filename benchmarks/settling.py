@@ -20,7 +20,7 @@ def await_idle(cluster: LocalCluster[Any], seconds: float = IDLE_S) -> None:
         time.sleep(seconds)
         return bool(pod) and pod == cluster.materializer()[0] and processor_s(cluster) - used < IDLE * seconds
 
-    cluster.until(idle, "the materializer does not come to rest")
+    cluster.until(idle, "the materializer does not come to rest", seconds=COMMAND_S)
 
 
 def processor_s(cluster: LocalCluster[Any]) -> float:

@@ -27,7 +27,7 @@ from benchmarks.backup import back_up
 from benchmarks.cluster import Cluster
 from benchmarks.local_cluster import WAIT_S
 from benchmarks.pgbench import SIMPLE, PgBench
-from benchmarks.processes import BenchmarkFailed
+from benchmarks.processes import COMMAND_S, BenchmarkFailed
 from benchmarks.rounds import Say
 from benchmarks.settling import await_idle, await_image, await_pages
 
@@ -39,14 +39,19 @@ ASK_S: Final = 0.2  # each question is a TLS handshake on the processors that th
 MB: Final = 1e6
 
 
-def measure(bench: PgBench, cluster: Cluster, *, gigabytes: float, rounds: int, say: Say) -> dict[str, float]:
+def measure(
+    bench: PgBench, cluster: Cluster, *, gigabytes: float, rounds: int, from_backup: bool, say: Say
+) -> dict[str, float]:
     """Return the medians of so many clones and backtracks, and one restore of each kind, for the size that is loaded.
 
     Afterwards the writer and the materializer still fetch their pages.
     """
-    store = cluster.state / f"store-{gigabytes:g}"
-    say("making an image, and a backup that begins with it")
-    _begin_backup(cluster, store)
+    say("making an image")
+    bulk.make_image_due(cluster.database)
+    await_image(cluster)
+    cluster.change({"backtrackWindow": 1})
+    store = _begin_backup(cluster, f"store-{gigabytes:g}") if from_backup else None
+    os.sync()
     wanted, now = _write(bench, cluster)
     found = _take_snapshot(cluster)
     clones = [_time_clone(cluster, wanted) for _ in range(rounds)]
@@ -60,6 +65,7 @@ def measure(bench: PgBench, cluster: Cluster, *, gigabytes: float, rounds: int, 
         _drop_table(cluster)
         backtracks.append(_time_backtrack(cluster, wanted, now))
     say(f"backtracks: {', '.join(f'{each:.2f} s' for each in backtracks)}")
+    cluster.change({"backup": None})
     return attach.name_by_size(gigabytes, {**found, "backtrack_s": statistics.median(backtracks)})
 
 
@@ -79,23 +85,20 @@ def measure_many(cluster: Cluster, count: int) -> dict[str, float]:
     return {"clones.count": count, "clones.all_s": round(took, 1)}
 
 
-def _begin_backup(cluster: Cluster, store: Path) -> None:
-    """Make an image, and begin a backup with it: an older backup would have an older image, and more log to replay."""
-    bulk.make_image_due(cluster.database)
-    await_image(cluster)
-    cluster.change({"backtrackWindow": 1})
-    store.mkdir()
+def _begin_backup(cluster: Cluster, name: str) -> Path:
+    """Begin a backup with the newest image, and return its folder. That takes a new materializer, with all pages."""
+    (store := cluster.state / name).mkdir()
     back_up(cluster, store)
     _await_backup(cluster)
     await_pages(cluster)
     await_idle(cluster)
-    os.sync()
+    return store
 
 
 def _await_backup(cluster: Cluster) -> None:
     """Wait until the backup has all commits."""
     now, statuses = time.time(), cluster.statuses()
-    cluster.until(lambda: statuses.is_backed_up(now), "the backup stays behind", pause=ASK_S)
+    cluster.until(lambda: statuses.is_backed_up(now), "the backup stays behind", seconds=COMMAND_S, pause=ASK_S)
 
 
 def _write(bench: PgBench, cluster: Cluster) -> tuple[object, str]:
@@ -133,15 +136,16 @@ def _time_clone(cluster: Cluster, wanted: object) -> tuple[float, float]:
     return took, stored
 
 
-def _time_restores(cluster: Cluster, store: Path, wanted: object, now: str) -> dict[str, float]:
+def _time_restores(cluster: Cluster, store: Path | None, wanted: object, now: str) -> dict[str, float]:
     """Return the seconds of a new cluster from each kind of source, and delete the Snapshot."""
-    _await_backup(cluster)
     found = {}
     sources: dict[str, Mapping[str, object]] = {
         "snapshot.restore_s": {"snapshot": "point"},
         "pitr_s": {"cluster": cluster.name, "time": now},
-        "backup.restore_s": {"backup": {"url": f"file://{store}", "cluster": cluster.name}, "time": now},
     }
+    if store is not None:
+        _await_backup(cluster)
+        sources["backup.restore_s"] = {"backup": {"url": f"file://{store}", "cluster": cluster.name}, "time": now}
     for key, source in sources.items():
         clone, found[key] = _clone(cluster, source, wanted)
         clone.delete()

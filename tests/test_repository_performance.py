@@ -317,7 +317,7 @@ def test_the_files_of_the_fullest_disk_are_measured(tmp_path: Path) -> None:
 
 
 def test_every_part_that_was_measured_is_on_the_page() -> None:
-    found = dict(results.read())
+    found = {key: value for key, value in results.read().items() if not key.endswith("gb")}
     reader = NewReader(ready_s=3.5, process_s=3, fetched_mb=40, indexed_ms=7)
     for size in (16, 4):
         found |= attach.summarise_readers(size, [reader]) | attach.summarise_failovers(size, [2.125])

@@ -42,7 +42,9 @@ def _measure_tpcb(run: Run, cluster: Cluster, targets: Mapping[str, Target]) -> 
     for target in targets.values():
         bench.measure(target.database, clients=16, seconds=size.warm_s)
     os.sync()
-    rounds = tpcb.measure(bench, targets, clients=size.clients, rounds=size.rounds, seconds=size.seconds, say=run.say)
+    rounds = tpcb.measure(
+        bench, targets, clients=size.clients, rounds=size.tpcb_rounds, seconds=size.seconds, say=run.say
+    )
     for script, samples in rounds.items():
         found |= tpcb.summarise(samples, script)
     differing = settings.differences({name: settings.ask(each.database) for name, each in targets.items()})

@@ -62,7 +62,10 @@ def _measure_size(run: Run, course: Course, cluster: Cluster, stock: StockServer
     course.attempt("attach", add_readers, last=False)
     if gigabytes == run.size.tables_gb:
         course.attempt("reading", read)
-    go_back = partial(travel.measure, bench, cluster, gigabytes=gigabytes, rounds=rounds, say=say)
+    from_backup = gigabytes <= run.size.backed_up_gb
+    go_back = partial(
+        travel.measure, bench, cluster, gigabytes=gigabytes, rounds=rounds, from_backup=from_backup, say=say
+    )
     course.attempt("travel", go_back, last=False)
     course.attempt("attach", fail_over, last=False)
 

@@ -27,6 +27,7 @@ class Size:
 
     scale: int
     rounds: int
+    tpcb_rounds: int  # each has all scripts, numbers of clients and configurations
     seconds: float  # of one measurement of pgbench
     warm_s: float
     copy_mb: float  # in all rounds together
@@ -52,6 +53,7 @@ class Size:
     restore_gb: tuple[float, ...]
     database_gb: tuple[float, ...]  # for new readers, clones and backtracks; ascending
     tables_gb: float  # one of those sizes; the larger ones are made of copies of it
+    backed_up_gb: float  # the largest size that is also restored from a backup
     attach_history_gb: float  # of log before
     base_backups: int  # of each size
     history_gb: float  # of log through small claims
@@ -76,22 +78,23 @@ class Size:
 
 
 FULL: Final = Size(
-    scale=20, rounds=3, seconds=1, warm_s=2, copy_mb=450, gray_s=1, repairs=2, repair_mb=200, repair_s=2, kills=7,
-    switchovers=3, probes=300, lag_s=4, commits=2000, long_scale=20, long_rounds=2, long_s=5,
+    scale=20, rounds=3, tpcb_rounds=2, seconds=1, warm_s=1, copy_mb=450, gray_s=1, repairs=1, repair_mb=200, repair_s=2,
+    kills=5, switchovers=3, probes=300, lag_s=4, commits=2000, long_scale=10, long_rounds=2, long_s=3,
     pages_scale=50, pages_rounds=1, pages_s=100, pages_without_s=15,
-    backup_rounds=2, backup_s=4, restore_gb=(0.1,), disasters=2,
-    database_gb=(1, 8), tables_gb=1, attach_history_gb=0.25, base_backups=1, history_gb=0.5, history_readers=1,
+    backup_rounds=2, backup_s=2, restore_gb=(0.1,), disasters=2, backed_up_gb=1,
+    database_gb=(1, 8), tables_gb=1, attach_history_gb=0.25, base_backups=1, history_gb=0.1, history_readers=1,
     capture_scale=160, capture_mb=(10, 100, 1000), capture_s=3, clones=15,
-    pairs=6, pair_s=1, idle_s=4, encrypted_gb=0.1, encrypted_readers=2, fleet=500,
+    pairs=5, pair_s=1, idle_s=3, encrypted_gb=0.1, encrypted_readers=1, fleet=500,
     standbys_scale=60, standbys_rounds=5, standbys_s=5, cloud_scale=86, cloud_s=20,
     mysql=MysqlSize(
-        rounds=3, seconds=2, pairs=3, lag_s=8, kills=3, switchovers=3, transaction_gb=0.4, database_gb=4, readers=3,
+        rounds=3, seconds=2, pairs=2, lag_s=8, kills=3, switchovers=3, transaction_gb=0.4, database_gb=4, readers=3,
         backtracks=1,
     ),
 )  # fmt: skip
 LONG: Final = replace(
     FULL, scale=50, rounds=5, seconds=3, warm_s=10, copy_mb=1000, gray_s=4, repairs=5, repair_mb=1000, repair_s=8,
     kills=50, switchovers=10, probes=500, lag_s=10, commits=3000, long_scale=100, long_s=60,
+    tpcb_rounds=5, backed_up_gb=16,
     pages_rounds=3, pages_without_s=100, backup_rounds=5, backup_s=20, restore_gb=(0.1, 1), disasters=20,
     database_gb=(0.1, 1, 4, 8, 16), attach_history_gb=10, base_backups=3, history_gb=20, history_readers=10,
     capture_scale=530, capture_s=60, pairs=20, pair_s=2, idle_s=30, encrypted_gb=1, encrypted_readers=5,
@@ -103,7 +106,7 @@ QUICK: Final = Size(
     scale=5, rounds=2, seconds=1, warm_s=1, copy_mb=100, gray_s=1, repairs=1, repair_mb=100, repair_s=1, kills=2,
     switchovers=2, probes=100, lag_s=2, commits=300, long_scale=5, long_rounds=2, long_s=2, clients=(1, 16, 64),
     pages_scale=10, pages_rounds=1, pages_s=10, pages_without_s=3,
-    backup_rounds=1, backup_s=2, restore_gb=(0.1,), disasters=1,
+    backup_rounds=1, backup_s=2, restore_gb=(0.1,), disasters=1, backed_up_gb=0.1, tpcb_rounds=1,
     database_gb=(0.1, 0.2), tables_gb=0.1, attach_history_gb=0.25, base_backups=1, history_gb=0.1, history_readers=1,
     capture_scale=10, capture_mb=(1, 10), capture_s=2, clones=2,
     pairs=2, pair_s=1, idle_s=2, encrypted_gb=0.1, encrypted_readers=1, fleet=20,
@@ -118,7 +121,7 @@ _PAIRS: Final = "pairs of turns: {pairs} of {pair_s} s"
 _DESCRIPTIONS: Final = {  # what the page says below a part's table, if the table does not show it
     "standbys": "rounds: {standbys_rounds} of {standbys_s} s",
     "cloud": "turns: 2 of {cloud_s} s",
-    "tpcb": "scale {scale}; rounds: {rounds} of {seconds} s",
+    "tpcb": "scale {scale}; rounds: {tpcb_rounds} of {seconds} s",
     "sustained": "scale {long_scale}; rounds: {long_rounds} of {long_s} s",
     "copy": "{copy_mb} MB in all; rounds: {rounds}",
     "stages": "{commits} commits",
