@@ -49,7 +49,9 @@ def measure(bench: PgBench, cluster: Cluster, *, rounds: int, seconds: float, wi
     def take_round_without() -> Round:
         await_idle(cluster)
         with _without(cluster):
-            return _round(bench, cluster, without_s)
+            measured = _round(bench, cluster, without_s)
+            bulk.make_image_due(cluster.database)  # without such a backlog the operator starts no materializer
+        return measured
 
     found: dict[str, list[Round]] = {"with": [], "without": []}
     before = take_round_without()
