@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-QUEUED: Final = 4  # runnable threads for each processor, above which there is pressure
+QUEUED: Final = 2  # runnable threads for each processor, above which there is pressure
 SHARE: Final = 0.2  # weight of the latest sample in the moving mean
 EVERY_S: Final = 0.05  # seconds between two samples
 

@@ -285,7 +285,7 @@ def test_a_machine_is_crowded_while_many_threads_queue_for_each_processor(tmp_pa
     many = (os.cpu_count() or 1) * QUEUED * 2
     assert not after(1, many), "one look proves nothing"
     assert after(20, many)
-    assert not after(20, 3)
+    assert not after(20, many // 2 - 1)
     assert after(20, many)
     load.unlink()
     for _ in range(20):
