@@ -9,7 +9,7 @@ from typing import Any
 from borealis_engine.contract.names import ROLE_INSTANCE, ROLE_STORAGE
 from borealis_engine.contract.volume import Epoch, Generation, Member, MemberId, VolumeConfig
 from borealis_engine.core.member.node import Node
-from borealis_engine.core.messages import Prepare, Promise
+from borealis_engine.core.messages import Prepare, Promise, RoomLeft
 from borealis_engine.storage.clock import StallFreeClock
 from borealis_engine.storage.metrics import StorageMetrics
 from borealis_engine.storage.shell import Shell
@@ -77,6 +77,7 @@ class InProcessNode:
 async def prepare(conversation: Conversation, epoch: int) -> Promise:
     """Ask the node for its promise of an epoch, and return the answer."""
     await conversation.send(Prepare(epoch=Epoch(epoch), owner="candidate"))
-    promise = await conversation.receive()
-    assert isinstance(promise, Promise)
+    while isinstance(promise := await conversation.receive(), RoomLeft):
+        pass  # a leader is told of that at any time
+    assert isinstance(promise, Promise), promise
     return promise

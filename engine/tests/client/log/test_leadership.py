@@ -12,6 +12,7 @@ from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.members import Members
 from borealis_engine.contract.volume import Epoch, Generation, Lsn, Member, MemberId, VolumeConfig
 from borealis_engine.core import messages as m
+from borealis_engine.core.leading import leader
 from borealis_engine.postgres.formats.pgwire import packet, render_xlog_data
 from borealis_engine.postgres.formats.wal_format import WalFormat
 from borealis_engine.postgres.log.logwriter import LogWriter
@@ -108,6 +109,7 @@ class Volume(Members):
 
 async def test_a_member_that_returns_under_load_is_sent_contiguous_log(monkeypatch: pytest.MonkeyPatch) -> None:
     """D moves and releases new log for sending, while the member still lacks older log."""
+    monkeypatch.setattr(leader, "UNDER_WAY", 2 * leader.IN_FLIGHT)
     owner = Leadership(config=CONFIG, tls=NOTHING, lease=60.0, log=WalFormat(16 << 20), make_image=NOTHING)
     volume = Volume(owner)
     monkeypatch.setattr(owner, "_members", volume)
