@@ -226,8 +226,11 @@ async def test_a_commit_waits_for_the_volume_also_after_it_was_cancelled(agents:
 async def test_a_writer_is_never_far_ahead_of_the_volume(agents: list[Agent]) -> None:
     writer, load, nodes = await create(agents), Load(), agents[0].nodes
     await seed(writer, load)
-    ahead = "select pg_current_wal_lsn() - flush_lsn from pg_stat_replication where application_name = 'volume'"
+    # It reads no table: a page needs a buffer, and the log of that buffer's old page could not be written
+    ahead = "select pg_current_wal_lsn() - flush_lsn from pg_stat_get_wal_senders()"
     async with await writer.connect(SPEC) as client, await writer.connect(SPEC) as other:
+        other.prepare_threshold = 0
+        assert await one(other, ahead) < MIB
         async with nodes.frozen(0, 1, 2):
             insert = asyncio.create_task(client.execute("insert into t select generate_series(1000, 3000000)"))
             async with asyncio.timeout(DEADLINE_S):

@@ -4,8 +4,8 @@ import pytest
 from borealis_engine.main.storage import AGAIN
 from borealis_engine.testing import StorageNodes, WriterDriver
 
-from .test_repair import logged, nodes, rot
-from .test_volume import log_of, written
+from .test_repair import logged, nodes, rot, written_to_all
+from .test_volume import log_of
 
 __all__ = ["nodes"]  # a fixture
 
@@ -17,7 +17,7 @@ async def test_members_that_all_start_with_damaged_log_repair_each_other(nodes: 
     """None of them is in service; what all have lost is named, and nobody is elected."""
     async with WriterDriver(nodes) as driver:
         elected = await driver.wait_elected()
-        data = await written(driver, 40, 4)
+        data = await written_to_all(driver, 40, 4)
         end = elected.end + len(data)
         for number in range(6):
             await nodes.reaches(number, flush=end)

@@ -17,6 +17,7 @@ from borealis_engine.contract.names import ROLE_STORAGE
 from borealis_engine.contract.status import NO_ROOM, StorageState
 from borealis_engine.control.server import Changes
 from borealis_engine.core.effects import Elected
+from borealis_engine.core.leading.peer import PeerStage
 from borealis_engine.main.storage import AGAIN
 from borealis_engine.storage.background import Pace
 from borealis_engine.storage.node import StorageNode, StorageSettings
@@ -79,6 +80,14 @@ async def until(met: Callable[[], object], what: object = "") -> None:
         raise TimeoutError(str(what() if callable(what) else what)) from error
 
 
+async def written_to_all(driver: WriterDriver, count: int, seed: int) -> bytes:
+    """Do what `written` does, once all members stream. One that joins later has the log in fewer frames."""
+    async with asyncio.timeout(DEADLINE_S):
+        while any(peer.stage is not PeerStage.STREAMING for peer in driver.proposer._peers.values()):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+    return await written(driver, count, seed)
+
+
 def logged(nodes: StorageNodes, number: int) -> list[tuple[Path, int, int]]:
     """Return (file, offset, end) of the frames of log of a member, in order."""
     found = []
@@ -105,7 +114,7 @@ def rot(path: Path, offset: int, length: int = 6) -> None:
 async def test_a_read_that_finds_damage_has_it_repaired_and_the_node_stays_in_service(nodes: StorageNodes) -> None:
     async with WriterDriver(nodes) as driver, inside(nodes, 2, RARELY) as node:
         elected = await driver.wait_elected()
-        data = await written(driver, 30, 1)
+        data = await written_to_all(driver, 30, 1)
         await until(lambda: node.state is StorageState.CURRENT and node.node.durable.flush == elected.end + len(data))
         await until(lambda: node.repair and node.repair.scrubbed_at)
         for path, offset, end in logged(nodes, 2)[5:25:5]:
@@ -121,7 +130,7 @@ async def test_a_read_that_finds_damage_has_it_repaired_and_the_node_stays_in_se
 async def test_the_scrub_finds_damage_of_journal_and_image_by_itself(nodes: StorageNodes) -> None:
     async with WriterDriver(nodes) as driver, inside(nodes, 3, OFTEN) as node:
         elected = await driver.wait_elected()
-        data = await written(driver, 30, 2)
+        data = await written_to_all(driver, 30, 2)
         await nodes.reaches(0, flush=elected.end + len(data))
         image = nodes.data(3) / "images" / elected.history[0].image
         rot(image, 2 << 20)
@@ -139,7 +148,7 @@ async def test_the_scrub_finds_damage_of_journal_and_image_by_itself(nodes: Stor
 async def test_what_no_member_gives_is_said_and_tried_again(nodes: StorageNodes) -> None:
     async with WriterDriver(nodes) as driver:
         elected = await driver.wait_elected()
-        data = await written(driver, 20, 3)
+        data = await written_to_all(driver, 20, 3)
         end = elected.end + len(data)
         for number in range(6):
             await nodes.reaches(number, epoch=elected.epoch, flush=end, durable=end)
@@ -159,7 +168,7 @@ async def test_what_no_member_gives_is_said_and_tried_again(nodes: StorageNodes)
 async def test_a_node_that_starts_with_a_damaged_journal_mends_it_and_serves(nodes: StorageNodes) -> None:
     async with WriterDriver(nodes) as driver:
         elected = await driver.wait_elected()
-        data = await written(driver, 40, 4)
+        data = await written_to_all(driver, 40, 4)
         await nodes.reaches(2, flush=elected.end + len(data))
         await nodes.stop(2)
         for path, offset, end in logged(nodes, 2)[4:34:6]:
