@@ -247,12 +247,13 @@ static void read_acks(leader *l, leader_peer *peer) {
   leader_state *at = &l->at;
   peer_ack acks[PEER_ACKS];
   int result, count;
+  uint64_t sent = peer->spare ? l->spared : at->offered;
   do {
     count = peer_acks(peer->wire, peer->member, acks, &result);
     for (int i = 0; i < count; i++) {
       if (acks[i].epoch != at->epoch) continue;
       STAMP("heard", acks[i].flush);
-      if (acks[i].flush > at->offered) at->violated = 1, at->needs_python = 1;
+      if (acks[i].flush > sent) at->violated = 1, at->needs_python = 1;
       if (acks[i].flush > peer->acked) peer->acked = acks[i].flush;
       if (acks[i].beat > peer->beat_answered) peer->beat_answered = acks[i].beat;
       peer->feeding = (uint8_t)acks[i].feeding;
@@ -260,7 +261,6 @@ static void read_acks(leader *l, leader_peer *peer) {
     }
   } while (count == PEER_ACKS && result == 1);
   if (result != WIRE_LATER) peer->result = result, at->needs_python = 1;
-  uint64_t sent = peer->spare ? l->spared : at->offered;
   if (peer->streaming && peer->next != sent) at->needs_python = 1; /* it lacks log, and may have room again */
 }
 

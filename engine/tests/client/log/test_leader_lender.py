@@ -6,6 +6,7 @@ The test talks to the log writer without running the event loop. So only the nat
 import asyncio
 import os
 import random
+import select
 import socket
 import time
 from collections.abc import AsyncIterator, Callable
@@ -15,6 +16,7 @@ from pathlib import Path
 import pytest
 from borealis_engine import fastpath
 from borealis_engine.client.creation import open_image
+from borealis_engine.client.errors import LeadershipEnded
 from borealis_engine.client.log import ticker
 from borealis_engine.client.log.announcing import Announcing
 from borealis_engine.client.log.latency import Latency
@@ -23,7 +25,7 @@ from borealis_engine.client.log.sparing import Sparing
 from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.leading.peer import PeerStage
-from borealis_engine.core.messages import Subscribe
+from borealis_engine.core.messages import Append, Subscribe
 from borealis_engine.encryption.log import LogCipher
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.postgres.formats.pgwire import Inbox, packet, parse_reply, render_keepalive, render_xlog_data
@@ -253,6 +255,31 @@ async def test_a_reader_at_a_spare_hears_of_the_last_commit(leading: Leading, mo
                 while len(fed) < len(postgres.log):
                     fed += (await reader.receive()).data
         assert fed == postgres.log
+
+
+async def test_the_ack_of_a_spare_for_log_that_it_was_not_sent_is_refused(leading: Leading, monkeypatch) -> None:
+    """The spare gets the log behind the leader's back. Its ack is there when the library sends that log to the rest."""
+    owner, spare, data = leading.owner, leading.nodes.known(5).id, bytes(300)
+    describe, peer = leading.writer.describe, owner._core._peers[spare]
+
+    def describe_with_waiting_log(state):
+        _, rest = describe(state)
+        state.end, state.pieces_waiting = state.end + len(data), 1
+        return data, rest
+
+    await leading.lent()
+    async with asyncio.timeout(DEADLINE_S):
+        await in_step(owner, leading.nodes)
+    append = Append(epoch=owner.epoch, stream=peer.stream, lsn=peer.next, durable=peer.next, data=data, beat=0)
+    owner._members.send(spare, append)
+    assert select.select([owner._members.transport(spare).fileno], [], [], DEADLINE_S)[0]
+    monkeypatch.setattr(Sparing, "choose", lambda self, leader: [spare])
+    monkeypatch.setattr(leading.writer, "describe", describe_with_waiting_log)
+    owner._lender.lend()
+    assert select.select([owner._lender._notify_fd], [], [], DEADLINE_S)[0]
+    owner.take_back()
+    with pytest.raises(LeadershipEnded, match="acked log that it was not sent"):
+        owner.ended.result()
 
 
 async def test_without_four_nothing_is_reported(leading: Leading) -> None:
