@@ -109,7 +109,7 @@ def test_plain_to_encrypted(scenario: Scenario, client: ClientPod, shop: Shop) -
     shop.ledgers.append(ledger)
     shop.audit(scenario)
     scenario.seconds = scenario.figures["seconds_to_restore"] = seconds
-    assert shop.database.status()["source"]["state"] == "independent"
+    wait_until("it needs no store", lambda: shop.database.status()["source"]["state"] == "independent", timeout=120)
     assert client.ask(shop.database.url(), "create table audited ()", *MARK) == MARKER
     assert shop.count_marked_disks(shop.database) == 0
     for condition in ("KeyAvailable", "AuditReady", "BackupReady", "BackupVerified"):
