@@ -57,6 +57,7 @@ def constants() -> Mapping[str, Constant]:
         "SINGLES": group_commit.SINGLES,
         "HOLD_GROUPS": group_commit.HOLD_GROUPS,
         "FADE": group_commit.FADE,
+        "LONE_FADE": group_commit.LONE_FADE,
         "HOLD_S": group_commit.HOLD_S,
         "SHARE": group_commit.SHARE,
         **{name: getattr(sparing, name) for name in ("SPARE_S", "OVERDUE_GROUPS", "OVERDUE_S")},

@@ -18,7 +18,8 @@ void group_commit_left(leader_state *at, uint64_t end, double now) {
   assert(at->groups < LEADER_GROUPS);
   assert(at->groups == 0 || at->group_ends[at->groups - 1] < end);
   at->group_ends[at->groups] = end, at->groups_left_at[at->groups++] = now;
-  double waiting = (double)at->pieces_waiting, faded = FADE * at->largest_group;
+  double fade = at->pieces_waiting == 1 && at->last_group == 1 ? LONE_FADE : FADE;
+  double waiting = (double)at->pieces_waiting, faded = fade * at->largest_group;
   at->largest_group = waiting > faded ? waiting : faded;
   at->last_group = at->pieces_waiting, at->pieces_waiting = 0;
 }

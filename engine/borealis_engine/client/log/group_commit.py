@@ -25,6 +25,7 @@ HOLD_GROUPS: Final = 3  # the same bound, in mean times until a group is durable
 # Groups of a single piece that may be under way together, so that two or three clients need not wait
 SINGLES: Final = 2
 FADE: Final = 0.99  # factor by which `_largest_group` shrinks with each group
+LONE_FADE: Final = 0.5  # the same for a single piece after a single piece: the other clients have gone
 SHARE: Final = 0.1  # weight of the latest group in the mean time
 
 
@@ -50,7 +51,8 @@ class GroupCommit:
     def left(self, end: Lsn, now: float) -> None:
         """Note that all waiting pieces have left as one group, which ends at `end`."""
         self._under_way.append((end, now))
-        self._largest_group = max(self._waiting, FADE * self._largest_group)
+        fade = LONE_FADE if self._waiting == self._last_group == 1 else FADE
+        self._largest_group = max(self._waiting, fade * self._largest_group)
         self._last_group, self._waiting = self._waiting, 0
 
     def landed(self, durable: Lsn, now: float) -> None:

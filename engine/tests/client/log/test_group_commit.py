@@ -307,3 +307,15 @@ async def test_without_room_postgresql_waits_until_there_is_some(
     server.writer.durable(START)
     assert len(volume.offered) == 1
     assert server.wire.reading
+
+
+def test_a_client_that_is_left_alone_after_many_soon_waits_no_more() -> None:
+    commits, now = GroupCommit(lambda: True), 0.0
+    for number, pieces in enumerate([64, *[1] * 8], start=1):
+        for _ in range(pieces):
+            commits.came()
+        commits.left(Lsn(number), now)
+        now += 0.001
+        commits.landed(Lsn(number), now)
+    commits.came()
+    assert commits.hold(now) == 0
