@@ -38,14 +38,14 @@ class PageEviction:
         self._extents = tuple(faults.extents)
         self._hand = cycle(self._extents)
         self._database = faults.size
-        self._fruitless = 0  # extents in a row that had nothing to evict
+        self._fruitless = 0  # extents in a row that had nothing to evict while no fetch had space
         self._evicting = asyncio.Lock()
         faults.before_each_fetch(self.await_space)
 
     async def run(self) -> None:
         """Keep space free until cancelled, or until the server has written so much that it has to stop."""
         # Two rounds, because the first one only clears the marks of pages that were read
-        while self._find_free() >= FOR_PAGES or self._fruitless <= 2 * len(self._extents):
+        while not self._is_full() or self._fruitless <= 2 * len(self._extents):
             if self._find_spare() < 1:
                 await self._free_space(self._find_spare)
             await asyncio.sleep(POLL_S)
@@ -55,7 +55,7 @@ class PageEviction:
     async def await_space(self) -> None:
         """Return once there is space for more pages. Raise OSError if there is none within PATIENCE_S."""
         until = time.monotonic() + PATIENCE_S
-        while self._find_free() < FOR_PAGES:
+        while self._is_full():
             if time.monotonic() > until:
                 raise OSError(errno.ENOSPC, "the disk is full of changed pages", str(self._faults.map.data))
             await self._free_space(self._find_free)
@@ -73,7 +73,15 @@ class PageEviction:
                         raise
                     return  # a process is slow, and the next attempt would wait for it as well
                 self._on_evicted(evicted)
-                fruitless, self._fruitless = (0, 0) if evicted else (fruitless + 1, self._fruitless + 1)
+                fruitless = 0 if evicted else fruitless + 1
+                self._fruitless = self._fruitless + 1 if not evicted and self._is_full() else 0
+
+    def _is_full(self) -> bool:
+        """Return whether a fetch lacks space. If not, forget the searches: fetches bring new pages to evict."""
+        if self._find_free() >= FOR_PAGES:
+            self._fruitless = 0
+            return False
+        return True
 
     def _find_free(self) -> float:
         """Return the free space as a share of the reserve: 1 is just enough."""
