@@ -112,6 +112,13 @@ spec:
                 clusterUid:
                   description: The uid of its DBCluster. A later cluster of that name has nothing to do with it.
                   type: string
+                rebuilds:
+                  description: The cluster's status.global.rebuilds when it was taken. Absent for 0.
+                  type: integer
+                  format: int64
+                image:
+                  description: Name of an image of its own, by which it outlives a rebuild of the volume. It then holds no log.
+                  type: string
                 backup:
                   description: Where an object store keeps it. Absent while none does.
                   type: object

@@ -9,6 +9,7 @@ PROTOCOL: Final = int(max(Level))  # of this release, in statuses. A feature ask
 LOG_PORT: Final = 7400
 CONTROL_PORT: Final = 7401
 PROBE_PORT: Final = 7402
+GATEWAY_PORT: Final = 7403  # for the gateways of other regions, and nothing else
 
 # Control paths (HTTPS with client certificates, JSON). Probe paths (plain HTTP) are /healthz /readyz /metrics.
 STATUS: Final = "/status"  # GET -> InstanceStatus | StorageStatus
@@ -24,6 +25,7 @@ CLAIM: Final = "/claim"  # PUT Claim -> 200: the node uses no more bytes than th
 FINISH: Final = "/finish"  # POST {} -> 202; the materializer ends the log and the backup; idempotent; 409 without one
 EVENTS_HEARTBEAT_S: Final = 0.5
 LOAD: Final = "/load"  # GET -> LoadReport. A probe path of instances; 404 from releases that sample no sessions
+GLOBAL: Final = "/global"  # GET -> GatewayStatus. A probe path of gateways
 
 # Environment of storage pods and instance pods.
 ENV_CLUSTER: Final = "BOREALIS_CLUSTER"  # DBCluster name
@@ -42,6 +44,7 @@ ENV_ENGINE_VERSION: Final = "BOREALIS_ENGINE_VERSION"  # its major version, inst
 ENV_SETTINGS: Final = "BOREALIS_SETTINGS"  # Settings as JSON, as known when the instance pod was made
 # If set, a new volume begins with another one's content: `latest`, or that of an LSN or a time (RFC 3339)
 ENV_SOURCE_POINT: Final = "BOREALIS_SOURCE_POINT"
+IMAGE_POINT: Final = "image:"  # or this, and the name of a Snapshot's own image
 ENV_SOURCE_BACKUP: Final = "BOREALIS_SOURCE_BACKUP"  # BackupPlace as JSON; without it the volume's first origin is read
 ENV_GUEST_TLS_DIR: Final = "BOREALIS_GUEST_TLS_DIR_{}"  # certificates for each of the volume's origins, from 0 on
 ENV_BACKUP: Final = "BOREALIS_BACKUP"  # BackupPlace as JSON: a materializer also makes the backup
@@ -54,6 +57,7 @@ ENV_KMS_CHECK_SECONDS: Final = "BOREALIS_KMS_CHECK_SECONDS"  # between two quest
 ENV_SOURCE_KMS_KEY_ID: Final = "BOREALIS_SOURCE_KMS_KEY_ID"  # of a new volume's source, if that has another key
 ENV_SOURCE_KMS_SECRET_DIR: Final = "BOREALIS_SOURCE_KMS_SECRET_DIR"
 ENV_SERVER_TLS_DIR: Final = "BOREALIS_SERVER_TLS_DIR"  # certificate that PostgreSQL shows to clients; absent: no TLS
+ENV_GATEWAY_TLS_DIR: Final = "BOREALIS_GATEWAY_TLS_DIR"  # holds tls.crt and tls.key that a gateway shows its peers
 ENV_COMPARE_IMAGES: Final = "BOREALIS_COMPARE_IMAGES"  # "true": a materializer compares every image with its directory
 ENV_HASTY_IMAGES: Final = "BOREALIS_HASTY_IMAGES"  # "true": images are made and dropped as often as can be, for tests
 ENV_POD_NAME: Final = "POD_NAME"

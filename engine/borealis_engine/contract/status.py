@@ -7,6 +7,7 @@ from typing import Final
 
 from borealis_engine.contract.encryption import KeyStatus, WrappedRing
 from borealis_engine.contract.formats import JsonValue
+from borealis_engine.contract.regions import GatewayStatus
 
 DISK_FULL: Final = "disk full"  # in a failed storage node's message: a new disk of the same size would fail too
 
@@ -25,6 +26,7 @@ class Role(StrEnum):
     PROMOTING = "promoting"
     WRITER = "writer"
     MATERIALIZER = "materializer"  # makes images; serves no clients and is never promoted
+    GATEWAY = "gateway"  # talks with other regions, and leads the volume of a secondary; has no server
     STOPPED = "stopped"  # PostgreSQL is down; the instance begins anew, or the process is about to exit
 
 
@@ -196,6 +198,8 @@ class InstanceStatus(JsonValue):
     differing: tuple[str, ...] = ()  # some of the tables whose rows were not the writer's when they were last compared
     compared_at: float = 0.0  # when it last compared a table with the writer's, in seconds since 1970; 0: never
     backup: BackupStatus | None = None  # of a materializer that makes one
+    gateway: GatewayStatus | None = None  # of a gateway
+    held: str = ""  # why this writer lets no commit pass: all secondaries lag; empty if it does
     logs: LogStatus | None = None  # of an instance that has an audit log, or exports its server log
     key: KeyStatus | None = None  # of an agent of an encrypted volume
     backtrack: BacktrackStatus | None = None  # the last one that this instance was asked for as the writer

@@ -19,6 +19,7 @@ class Level(IntEnum):
     TIME_TRAVEL = 1  # knows backtracks and lent images
     EXTENSIBLE = 2  # follows `contract.formats` in every object, and reports its `log_versions`
     SECURITY = 3  # knows encryption at rest, the login policy and the audit log
+    REGIONS = 4  # obeys `VolumeConfig.regions`
 
 
 _UNREPORTED: Final = {Level.FIRST: (3,), Level.TIME_TRAVEL: (6,)}  # log versions of the releases that report none

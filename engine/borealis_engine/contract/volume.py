@@ -25,9 +25,10 @@ from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, overrid
 
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.formats import FormatTooNew, find_unknown, parse_value, render_value
+from borealis_engine.contract.regions import GlobalConfig
 
 Lsn = NewType("Lsn", int)  # byte position in the WAL
-Epoch = NewType("Epoch", int)  # number of a leadership; equals the PostgreSQL timeline
+Epoch = NewType("Epoch", int)  # number of a leadership; a writer's is its PostgreSQL timeline
 MemberId = NewType("MemberId", str)  # 16 hex digits; a new disk is a new member
 Generation = NewType("Generation", int)
 
@@ -139,6 +140,7 @@ class VolumeConfig:
     kms_key_id: str = ""  # from the first configuration on, and for ever; empty: the volume is not encrypted
     kms_secret: str = ""  # name of the Secret that agents mount for that key
     key_ring: WrappedRing | None = None  # its data keys never change; nothing is written before it is here
+    regions: GlobalConfig | None = None  # None: the cluster is no part of a global database
     # Fields of a later release (contract.formats) as JSON text, by the place of their object. So a member or a pin
     # keeps them for as long as it exists, although the operator builds its value anew.
     unknown: str = field(default="", repr=False)
@@ -147,6 +149,21 @@ class VolumeConfig:
     def encrypted(self) -> bool:
         """Whether agents encrypt the volume."""
         return bool(self.kms_key_id)
+
+    @property
+    def is_secondary(self) -> bool:
+        """Whether no writer may lead: another region is the primary, or is about to be."""
+        return self.regions is not None and not self.regions.writes
+
+    @property
+    def rebuilds(self) -> int:
+        """How often the volume has begun anew with the log of another region."""
+        return self.regions.rebuilds if self.regions else 0
+
+    @property
+    def backup_uid(self) -> str:
+        """The name of its folder in a backup."""
+        return name_backup(self.cluster_uid, self.rebuilds)
 
     @property
     def borrows(self) -> bool:
@@ -217,6 +234,11 @@ class VolumeConfig:
         kept = {place: new for place, found, known in _list_objects(raw) if (new := find_unknown(found, known))}
         config = _JSON.structure({"pins": None, **raw}, cls)
         return replace(config, unknown=json.dumps(kept, sort_keys=True)) if kept else config
+
+
+def name_backup(cluster_uid: str, rebuilds: int) -> str:
+    """Return the uid of a cluster's backup. A rebuilt volume has another log, and so another backup."""
+    return f"{cluster_uid}-{rebuilds}" if rebuilds else cluster_uid
 
 
 def parse(text: str) -> VolumeConfig:
@@ -302,8 +324,9 @@ def _make_converter() -> cattrs.Converter:
     render(Joining, lambda it: {**made.unstructure(it.member), "replaces": it.replaces})
     parse(OriginVolume, lambda raw, kind: kind(cluster=raw["cluster"], config=VolumeConfig.from_json(json.dumps(raw))))
     render(OriginVolume, lambda it: {"cluster": it.cluster, **json.loads(it.config.to_json())})
-    parse(WrappedRing, lambda raw, kind: parse_value(kind, raw))
-    render(WrappedRing, render_value)
+    for value in (WrappedRing, GlobalConfig):
+        parse(value, lambda raw, kind: parse_value(kind, raw))
+        render(value, render_value)
     for kind, always in ((Member, "address"), (VolumeConfig, "pins")):  # `always` is written even with its default
         keys: dict[str, Any] = {"unknown": override(omit=True)}
         keys |= {name: override(rename=key, omit_if_default=name != always) for name, key in _list_keys(kind).items()}

@@ -69,9 +69,11 @@ def config_of(refused: Refused) -> VolumeConfig | None:
 def is_newer(offered: VolumeConfig, known: VolumeConfig) -> bool:
     """Return whether `offered` is a well-formed, newer configuration of the same volume, with no older key ring.
 
-    A ConfigMap that was put back from an old backup must not take the only copies of the key ring away.
+    A ConfigMap that was put back from an old backup must not take the only copies of the key ring away. A rebuilt
+    volume is another one: its pods are replaced, so that nothing of the old log stays in any memory.
     """
-    newer = offered.cluster_uid == known.cluster_uid and offered.version > known.version
+    same = (offered.cluster_uid, offered.rebuilds) == (known.cluster_uid, known.rebuilds)
+    newer = same and offered.version > known.version
     return newer and may_replace(offered.key_ring, known.key_ring) and not malformation(offered)
 
 

@@ -57,6 +57,11 @@ def epoch_of(history: History) -> Epoch:
     return history[-1].epoch if history else Epoch(0)
 
 
+def timeline_of(history: History) -> Epoch:
+    """Return the timeline in which a log with this history goes on, or 0 if it is empty."""
+    return history[-1].timeline if history else Epoch(0)
+
+
 def includes(history: History, epoch: Epoch, end: Lsn) -> bool:
     """Return whether a log with this history has the point (epoch, end): `epoch` wrote up to there, or began there."""
     for entry, following in pairwise((*history, None)):

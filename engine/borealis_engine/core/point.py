@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from datetime import datetime
 
+from borealis_engine.contract.names import IMAGE_POINT
 from borealis_engine.contract.volume import Lsn, parse_lsn
 
 
@@ -12,12 +13,15 @@ class Point:
 
     lsn: Lsn | None = None
     time: datetime | None = None  # the database has all commits up to this time, and no later one
+    image: str = ""  # name of an image that has its own log: a Snapshot that has outlived a rebuild
 
     @classmethod
     def parse(cls, text: str) -> "Point":
-        """Parse `latest`, an LSN (`X/X`) or a time (RFC 3339). Raise ValueError for anything else."""
+        """Parse `latest`, an LSN (`X/X`), a time (RFC 3339) or `image:NAME`. Raise ValueError for anything else."""
         if text == "latest":
             return cls()
+        if text.startswith(IMAGE_POINT):
+            return cls(image=text.removeprefix(IMAGE_POINT))
         if "/" in text:
             return cls(lsn=parse_lsn(text))
         found = datetime.fromisoformat(text.replace("Z", "+00:00"))

@@ -10,6 +10,13 @@ def run_agent() -> None:
     agent.main()
 
 
+def run_gateway() -> None:
+    """Import and run `borealis-gateway`."""
+    with program_imports():
+        from borealis_engine.main import gateway
+    gateway.main()
+
+
 def run_materializer() -> None:
     """Import and run `borealis-materializer`."""
     with program_imports():

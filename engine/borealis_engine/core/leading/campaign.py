@@ -54,10 +54,11 @@ class Campaign:
         lease: float,
         known: Epoch = NOBODY,
         eager: bool = False,
+        above: Epoch = NOBODY,
     ) -> None:
         """Start a campaign against the leader of epoch `known`, which is thought dead; 0 stands for any epoch.
 
-        `lease` is in seconds. `eager`: that leader lives, and is about to resign.
+        `lease` is in seconds. `eager`: that leader lives, and is about to resign. It asks only for epochs `above` that.
         """
         self.stage = CampaignStage.PAUSED
         self.epoch = NOBODY  # the epoch for which promises were asked last
@@ -66,7 +67,7 @@ class Campaign:
         self._owner, self._peers, self._emit = owner, peers, emit
         self._sixes: Sixes = sixes(config)
         self._joiner = joiner(config)
-        self._highest = NOBODY  # the highest epoch that any member has promised, as far as heard; never reset
+        self._highest = above  # the highest epoch that any member has promised, as far as heard; never reset
         self._pre_voted = NOBODY  # the epoch of the latest pre-vote round
         self._willing: dict[MemberId, m.Position] = {}  # pre-votes of this round that do not object
         self._heard: dict[MemberId, m.Position] = {}  # all answers of this round, granted or not

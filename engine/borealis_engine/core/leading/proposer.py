@@ -5,6 +5,7 @@ it is elected, and leads until it is fenced, loses the lease or resigns. Then it
 to an identity, so each object needs a new `owner`, also after a restart.
 """
 
+from dataclasses import replace
 from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig
@@ -23,6 +24,7 @@ from borealis_engine.core.leading.leader_fastpath import LeaderProgress, LentLea
 from borealis_engine.core.leading.peer import Peer
 from borealis_engine.core.leading.recovery import Recovery, choose_donor
 from borealis_engine.core.leading.rest import find_rest
+from borealis_engine.core.lineage import WRITER, Duty, Office, find_owner
 from borealis_engine.core.retention import Retention
 from borealis_engine.core.tail import LogEnd, Scan
 
@@ -112,13 +114,13 @@ class Proposer(ProposerState):
     def __init__(
         self, *, config: VolumeConfig, owner: str, lease: float, scan: Scan, now: float, window: int = WINDOW,
         known: Epoch = NOBODY, backtrack: m.BacktrackMark | None = None, salt: str = "",
-        cipher: EpochCipher | None = None, eager: bool = False,
+        cipher: EpochCipher | None = None, eager: bool = False, office: Office = WRITER,
     ) -> None:  # fmt: skip
         """Begin the campaign. `scan` finds the last record end in a piece of log; `window` bounds the memory, in bytes.
 
         `lease` is in seconds. `known` is the epoch whose leader is thought dead, or 0. `backtrack` marks the new epoch.
         `salt` must be new, like `owner`: of all epochs that this proposer may win, only one writes log.
-        `eager` is that of `Campaign`.
+        `eager` is that of `Campaign`. The proposer ends once a configuration rules out its `office`.
         """
         self.config, self._backtrack, self._salt, self._cipher = config, backtrack, salt, cipher or NoCipher()
         self._owner, self._lease, self._scan, self._limit = owner, lease, scan, window
@@ -126,8 +128,9 @@ class Proposer(ProposerState):
         self._effects = []
         emit = self._effects.append
         self._campaign = Campaign(
-            owner=owner, config=config, peers=self._peers, emit=emit, now=now, lease=lease, known=known, eager=eager
-        )
+            owner=owner, config=config, peers=self._peers, emit=emit, now=now, lease=lease, known=known, eager=eager,
+            above=office.find_floor(config),
+        )  # fmt: skip
         self._campaign_tick = EAGER_S if eager else TICK_S
         self._recovery: Recovery | None = None
         self._leader: Leader | None = None
@@ -138,7 +141,8 @@ class Proposer(ProposerState):
         self._resigned = False
         self._ticked = now
         self._lateness = FaultDetector(since=now)
-        self._gossip = ConfigGossip()
+        self._gossip, self._office = ConfigGossip(), office
+        self._heed_office()
 
     # --- inputs -------------------------------------------------------------------------------------------------
 
@@ -189,6 +193,8 @@ class Proposer(ProposerState):
             return
         if isinstance(message, m.Refused) and message.reason is m.Reason.CONFIG:
             self._learn_config(peer, message)
+        if self._over:
+            return
         if self._leader is None:
             self._campaign.receive(peer, message, now)
             if self._campaign.stage is CampaignStage.WON:
@@ -240,6 +246,8 @@ class Proposer(ProposerState):
         if self._leader is not None and not self._leader.history and self._recovery is None:
             self._image = image
             first = m.EpochStart(epoch=Epoch(1), start=extent.start, image=image, salt=salt, key_id=key_id)
+            if (copied := self._office.copies) is not None:
+                first = replace(first, timeline=copied.timeline, salt=copied.salt)
             self._leader.open_log(self._extend((first,), extent.end), 0, extent, now)
 
     def image_stored(self, member: MemberId, now: float) -> None:
@@ -281,8 +289,9 @@ class Proposer(ProposerState):
         if risen:  # a member that adopts it before the next append arrives does not refuse that append
             connected = [peer.id for peer in self._peers.values() if peer.connected]
             self._effects += [fx.SendTo(member=id, message=notice(config)) for id in connected]
+        self._heed_office()
         self._campaign.configure(config)
-        if self._leader is not None:
+        if self._leader is not None and not self._over:
             self._leader.configure(config, list(self._peers.values()), now)
             self._conclude(self._leader, now)
 
@@ -371,7 +380,19 @@ class Proposer(ProposerState):
         """Return `history` with the entry of this leadership."""
         key_id = self._cipher.key_id
         entry = m.EpochStart(epoch=self.epoch, start=start, backtrack=self._backtrack, salt=self._salt, key_id=key_id)
+        if self._office.duty is Duty.RELAY:
+            # Key and counter meet one content only: the salt comes with the bytes that were written under it
+            given, last = self._office.copies, find_owner(history, start)
+            copied = given or last or history[0]
+            mark = given.backtrack if given and given.start == start else None
+            entry = replace(entry, timeline=copied.timeline, salt=copied.salt, backtrack=mark)
         return extend(history, entry)
+
+    def _heed_office(self) -> None:
+        """End if the region's role has changed. That raises the generation, so no quorum follows an older one."""
+        if not self._over and (objection := self._office.find_objection(self.config)):
+            self._over = True
+            self._effects.append(fx.Fenced(reason=objection))
 
     def _hear_as_leader(self, leader: Leader, peer: Peer, message: m.Message, now: float) -> None:
         if isinstance(message, m.ImageStored):

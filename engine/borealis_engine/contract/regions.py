@@ -1,0 +1,145 @@
+"""A global database: clusters in several regions with one log, of which one writes (decision 100).
+
+`GlobalConfig` is a part of each volume's configuration. Gateways tell each other a `RegionReport`, and their operator a
+`GatewayStatus`.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from borealis_engine.contract.formats import JsonValue
+
+MAX_SECONDARIES: Final = 5
+GATEWAY_PROGRAM: Final = "borealis-gateway"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mandate(JsonValue):
+    """The right of one region to write. Each cluster keeps the highest one that it has heard of."""
+
+    failovers: int = 0  # counts first, so a failover outranks whatever a region that was cut off has decided meanwhile
+    term: int = 0  # of the request that gave it; 0: a new secondary has heard of none yet
+    primary: str = ""  # name of the region
+
+    @property
+    def rank(self) -> tuple[int, int, str]:
+        """The key by which all regions order mandates alike."""
+        return self.failovers, self.term, self.primary
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeerRegion(JsonValue):
+    """Another region of the global database."""
+
+    name: str
+    address: str  # host:port of its gateway
+    certificate: str  # PEM; the gateway must show one of these
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Handover(JsonValue):
+    """The primary has stopped writing, and waits until region `to` has all of its log."""
+
+    to: str
+    generation: int  # the first one of the volume's configuration under which no writer is elected
+    since: float  # seconds since 1970
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GlobalConfig(JsonValue):
+    """The place of one cluster in a global database. A change of `writes` or `rebuilds` raises the generation."""
+
+    region: str
+    mandate: Mandate = Mandate()
+    heeded: int = 0  # the highest term that this cluster has acted on
+    handover: Handover | None = None
+    seeded: bool = False  # instances can start: the volume has an image of the database, or may create it
+    peers: tuple[PeerRegion, ...] = ()
+    max_rpo: float = 0.0  # seconds by which all secondaries may lag before commits wait; 0: they never wait
+    gateway: str = ""  # address of the gateway's pod
+    rebuilds: int = 0  # how often the volume has begun anew. No running process adopts another number
+    rebuilt_after: int = 0  # the highest epoch before the last rebuild
+    keep: Mapping[str, int] = field(default_factory=dict, hash=False)  # LSN by Snapshot that has to outlive a rebuild
+
+    @property
+    def writes(self) -> bool:
+        """Whether a writer may lead the volume. Otherwise a relay does."""
+        return self.mandate.primary == self.region and self.seeded and self.handover is None
+
+    def find_peer(self, name: str) -> PeerRegion | None:
+        """Return the peer of that name; None if there is none."""
+        return next((peer for peer in self.peers if peer.name == name), None)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tip(JsonValue):
+    """Names a whole log, in any region, by its end and by the writer's leadership that wrote the last byte."""
+
+    timeline: int = 0
+    salt: str = ""
+    end: int = 0  # 0: there is no log
+
+
+class RelayState(StrEnum):
+    """What a gateway does for its own volume."""
+
+    PRIMARY = "primary"  # nothing: a writer leads
+    HOLDING = "holding"  # it leads and appends nothing, for a switchover
+    DISCONNECTED = "disconnected"  # it gets no log from the primary
+    SEEDING = "seeding"  # it gets log, and copies the first image
+    FOLLOWING = "following"
+    OUTDATED = "outdated"  # the primary's log does not lead on from here: it was dropped, or has a backtrack
+    DIVERGED = "diverged"  # this volume may have commits that the primary lacks
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionReport(JsonValue):
+    """What a gateway tells the other regions of its own."""
+
+    region: str
+    mandate: Mandate
+    state: RelayState
+    engine: str
+    major: str
+    encrypted: bool
+    system_identifier: int = 0  # of the database; 0 while the volume is empty
+    tip: Tip = Tip()  # of the log that is durable there
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PeerStatus(JsonValue):
+    """Another region as a gateway sees it. Its lag is that behind the gateway's own volume."""
+
+    name: str
+    report: RegionReport | None = None  # the last one; None if none came, or it is of another database
+    silent_s: float | None = None  # since the last report; None if this process has had none
+    trouble: str = ""  # why it is not heard now, with field and remedy; empty while it is
+    lag_bytes: int | None = None
+    lag_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GatewayStatus(JsonValue):
+    """State of a gateway. The lag is that of its volume behind the primary's, as of the last contact."""
+
+    state: RelayState = RelayState.DISCONNECTED
+    tip: Tip = Tip()
+    elected_under: int = 0  # generation under which its relay was elected; 0 unless that leads now
+    seeded: bool = False  # it has found or published an image from which instances start
+    lag_bytes: int | None = None
+    lag_s: float | None = None
+    silent_s: float | None = None  # since the primary last sent anything; None if it never has to this process
+    peers: tuple[PeerStatus, ...] = ()
+    kept: Mapping[str, str] = field(default_factory=dict)  # name of the image, by Snapshot of `GlobalConfig.keep`
+    message: str = ""  # progress, or why it does not follow
+
+    @property
+    def at_stake_s(self) -> float | None:
+        """The seconds of commits that a failover to this region may lose now; None if that is not known."""
+        return None if self.lag_s is None or self.silent_s is None else self.lag_s + self.silent_s
+
+    def find_peer(self, name: str) -> PeerStatus | None:
+        """Return the status of a peer; None if the gateway knows none of that name."""
+        return next((peer for peer in self.peers if peer.name == name), None)
