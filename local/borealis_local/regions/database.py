@@ -1,0 +1,162 @@
+"""A global database of two regions, with a link before each gateway. Manifests join them and move the writer."""
+
+import secrets
+import shutil
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from borealis_engine.contract.names import GATEWAY_PORT
+
+from borealis_local.local_cluster import RECOVERY_S, LocalCluster
+from borealis_local.regions.link import Link, open_link
+from borealis_local.regions.region import PASSWORD, Region
+from borealis_local.regions.wire import Order
+
+NAME: Final = "shop"  # of the DBCluster in both regions
+SMALL: Final[Mapping[str, Any]] = {"readers": 0, "databaseName": "app", "storage": {"size": "2Gi"}}
+POLL_S, SLOWEST_POLL_S = 0.02, 0.5
+
+
+@dataclass(kw_only=True)
+class GlobalDatabase:
+    """Two regions. `primary` is the one that was last asked to write."""
+
+    primary: Region
+    secondary: Region
+    stack: ExitStack  # ends the links
+    links: dict[str, Link] = field(default_factory=dict)  # by the region whose gateway is behind it
+
+    @property
+    def regions(self) -> tuple[Region, Region]:
+        """Both regions, the primary first."""
+        return self.primary, self.secondary
+
+    def join(self) -> None:
+        """Create the secondary with the primary's spec, and wait until it follows and serves."""
+        first, second = self.regions
+        first.declare()
+        peers = [self.introduce(first)]
+        place = {"region": second.name, "primary": first.name, "term": first.place()["term"], "peers": peers}
+        second.apply({**first.spec, "global": place})
+        first.declare(peers=[self.introduce(second)])
+        self.settle()
+
+    def introduce(self, region: Region) -> dict[str, str]:
+        """Return a region as an entry of `spec.global.peers`, whose address is that of its link."""
+        self.until(region.find_gateway_host, f"{region.name} gets no gateway")
+        if region.name not in self.links:
+            self.links[region.name] = self.stack.enter_context(open_link(region.find_gateway_host(), GATEWAY_PORT))
+        address = self.links[region.name].address
+        return {"region": region.name, "address": address, "certificate": region.place()["certificate"]}
+
+    def order(self, *orders: Order) -> None:
+        """Cut, reset or mend the links in both directions."""
+        for order in orders:
+            for link in self.links.values():
+                link.order(order)
+
+    def settle(self) -> None:
+        """Wait until the primary has a writer, and the secondary follows it and serves."""
+        first, second = self.regions
+        self.until(first.writes, f"{first.name} has no writer")
+        self.until(lambda: second.follows(first.name), f"{second.name} does not follow")
+        self.until(lambda: first.peek("select 1", reader=False), f"the writer of {first.name} does not serve")
+        self.until(lambda: second.peek("select 1"), f"no reader of {second.name} serves")
+
+    def next_term(self) -> int:
+        """Return a term above all that any region has acted on or was asked for."""
+        asked = (each.spec["global"].get("term", 1) for each in self.regions)
+        return 1 + int(max(*asked, *(each.place().get("term", 0) for each in self.regions)))
+
+    def begin_switchover(self) -> int:
+        """Ask the primary to hand over, and return the term at once."""
+        term = self.next_term()
+        self.primary.declare(primary=self.secondary.name, term=term, allowDataLossInTerm=None)
+        return term
+
+    def finish_switchover(self, term: int) -> bool:
+        """Wait until the request of a term is decided. Return whether the writer has moved."""
+        old, new = self.regions
+
+        def is_decided() -> bool:
+            place = old.place()
+            return bool(place.get("term", 0) >= term and not place.get("switchingTo"))
+
+        self.until(is_decided, f"{old.name} does not decide on term {term}")
+        if old.place()["primary"] == old.name:
+            return False
+        self.primary, self.secondary = new, old
+        self.until(new.writes, f"{new.name} gets no writer")
+        new.declare(primary=new.name, term=term, allowDataLossInTerm=None)
+        return True
+
+    def switch_over(self) -> None:
+        """Move the writer to the secondary, and wait until the old primary follows."""
+        assert self.finish_switchover(self.begin_switchover()), self.explain("the switchover was given up")
+        self.settle()
+
+    def fail_over(self) -> None:
+        """Have the secondary take over without the primary, and wait until it has a writer."""
+        term = self.next_term()
+        self.primary, self.secondary = self.secondary, self.primary
+        self.primary.declare(primary=self.primary.name, term=term, allowDataLossInTerm=term)
+        self.until(self.primary.writes, f"{self.primary.name} does not take over")
+
+    def until(self, condition: Callable[[], object], what: str, *, seconds: float = RECOVERY_S) -> None:
+        """Wait until `condition` holds; AssertionError with `what` and the state of both regions after `seconds`."""
+        began = time.monotonic()
+        while not condition():
+            waited = time.monotonic() - began
+            assert waited < seconds, self.explain(what)
+            time.sleep(min(POLL_S + waited / 20, SLOWEST_POLL_S))
+
+    def explain(self, what: str) -> str:
+        """Return the message of a failure."""
+        return "\n".join([what, *(each.describe() for each in self.regions)])
+
+    def keep_logs(self) -> str:
+        """Copy the logs of both regions to a folder that outlives them, and return a sentence that names it."""
+        kept = Path(tempfile.mkdtemp(prefix="borealis-regions-"))
+        for region in self.regions:
+            if region.logs.exists():
+                shutil.copytree(region.logs, kept / region.name)
+        return f"the logs of both regions are in {kept}"
+
+
+@contextmanager
+def run_regions(
+    scratch: Path, spec: Mapping[str, Any] = SMALL, *, env: Mapping[str, str] | None = None
+) -> Iterator[GlobalDatabase]:
+    """Run the regions `eu` and `us` for a block, and delete them afterwards. An error gets a note with their logs.
+
+    At first `eu` has a cluster of its own that serves, and `us` has none: see `GlobalDatabase.join`.
+    """
+    eu, us = (
+        Region(name=name, local=LocalCluster(state=scratch / name, scratch=scratch, name=NAME, env=env or {}))
+        for name in ("eu", "us")
+    )
+    password = secrets.token_urlsafe(16)
+    with ExitStack() as stack:
+        stack.callback(_in_each, (eu, us), lambda region: region.local.borealis("local", "down", "--purge"))
+        database = GlobalDatabase(primary=eu, secondary=us, stack=stack)
+        try:
+            _in_each((eu, us), lambda region: region.start(password))
+            eu.apply({**spec, "masterUserSecret": {"name": PASSWORD}})
+            database.until(lambda: eu.status().get("status") == "available", "eu does not become available")
+            database.until(lambda: eu.peek("select 1", reader=False), "eu does not serve")
+            yield database
+        except Exception as error:
+            error.add_note(database.keep_logs())
+            raise
+
+
+def _in_each(regions: tuple[Region, ...], work: Callable[[Region], object]) -> None:
+    with ThreadPoolExecutor() as threads:
+        for done in [threads.submit(work, region) for region in regions]:
+            done.result()

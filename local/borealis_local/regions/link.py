@@ -1,0 +1,38 @@
+"""The distance to a gateway. It is a process of its own, so that a busy caller adds no delay."""
+
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Final
+
+from borealis_local.regions import wire
+
+ROUND_TRIP_S: Final = 0.080
+RATE: Final = 25e6  # bytes a second: 200 Mbit/s
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Link:
+    """A running link."""
+
+    process: "subprocess.Popen[str]"
+    address: str  # host:port, at which it accepts connections
+
+    def order(self, order: wire.Order) -> None:
+        """Return once the link has carried out an order."""
+        assert self.process.stdin is not None
+        assert self.process.stdout is not None
+        self.process.stdin.write(f"{order}\n")
+        self.process.stdin.flush()
+        assert self.process.stdout.readline(), f"the link at {self.address} has ended"
+
+
+@contextmanager
+def open_link(host: str, port: int, *, round_trip: float = ROUND_TRIP_S, rate: float = RATE) -> Iterator[Link]:
+    """Run a link to an address until the block ends."""
+    words = [sys.executable, "-m", wire.__name__, host, str(port), f"--round-trip={round_trip}", f"--rate={rate}"]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        yield Link(process=process, address=f"{wire.LOOPBACK}:{int(process.stdout.readline())}")

@@ -1,0 +1,137 @@
+"""One region: a local state with one DBCluster, which changes only by its manifest."""
+
+import base64
+import json
+import secrets
+import signal
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+from borealis_engine.contract import names
+from borealis_engine.contract.regions import GatewayStatus
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations.clusters import cluster_path, render_object
+from borealis_manage.operations.waiting import conditions_of
+
+from borealis_local import sessions
+from borealis_local.local_cluster import LocalCluster
+from borealis_local.soak.processes import find_processes, send
+from borealis_local.soak.startup import KEY
+from borealis_local.state import State
+from borealis_local.statuses import CORE
+
+PASSWORD: Final = "master-password"  # name of the Secret
+OPERATOR: Final = ""  # its name among the pods' processes
+TAIL: Final = 3000  # characters of each log in a failure's message
+
+
+@dataclass(kw_only=True)
+class Region:
+    """A region. `spec` is that of the manifest which was applied last."""
+
+    name: str
+    local: LocalCluster
+    spec: Mapping[str, Any] = field(default_factory=dict)
+
+    @cached_property
+    def client(self) -> ApiClient:
+        """A client that keeps its connection, so that a wait may ask often."""
+        return self.local.client().keep_connection()
+
+    def start(self, password: str) -> None:
+        """Start local mode with no cluster, but with the master's password and a key of this region alone."""
+        self.local.borealis("local", "up", "--empty")
+        for name, key, value in ((PASSWORD, "password", password.encode()), (KEY, "key", secrets.token_bytes(32))):
+            data = {key: base64.b64encode(value).decode()}
+            self.client.apply(
+                {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data}, "default"
+            )
+
+    def apply(self, spec: Mapping[str, Any]) -> None:
+        """Apply the DBCluster's whole manifest."""
+        self.client.apply(render_object("DBCluster", self.local.name, spec), "default")
+        self.spec = spec
+
+    def declare(self, **fields: object) -> None:
+        """Apply the manifest with other fields of `spec.global`; None removes a field."""
+        merged = {"region": self.name, **self.spec.get("global", {}), **fields}
+        self.apply({**self.spec, "global": {key: value for key, value in merged.items() if value is not None}})
+
+    def read(self) -> Object:
+        """Return the DBCluster; empty while there is none."""
+        return self.client.find(cluster_path("default", self.local.name)) or {}
+
+    def status(self) -> dict[str, Any]:
+        """Return the DBCluster's status; empty while there is none."""
+        return dict(self.read().get("status", {}))
+
+    def place(self) -> dict[str, Any]:
+        """Return `status.global`; empty while there is none."""
+        return dict(self.status().get("global", {}))
+
+    def condition(self, kind: str) -> Mapping[str, str]:
+        """Return a condition of the DBCluster; empty while there is none."""
+        return conditions_of(self.read()).get(kind, {})
+
+    def find_gateway_host(self) -> str:
+        """Return the address of the gateway's Service; empty until it exists and the status has a certificate."""
+        service = self.client.find(f"{CORE}/services/{self.local.name}-gateway")
+        return str(service["spec"]["clusterIP"]) if service and self.place().get("certificate") else ""
+
+    def ask_gateway(self) -> GatewayStatus:
+        """Return the status that the gateway has now; CommandError if it does not answer."""
+        path = f"{CORE}/pods/{self.place().get('gateway')}:{names.PROBE_PORT}/proxy{names.GLOBAL}"
+        return GatewayStatus.from_json(json.dumps(self.client.request("GET", path)))
+
+    def writes(self) -> bool:
+        """Return whether this is the primary with a writer, and hands over to no other region."""
+        status = self.status()
+        place = status.get("global", {})
+        return bool(status.get("writer") and place.get("primary") == self.name and not place.get("switchingTo"))
+
+    def follows(self, primary: str) -> bool:
+        """Return whether this is a secondary of that region, which gets log and has a reader."""
+        status = self.status()
+        place = status.get("global", {})
+        found = (status.get("status"), place.get("primary"), place.get("state"))
+        return found == ("available", primary, "following") and not status.get("writer")
+
+    def peek(self, statement: str, *, reader: bool = True) -> list[Any] | None:
+        """Return the first column of a statement's rows; None if the endpoint refuses the session or the statement."""
+        try:
+            return self.local.ask(statement, reader=reader)
+        except sessions.DRIVER_ERRORS:
+            return None
+
+    @property
+    def supervisor(self) -> int:
+        """Process id of the supervisor, from which all processes of the region descend."""
+        return int(State(root=self.local.state).lock.read_text())
+
+    def kill(self, pod: str) -> bool:
+        """SIGKILL all processes of a pod or of OPERATOR. Return whether it had any."""
+        found = find_processes(self.supervisor).get(pod, [])
+        send(found, signal.SIGKILL)
+        return bool(found)
+
+    @property
+    def logs(self) -> Path:
+        """The directory with the logs of all pods that there ever were, of the operator and of the supervisor."""
+        return State(root=self.local.state).logs
+
+    def describe(self) -> str:
+        """Return what explains a failure: the state, and the end of the logs of operator and gateway."""
+        status = self.status()
+        shown = {key: status.get(key) for key in ("status", "writer", "readers", "storage", "epoch", "replication")}
+        shown["global"] = {**status.get("global", {}), "certificate": "..."}
+        lines = [f"--- region {self.name}", json.dumps(shown), f"pods: {self.local.names('pods')}"]
+        for each in status.get("conditions", ()):
+            if each["type"].startswith("Global") or each["status"] != "True":
+                lines.append(f"{each['type']}={each['status']} {each.get('reason')}: {each.get('message')}")
+        for log in (self.logs / "operator.log", self.logs / f"default_{shown['global'].get('gateway')}/gateway.log"):
+            if log.exists():
+                lines += [f"{log.name}:", log.read_text(errors="replace")[-TAIL:]]
+        return "\n".join(lines)
