@@ -57,10 +57,13 @@ def decide_move(
     """Return the next step. `seen` is the status of the cluster's own gateway, and `generation` the present one."""
     heard = [peer.report.mandate for peer in seen.peers if peer.report] if seen else []
     highest = max([known.mandate, *heard], key=lambda mandate: mandate.rank)
+    spent = max(known.heeded, known.mandate.term)
     if highest.rank > known.mandate.rank:
+        # A failover may have a lower term than the mandate that it outranks. Requests up to that one's stay old
+        config = replace(known, mandate=highest, heeded=spent, handover=None)
         message = f"region {highest.primary} is the primary in term {highest.term}"
-        return Move(kind=MoveKind.ADOPTED, config=replace(known, mandate=highest, handover=None), message=message)
-    is_new = request is not None and request.term > max(known.heeded, known.mandate.term)
+        return Move(kind=MoveKind.ADOPTED, config=config, message=message)
+    is_new = request is not None and request.term > spent
     if known.mandate.primary != known.region or not known.seeded:
         return _decide_failover(known, request) if request and is_new else Stay()
     if request and is_new:
@@ -112,12 +115,13 @@ def _decide_grant(known: GlobalConfig, handover: Handover, seen: GatewayStatus |
     """Give the mandate away once the end of the log is fixed here, and the target has all up to there."""
     peer = seen.find_peer(handover.to) if seen else None
     is_fixed = seen is not None and seen.elected_under >= handover.generation
-    report = peer.report if peer and is_fixed else None
+    report = peer.report if peer and is_fixed and not peer.trouble else None  # a lost region would never write
     if seen and report and report.tip == seen.tip and report.state is RelayState.FOLLOWING:
         mandate = replace(known.mandate, term=known.heeded, primary=handover.to)
         message = f"region {handover.to} has all of the log, and is the primary in term {mandate.term}"
         return Move(kind=MoveKind.GRANTED, config=replace(known, mandate=mandate, handover=None), message=message)
-    lack = f"region {handover.to} lacks the end of the log" if is_fixed else "the gateway has not ended the log"
+    lack = f"region {handover.to} " + ("is not heard" if peer and peer.trouble else "lacks the end of the log")
+    lack = lack if is_fixed else "the gateway has not ended the log"
     if now - handover.since > HANDOVER_S:
         return _give_up(known, MoveKind.ABANDONED, f"after {HANDOVER_S:g} s {lack}; ask again with a higher term")
     return Stay(waits_for=lack)

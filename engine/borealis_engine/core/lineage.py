@@ -5,7 +5,7 @@ all regions, that first wrote those bytes. So one log is a prefix of another if 
 """
 
 from bisect import bisect_left, bisect_right
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from operator import attrgetter
 from typing import Final
@@ -31,7 +31,7 @@ class Office:
     """The leadership that a candidate stands for."""
 
     duty: Duty = Duty.WRITE
-    copies: EpochStart | None = None  # of a relay: the source's entry; None: that of the last byte of its own log
+    copies: EpochStart | None = None  # of a relay: the source's entry whose bytes come next; None: no other one
 
     def find_objection(self, config: VolumeConfig) -> str:
         """Say why nobody may lead so under a configuration; empty if one may."""
@@ -43,6 +43,20 @@ class Office:
         """Return the epoch that a candidate must exceed: a later writer's timeline has to be the highest of all."""
         rebuilt_after = config.regions.rebuilt_after if config.regions else 0
         return Epoch(max(rebuilt_after, self.copies.timeline if self.copies else 0))
+
+    def name_origin(self, entry: EpochStart, history: History) -> EpochStart:
+        """Return the entry with which this leadership continues `history`. A relay's names whose bytes it copies.
+
+        That is `copies` only if the log ends where that begins: an election may find more or less log than the
+        candidate knew of, and a timeline has one beginning in all regions. Otherwise it is the origin of the last byte.
+        """
+        if self.duty is not Duty.RELAY:
+            return entry
+        # Key and counter meet one content only: the salt comes with the bytes that were written under it
+        if (given := self.copies) is not None and given.start == entry.start:
+            return replace(entry, timeline=given.timeline, salt=given.salt, backtrack=given.backtrack)
+        last = find_owner(history, entry.start) or history[0]
+        return replace(entry, timeline=last.timeline, salt=last.salt, backtrack=None)
 
 
 WRITER: Final = Office()

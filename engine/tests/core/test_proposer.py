@@ -23,6 +23,7 @@ from borealis_engine.core.leading.campaign import EAGER_S
 from borealis_engine.core.leading.leader import ANNOUNCE_S, IN_FLIGHT
 from borealis_engine.core.leading.proposer import Proposer
 from borealis_engine.core.leading.window import Window
+from borealis_engine.core.lineage import WRITER, Office
 from borealis_engine.core.tail import ALIGN, LogEnd
 from borealis_engine.encryption.log import LogCipher, draw_salt
 from borealis_engine.encryption.ring import KeyRing
@@ -57,11 +58,13 @@ class Harness:
     keys: KeyRing | None = None
     eager: bool = False
     window: int = 1000
+    config: VolumeConfig = CONFIG
+    office: Office = WRITER
 
     def __post_init__(self) -> None:
         self.writer = Proposer(
-            config=CONFIG, owner="me", lease=LEASE, scan=self.scan, now=self.now, window=self.window,
-            salt=draw_salt(), cipher=LogCipher(self.keys), eager=self.eager,
+            config=self.config, owner="me", lease=LEASE, scan=self.scan, now=self.now, window=self.window,
+            salt=draw_salt(), cipher=LogCipher(self.keys), eager=self.eager, office=self.office,
         )  # fmt: skip
         for member in IDS:
             self.writer.connected(member, self.now)

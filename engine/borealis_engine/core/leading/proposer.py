@@ -18,94 +18,18 @@ from borealis_engine.core.history import extend
 from borealis_engine.core.journal import NOBODY, NOWHERE
 from borealis_engine.core.leading import leader_fastpath
 from borealis_engine.core.leading.campaign import EAGER_S, Campaign, CampaignStage
-from borealis_engine.core.leading.fault_detection import FaultDetector, MemberHealth
+from borealis_engine.core.leading.fault_detection import FaultDetector
 from borealis_engine.core.leading.leader import Leader
 from borealis_engine.core.leading.leader_fastpath import LeaderProgress, LentLeader
 from borealis_engine.core.leading.peer import Peer
+from borealis_engine.core.leading.proposer_state import ProposerState
 from borealis_engine.core.leading.recovery import Recovery, choose_donor
-from borealis_engine.core.leading.rest import find_rest
-from borealis_engine.core.lineage import WRITER, Duty, Office, find_owner
+from borealis_engine.core.lineage import WRITER, Office
 from borealis_engine.core.retention import Retention
 from borealis_engine.core.tail import LogEnd, Scan
 
 TICK_S: Final = 0.1  # seconds
 WINDOW: Final = 64 * 1024 * 1024  # bytes
-
-
-class ProposerState:
-    """What a shell may read of a proposer between two inputs."""
-
-    config: VolumeConfig
-    _campaign: Campaign
-    _leader: Leader | None  # from the election on
-    _peers: dict[MemberId, Peer]
-    _over: bool  # the proposer is of no more use
-    _lateness: FaultDetector
-    _lease: float
-    _effects: list[fx.ProposerEffect]
-
-    @property
-    def epoch(self) -> Epoch:
-        """The epoch that it campaigns for or leads; 0 before it has asked for a promise."""
-        return self._campaign.epoch
-
-    @property
-    def over(self) -> bool:
-        """Whether the proposer is of no more use: it was deposed, or has resigned."""
-        return self._over
-
-    @property
-    def durable(self) -> Lsn:
-        """D; 0 until the leadership is established."""
-        return self._leader.durable if self._leader else NOWHERE
-
-    @property
-    def end(self) -> Lsn:
-        """The LSN of the next byte to offer; 0 before recovery is done."""
-        return self._leader.window.end if self._leader else NOWHERE
-
-    @property
-    def floor(self) -> Lsn:
-        """The highest retention floor that is known here: some members have no older log; 0 before the election."""
-        return self._leader.retention.floor if self._leader else NOWHERE
-
-    @property
-    def room(self) -> int:
-        """Bytes of log that may be offered now. At 0, stop reading from the server until D advances."""
-        return self._leader.room if self._leader and not self._over else 0
-
-    @property
-    def horizon(self) -> Lsn | None:
-        """The end of the log for which four members in step have room; None if too few have reported."""
-        return self._leader.electorate.horizon if self._leader and not self._over else None
-
-    @property
-    def lease_until(self) -> float:
-        """When the lease runs out unless four members answer; minus infinity while there is no leadership.
-
-        The server must have stopped answering by then.
-        """
-        return self._leader.lease_until if self._leader and not self._over else float("-inf")
-
-    def member_health(self, now: float) -> tuple[MemberHealth, ...]:
-        """Return the health of each member, in the order of the configuration; nothing before the election."""
-        leader, peers = self._leader, self._peers
-        if leader is None or self._over:
-            return ()
-        known = [(member.name, peers[member.id]) for member in self.config.members if member.id in peers]
-        return tuple(self._lateness.assess(name, peer, end=leader.window.end, now=now) for name, peer in known)
-
-    @property
-    def announce_at(self) -> float | None:
-        """When D should be sent alone; None if an append has announced it."""
-        return self._leader.announce_at if self._leader is not None and not self._over else None
-
-    @property
-    def rests_until(self) -> float | None:
-        """Until when `tick` has nothing to do, unless an input comes; None if that may be at `next_deadline()`."""
-        if self._leader is None or self._over or self._effects:
-            return None
-        return find_rest(self._leader, lease=self._lease)
 
 
 class Proposer(ProposerState):
@@ -380,13 +304,7 @@ class Proposer(ProposerState):
         """Return `history` with the entry of this leadership."""
         key_id = self._cipher.key_id
         entry = m.EpochStart(epoch=self.epoch, start=start, backtrack=self._backtrack, salt=self._salt, key_id=key_id)
-        if self._office.duty is Duty.RELAY:
-            # Key and counter meet one content only: the salt comes with the bytes that were written under it
-            given, last = self._office.copies, find_owner(history, start)
-            copied = given or last or history[0]
-            mark = given.backtrack if given and given.start == start else None
-            entry = replace(entry, timeline=copied.timeline, salt=copied.salt, backtrack=mark)
-        return extend(history, entry)
+        return extend(history, self._office.name_origin(entry, history))
 
     def _heed_office(self) -> None:
         """End if the region's role has changed. That raises the generation, so no quorum follows an older one."""
