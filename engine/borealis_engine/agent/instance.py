@@ -20,6 +20,7 @@ from borealis_engine.agent.attachment import OBSERVE_S, Attachment, InstanceIden
 from borealis_engine.agent.free_space import SpaceKeeper
 from borealis_engine.agent.load.sampler import sample_sessions
 from borealis_engine.agent.provision import Provision
+from borealis_engine.agent.recovery_point import RecoveryPoint
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.succession import Succession
 from borealis_engine.agent.supervisor import Supervisor
@@ -95,11 +96,12 @@ class Instance:
         self._succeeds = NOBODY  # the epoch that is about to be resigned for the next candidacy, which resets it
         self._promoted: PromotionTimes | None = None  # of the last promotion
         self._departing = False  # see `InstanceStatus.departing`; nothing resets it
-        # `end` resets these five
+        # `end` resets these six
         self._wanted = asyncio.Event()  # this instance is to become the writer; cleared once it has, or has failed to
         self._leadership: Leadership | None = None  # the present candidacy or leadership
         self._writer: Writer | None = None  # None unless the role is WRITER
         self._retention: RetentionKeeper | None = None  # likewise
+        self._recovery_point: RecoveryPoint | None = None  # likewise
         self._full = ""  # why the database is read-only, or empty
         self._copies = open_origin is not None  # a new volume begins with the content of another one
         self._again = ""  # ends the message of a further attempt to copy it: why the last one has failed
@@ -136,6 +138,7 @@ class Instance:
             collations=self._provision.collations,
             slow=slow_members(self.member_health),
             full=self._full,
+            held=self._recovery_point.held if self._recovery_point else "",
             faults={**status.faults, **({WRITING: unable} if unable else {})},
             fetch_error=status.fetch_error or self._borrower.trouble,
             backtrack=self._backtracker.status,
@@ -153,6 +156,8 @@ class Instance:
         In a switchover, the writer of epoch `succeeds` is about to resign.
         """
         if self._unsafe or self._state.draining or self._state.role is Role.STOPPED:
+            return False
+        if self._members.config.is_secondary:
             return False
         if self._state.role not in (Role.WRITER, Role.PROMOTING):
             self._succeeds = succeeds
@@ -243,6 +248,7 @@ class Instance:
         if cause is not Cause.BACKTRACK:
             await self._backtracker.abandon()
         self._leadership, self._writer, self._retention, self._full = None, None, None, ""
+        self._recovery_point = None
         self._provision.end()
         self._wanted.clear()
         attachment.counters.latency.forget()
@@ -428,6 +434,8 @@ class Instance:
             alignment=replica.image.alignment, on_change=self._on_change,
         )  # fmt: skip
         leadership.tasks.spawn(retention.run(lambda: leadership.ticker.is_still))
+        self._recovery_point = RecoveryPoint(leadership, members, self._on_change)
+        leadership.tasks.spawn(self._recovery_point.run())
         leadership.tasks.spawn(writer.keep_checkpoints(members, lambda: retention.newest))
 
     async def _stand_back(self, leadership: Leadership, error: LeadershipEnded | PromotionFailed) -> None:

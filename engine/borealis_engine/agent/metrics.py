@@ -74,6 +74,7 @@ def _of_status(status: InstanceStatus) -> Iterator[Metric]:
     yield _gauge("pending_restart", "Parameters that wait for a restart of the server.", len(status.pending_restart))
     yield _gauge("replay_stopped", "1 if replay has stopped at a transaction that fails.", bool(status.replay_error))
     yield _gauge("differing_tables", "Tables whose rows differ from the writer's, up to 20.", len(status.differing))
+    yield _gauge("commits_held", "1 while commits wait, because all secondary regions lag.", bool(status.held))
     compared = "When a table was last compared with the writer's, in seconds since 1970; absent before that."
     yield _gauge("compared_timestamp_seconds", compared, status.compared_at or None)
     roles = GaugeMetricFamily("borealis_instance_role", "1 for the role that the instance has.", labels=["role"])

@@ -76,7 +76,7 @@ class BackupMaker:
     ) -> None:  # fmt: skip
         self._place, self._secret, self._members, self._identity = place, secret, members, identity
         self._status, self._on_change, zone = BackupStatus(), on_change, identity.zone
-        self._verifier = Verifier(replace(place, uid=members.config.cluster_uid), secret, engine, setup, members.keys)
+        self._verifier = Verifier(replace(place, uid=members.config.backup_uid), secret, engine, setup, members.keys)
         self._log_format = engine.log
         self._source = NearestLogSource(members, zone=zone, batched=True)
         self._images = ImageClient(members, zone=zone)
@@ -152,7 +152,7 @@ class BackupMaker:
 
     async def _make(self) -> None:
         """Copy log and images until something fails."""
-        folder = f"{self._place.cluster}/{self._members.config.cluster_uid}/"
+        folder = f"{self._place.cluster}/{self._members.config.backup_uid}/"
         if self._contents is not None:
             self._contents.store.reopen()  # the Secret may have changed
         contents = self._contents = self._contents or Contents(ObjectStore(self._place.url, self._secret), folder)
@@ -312,7 +312,7 @@ class BackupMaker:
             await contents.about()
             return
         about = About(
-            uid=self._members.config.cluster_uid, cluster=self._place.cluster, engine=image.engine, major=image.major,
+            uid=self._members.config.backup_uid, cluster=self._place.cluster, engine=image.engine, major=image.major,
             master_username=self._place.master_username, system_identifier=image.system_identifier,
             began_at=time.time(), encrypted=self._members.config.encrypted,
         )  # fmt: skip

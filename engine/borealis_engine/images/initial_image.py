@@ -20,12 +20,14 @@ from borealis_engine.proto.image import Image, ImageDescription, assemble_image,
 _PURPOSE: Final = "image 0"
 
 
-def encrypt_image(plain: Image, keys: KeyRing | None) -> Image:
-    """Return a plain image 0 encrypted under a new salt, or as it is without `keys`."""
+def encrypt_image(plain: Image, keys: KeyRing | None, *, salt: str | None = None) -> Image:
+    """Return a plain image 0 encrypted, or as it is without `keys`. The salt is new, unless the log is relayed."""
     if keys is None:
         return plain
     assert not plain.head.description.key_id
-    description = replace(plain.head.description, salt=draw_salt(), key_id=keys.current_id.hex())
+    description = replace(
+        plain.head.description, salt=draw_salt() if salt is None else salt, key_id=keys.current_id.hex()
+    )
     log = _crypt_log(description, plain.log, keys)
     digest = hashlib.sha256(render_head(description) + log).digest()
     return assemble_image(description, log + keys.seal(_PURPOSE, digest + plain.archive))

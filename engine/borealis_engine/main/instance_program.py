@@ -287,10 +287,7 @@ class InstanceProgram(Generic[R]):
         for signum in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(signum, stop.set)
         changes, identity, host = Changes(), configuration.identity, configuration.host
-        members = Members(
-            tls=identity.tls, identity=secrets.token_hex(8), config=configuration.volume, guests=configuration.guests,
-            backup=configuration.borrowed, keys=KeyRing() if configuration.volume.encrypted else None,
-        )  # fmt: skip
+        members = make_members(configuration)
         instance = self.make(configuration, members, changes.changed)
         key, logs = configuration.kms_key, configuration.setup.logs
         role = require_key(instance, key, members, changes.changed, configuration.open_origin, logs)
@@ -313,15 +310,28 @@ class InstanceProgram(Generic[R]):
             await stack.enter_async_context(serve_control(surface, changes, identity.tls, host=host))
             await stack.enter_async_context(serve_probes(surface, host=host))
             await stack.enter_async_context(export_logs(logs, members, changes.changed))
-            stack.callback(start_task(trim_heap_when_idle(), "the trimming of the heap").cancel)
-            if os.getpid() == 1:
-                reaping = start_task(_reap(), "the reaping of processes")
-                stack.callback(reaping.cancel)
+            start_chores(stack)
             return await role.run(stop)
 
     def _complain(self, message: str, status: int) -> int:
         sys.stderr.write(f"{self.name}: {message}\n")
         return status
+
+
+def make_members(configuration: InstanceConfiguration) -> Members:
+    """Return this process's view of the volume. The key ring of an encrypted one is still empty."""
+    return Members(
+        tls=configuration.identity.tls, identity=secrets.token_hex(8), config=configuration.volume,
+        guests=configuration.guests, backup=configuration.borrowed,
+        keys=KeyRing() if configuration.volume.encrypted else None,
+    )  # fmt: skip
+
+
+def start_chores(stack: AsyncExitStack) -> None:
+    """Trim the heap, and reap orphans where this is PID 1, until the stack closes."""
+    stack.callback(start_task(trim_heap_when_idle(), "the trimming of the heap").cancel)
+    if os.getpid() == 1:
+        stack.callback(start_task(_reap(), "the reaping of processes").cancel)
 
 
 async def _reap() -> None:

@@ -105,6 +105,7 @@ class Manifest(Extensible):
     blobs: Mapping[str, int]
     loan: Loan = NO_LOAN
     encryption: Encryption | None = None  # None if the image is plain
+    log: bytes = b""  # of a Snapshot's own image: all log up to its end. It has positions, and no data
 
 
 def render_manifest(manifest: Manifest) -> bytes:
@@ -117,6 +118,8 @@ def render_manifest(manifest: Manifest) -> bytes:
     }
     if manifest.loan.blobs:
         raw["loan"] = [manifest.loan.image, *sorted(manifest.loan.blobs)]
+    if manifest.log:
+        raw["log"] = manifest.log.hex()
     raw = add_unknown(raw, manifest.unknown)
     if manifest.encryption is not None:
         raw[_ENCRYPTION] = _render_encryption(manifest.encryption, sorted(manifest.blobs))
@@ -135,7 +138,7 @@ def parse_manifest(data: bytes) -> Manifest:
             raise ManifestMalformed(f"format {raw['format']!r} is unknown to this release, which knows {FORMAT}")
         if raw.get(REQUIRED) == [_ENCRYPTION]:
             del raw[REQUIRED]
-        unknown = keep_unknown(raw, ("format", "point", "tree", "blobs", "loan", _ENCRYPTION))
+        unknown = keep_unknown(raw, ("format", "point", "tree", "blobs", "loan", "log", _ENCRYPTION))
         lent, *borrowed = map(str, raw.get("loan", [""]))
         return Manifest(
             point=parse_stored(ImagePoint, raw["point"]),
@@ -143,6 +146,7 @@ def parse_manifest(data: bytes) -> Manifest:
             blobs={str(blob): int(size) for blob, size in raw["blobs"].items()},
             loan=Loan(image=lent, blobs=frozenset(borrowed)).within(raw["blobs"]),
             encryption=_parse_encryption(raw[_ENCRYPTION], sorted(raw["blobs"])) if _ENCRYPTION in raw else None,
+            log=bytes.fromhex(raw.get("log", "")),
             unknown=unknown,
         )
     except (IndexError, KeyError, TypeError, ValueError, zstandard.ZstdError) as error:

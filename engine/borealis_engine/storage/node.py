@@ -30,6 +30,7 @@ from borealis_engine.storage.shell import Shell
 from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.errors import DiskCorrupt, DiskFailed, DiskForeign, DiskFull, DiskLost, Exhausted
 from borealis_engine.store.member import VOLUME, Store, open_store
+from borealis_engine.store.rebuild import rebuild_if_due
 from borealis_engine.transport.tasks import describe_faults
 from borealis_engine.transport.tls import Tls
 
@@ -100,6 +101,8 @@ class StorageNode:
         settings = self._settings
         try:
             settings.data.mkdir(parents=True, exist_ok=True)
+            if rebuild_if_due(self._disk, settings.config, settings.member):
+                log.warning("dropped the log and its images: the volume begins anew with those of another region")
             store = self._open_store(allow_format=settings.allow_format)
         except DiskLost as error:
             self._lost = True

@@ -34,6 +34,7 @@ from borealis_operator.api.iam import IamSpec, parse_iam
 from borealis_operator.api.log_export import parse_log_export
 from borealis_operator.api.names import INSTANCE, READER, STORAGE, WRITER
 from borealis_operator.api.pods.classes import CLASS_NAME
+from borealis_operator.api.pods.gateway import GlobalSpec, parse_global
 from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY, MaintenanceWindow, parse_maintenance_window
 from borealis_operator.api.pods.memory import describe_shortage
 from borealis_operator.api.pods.placement import Placement, parse_placement, parse_zones
@@ -139,6 +140,7 @@ class ClusterSpec:
     backup: Backup | None = None  # that is made of the cluster
     log_export: LogExport | None = None  # the audit log and the server log; None: neither is exported
     snapshot_schedule: SnapshotSchedule | None = None
+    regions: GlobalSpec | None = None  # None: it asks for no place in a global database
     window_s: float = 0.0  # how far back a backtrack is to reach
     source: Source | None = None  # what the cluster begins with; None: an empty database
     origin: Origin | None = None  # the source as it was found; None also once the cluster has a volume
@@ -271,7 +273,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         log_export=parse_log_export(spec),
         snapshot_schedule=parse_snapshot_schedule(spec),
         window_s=3600.0 * number(spec, "backtrackWindow", WINDOW, default=0, low=0, high=MAX_WINDOW),
-        source=parse_source(spec, created=created),
+        source=parse_source(spec, created=created), regions=parse_global(spec, is_new=not status.epoch),
     )  # fmt: skip
 
 

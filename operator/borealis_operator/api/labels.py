@@ -9,6 +9,7 @@ from typing import Any, Final
 from borealis_operator.api.fields import section
 from borealis_operator.api.names import (
     FIELD_MANAGER,
+    GATEWAY,
     INSTANCE,
     LABEL_CLUSTER,
     LABEL_COMPONENT,
@@ -59,5 +60,7 @@ def _labels(live: Mapping[str, Any], cluster: str) -> Iterator[tuple[str, str]]:
             yield LABEL_INSTANCE, name[:-SUFFIX]
         elif MATERIALIZER in containers:
             yield LABEL_COMPONENT, MATERIALIZER
+        elif GATEWAY in containers:
+            yield LABEL_COMPONENT, GATEWAY
         elif PROXY in containers:
             yield LABEL_COMPONENT, PROXY

@@ -40,6 +40,7 @@ STORAGE: Final = "storage"
 INSTANCE: Final = "instance"
 MATERIALIZER: Final = "materializer"
 PROXY: Final = "proxy"
+GATEWAY: Final = "gateway"
 WRITER: Final = "writer"
 READER: Final = "reader"
 
@@ -124,6 +125,11 @@ def proxy_settings_name(cluster: str) -> str:
     return f"{cluster}-{PROXY}-settings"
 
 
+def gateway_name(cluster: str) -> str:
+    """Return the name of the gateway's Service and of its Secret. That of each pod has a suffix."""
+    return f"{cluster}-{GATEWAY}"
+
+
 def has_own_slice(cluster: str, service: str) -> bool:
     """Whether a name is one of those whose EndpointSlice the operator writes: of writer, reader or custom endpoint."""
     fixed = (writer_service(cluster), reader_service(cluster))
@@ -135,7 +141,7 @@ def instance_service(cluster: str, instance: str) -> str:
 
     Another name may be that of an application's Service, or have dots. It gets the cluster's name and a digest.
     """
-    reserved = has_own_slice(cluster, instance) or instance == proxy_service(cluster)
+    reserved = has_own_slice(cluster, instance) or instance in (proxy_service(cluster), gateway_name(cluster))
     if instance.startswith(f"{cluster}-") and "." not in instance and not reserved:
         return instance
     digest = hashlib.sha256(instance.encode()).hexdigest()[:6]

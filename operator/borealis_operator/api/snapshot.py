@@ -4,6 +4,8 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from borealis_engine.contract.volume import name_backup
+
 from borealis_operator.api.backup import Backup
 from borealis_operator.api.encryption import KeyReference, parse_kms_key
 from borealis_operator.api.fields import Raw, section, text, timestamp
@@ -33,11 +35,27 @@ class Snapshot:
         return str(self.status.get("clusterUid") or "")
 
     @property
+    def restorable(self) -> bool:
+        """Whether it has been taken."""
+        return self.status.get("status") == "available"
+
+    @property
+    def rebuilds(self) -> int:
+        """How often the volume had begun anew when it was taken. Its LSN lies in the log of that time."""
+        return int(self.status.get("rebuilds") or 0)
+
+    @property
+    def image(self) -> str:
+        """The name of its own image, with which it needs no log; empty if it has none."""
+        return str(self.status.get("image") or "")
+
+    @property
     def backup(self) -> Backup | None:
         """The backup that keeps it; None if none does."""
         told = section(self.status, "backup")
         secret = str(section(told, "secret").get("name") or "")
-        return Backup(url=str(told["url"]), secret=secret, uid=self.cluster_uid) if told.get("url") else None
+        uid = name_backup(self.cluster_uid, self.rebuilds)
+        return Backup(url=str(told["url"]), secret=secret, uid=uid) if told.get("url") else None
 
     @property
     def kms_key(self) -> KeyReference | None:

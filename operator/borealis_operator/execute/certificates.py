@@ -7,6 +7,7 @@ to clients names hosts and no role, and is valid for servers only, so no port of
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from typing import Final
 
 from borealis_engine.contract.names import role_uri
 from cryptography import x509
@@ -22,6 +23,8 @@ from borealis_operator.api.tls.leaf import Leaf
 from borealis_operator.api.tls.pem import SKEW_S, Pair, describe_certificate, join_certificates
 from borealis_operator.plan.actions import MakeCertificates, MakeSuccessor
 from borealis_operator.render.certificates import render_authorities, render_leaf
+
+GATEWAY_LIFETIME_S: Final = 30 * 365 * 86400.0  # a renewal would have to reach the manifests of all other regions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +75,21 @@ def make_authority(cluster_uid: str, validity: Validity) -> Pair:
         _builder(name, name, key.public_key(), validity)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_usage(signs_certificates=True), critical=True)
+        .add_extension(identifier, critical=False)
+    )
+    return _pair(builder.sign(key, hashes.SHA256()), key)
+
+
+def make_gateway_pair(cluster_uid: str, now: float) -> Pair:
+    """Return a gateway's certificate. Peers know it as it is, so no authority signs it, and it signs nothing."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    name = _name(f"borealis gateway {cluster_uid} {identifier.digest.hex()[:8]}")
+    both = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    builder = (
+        _builder(name, name, key.public_key(), Validity(now=now, lifetime_s=GATEWAY_LIFETIME_S))
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(x509.ExtendedKeyUsage(both), critical=False)
         .add_extension(identifier, critical=False)
     )
     return _pair(builder.sign(key, hashes.SHA256()), key)

@@ -29,7 +29,7 @@ from borealis_operator.api.errors import (
 )
 from borealis_operator.api.fields import Manifest
 from borealis_operator.api.names import API_VERSION, TLS_ROLES, reader_service, tls_name, writer_service
-from borealis_operator.execute.certificates import make_certificates, make_successor
+from borealis_operator.execute.certificates import make_certificates, make_gateway_pair, make_successor
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.port import Agents
 from borealis_operator.plan import actions as do
@@ -38,6 +38,7 @@ from borealis_operator.render.autoscaling import AUTOSCALER
 from borealis_operator.render.budgets import BUDGET
 from borealis_operator.render.certificates import render_replacement
 from borealis_operator.render.endpoints import ENDPOINT_KINDS
+from borealis_operator.render.gateway import render_gateway_secret
 from borealis_operator.render.objects import render_event
 from borealis_operator.render.policies import POLICY
 from borealis_operator.render.secrets import render_master
@@ -85,6 +86,8 @@ class Executor:
                     await self._put_secret(secret, action.live.get(secret["metadata"]["name"]))
             case do.MakeSuccessor():
                 await self._put_secret(make_successor(action, now), action.live)
+            case do.MakeGatewayCertificate():
+                await self._create(render_gateway_secret(action.cluster, make_gateway_pair(cluster.uid, now)))
             case do.MakeMaster():
                 await self._create(render_master(action.cluster, secrets.token_urlsafe(24)))
             case do.Announce():
@@ -202,7 +205,7 @@ def stands_alone(action: do.Action) -> bool:
         case do.MakeCertificates():
             needed = (tls_name(action.cluster.name, role) for role in action.roles if role in TLS_ROLES)
             return all(name in action.live for name in needed)  # no pod starts without these Secrets
-        case do.MakeSuccessor() | do.MakeMaster() | do.InOrder():
+        case do.MakeSuccessor() | do.MakeGatewayCertificate() | do.MakeMaster() | do.InOrder():
             return True
         case do.Patch():
             return action.kind != "DBCluster"
@@ -253,7 +256,7 @@ def log_action(cluster: ClusterReference, action: do.Action) -> None:
         case do.AskPromotion() | do.AskResignation() | do.AskBacktrack() | do.AskFinalBackup() | do.SetDatabase():
             log.info("%s %s", type(action).__name__, action.pod.name, extra={**extra, "node": action.pod.name})
         case do.Patch(kind="Snapshot"):
-            log.info("Snapshot %s is %s", action.name, action.body["status"]["status"], extra=extra)
+            log.info("Snapshot %s is %s", action.name, action.body["status"].get("status", "kept"), extra=extra)
         case do.MakeCertificates():
             log.info("issue certificates: %s", ", ".join(action.roles), extra=extra)
         case do.MakeSuccessor():

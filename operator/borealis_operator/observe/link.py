@@ -14,6 +14,7 @@ from typing import Any, Final
 import aiohttp
 from borealis_engine.contract.names import CONTROL_PORT, EVENTS, STATUS
 from borealis_engine.contract.proxy import ProxyStatus
+from borealis_engine.contract.regions import GatewayStatus, RelayState
 from borealis_engine.contract.status import BacktrackStage, InstanceStatus, Role, StorageStatus
 from borealis_engine.service.status_stream import read_statuses
 
@@ -212,6 +213,17 @@ def _without_step(status: PodStatus | None) -> PodStatus | None:
     return status
 
 
+def _of_gateway(seen: GatewayStatus) -> tuple[object, ...]:
+    """Return the essence of a gateway's status. A switchover waits for the moment at which a peer has the same log."""
+    awaited = seen.tip if seen.state is RelayState.HOLDING else None
+    peers = [
+        (p.name, p.trouble, p.report and (p.report.mandate, p.report.state, p.report.tip == awaited))
+        for p in seen.peers
+    ]
+    message = "" if seen.state is RelayState.SEEDING else seen.message
+    return seen.state, seen.elected_under, seen.seeded, seen.kept, message, peers
+
+
 def essence(status: PodStatus | None) -> tuple[object, ...]:
     """Return the parts of a status whose change calls for a pass. Positions of the log are not among them."""
     if isinstance(status, InstanceStatus):
@@ -220,7 +232,8 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
         security = (status.tls, status.certificates, status.login_faults, status.key)
         backup = status.backup and (status.backup.snapshots, status.backup.verified_at, status.backup.key_version)
         copy = (status.fetch_error, status.replay_error, status.differing, status.compared_at > 0, status.warming)
-        return (status.role, status.ready, status.backtrack, copy, backup, *known, *parameters, *security)
+        regions = (status.held, status.gateway and _of_gateway(status.gateway))
+        return (status.role, status.ready, status.backtrack, copy, backup, regions, *known, *parameters, *security)
     if isinstance(status, StorageStatus):
         loan = ({image.borrows for image in status.images} - {""}, status.bytes_borrowed > 0)
         return (

@@ -14,6 +14,7 @@ from borealis_operator.api.forgiving import Faults, forgive
 from borealis_operator.api.instance import Instance, parse_instance
 from borealis_operator.api.names import (
     ANNOTATION_ZONE,
+    GATEWAY,
     LABEL_COMPONENT,
     LABEL_HOSTNAME,
     LABEL_INSTANCE,
@@ -65,7 +66,8 @@ def read_pod(raw: Object, agent: Agent) -> Pod:
 def read_address(pod: Object, address: str) -> PodAddress:
     """Return which process should answer at the address of a live Pod."""
     component = (pod["metadata"].get("labels") or {}).get(LABEL_COMPONENT, "")
-    role = {MATERIALIZER: ROLE_INSTANCE, PROXY: ROLE_GUEST}.get(component, component)  # that its certificate names
+    named = {MATERIALIZER: ROLE_INSTANCE, GATEWAY: ROLE_INSTANCE, PROXY: ROLE_GUEST}  # by its certificate
+    role = named.get(component, component)
     member = read_variable(pod, ENV_MEMBER_ID)
     return PodAddress(address=address, name=pod["metadata"]["name"], role=role, member=member)
 

@@ -3,7 +3,7 @@
 import contextlib
 from dataclasses import replace
 
-from borealis_engine.contract.names import ROLE_GUEST
+from borealis_engine.contract.names import IMAGE_POINT, ROLE_GUEST
 from borealis_engine.contract.volume import OriginVolume
 
 from borealis_operator.api.backup import Backup
@@ -37,7 +37,7 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
         snapshot = await _find_snapshot(kube, cluster, source)
         if not await _reads_volume(kube, cluster, snapshot):
             return await _with_stored(kube, cluster, source, snapshot, asked, catalogue)
-        name, point = snapshot.cluster, str(snapshot.status["lsn"])
+        name, point = snapshot.cluster, IMAGE_POINT + snapshot.image if snapshot.image else str(snapshot.status["lsn"])
     if name == cluster.name:
         raise ConfigInvalid("spec.source.cluster", "is this cluster itself", "name another one")
     live = await _find(kube, "DBCluster", cluster, name, "spec.source.cluster")
@@ -154,7 +154,7 @@ async def _find_shared(kube: Kube, source: Source, namespace: str) -> Snapshot:
 
 async def _reads_volume(kube: Kube, cluster: Cluster, snapshot: Snapshot) -> bool:
     """Return whether the cluster gets a Snapshot from the volume, which is faster than from the store."""
-    if snapshot.scheduled or snapshot.released or snapshot.namespace != cluster.key.namespace:
+    if (snapshot.scheduled and not snapshot.image) or snapshot.released or snapshot.namespace != cluster.key.namespace:
         return False
     try:
         live = await kube.get("DBCluster", snapshot.namespace, snapshot.cluster)

@@ -84,6 +84,13 @@ class MakeSuccessor:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MakeGatewayCertificate:
+    """Make the Secret with a key for the gateway, and a certificate that the key signs itself."""
+
+    cluster: Cluster
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class MakeMaster:
     """Make the master user's Secret with a random password."""
 
@@ -194,6 +201,7 @@ Action: TypeAlias = (
     | Delete
     | MakeCertificates
     | MakeSuccessor
+    | MakeGatewayCertificate
     | MakeMaster
     | Announce
     | PushVolume

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from borealis_engine.contract.logins import KubernetesIssuer
 from borealis_engine.contract.proxy import ProxyStatus
+from borealis_engine.contract.regions import GatewayStatus
 from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
 from borealis_engine.contract.volume import MemberId, OriginVolume, VolumeConfig
 
@@ -20,7 +21,7 @@ from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Manifest
 from borealis_operator.api.instance import Instance
-from borealis_operator.api.names import INSTANCE, MATERIALIZER, STORAGE
+from borealis_operator.api.names import GATEWAY, INSTANCE, MATERIALIZER, STORAGE
 from borealis_operator.api.pods.classes import DEFAULT_CLASSES
 from borealis_operator.api.pods.placement import Placement, read_added_tolerations
 from borealis_operator.api.pods.resources import Resources
@@ -87,7 +88,7 @@ class Pod:
 
     name: str
     uid: str
-    component: str  # `storage`, `instance`, `materializer` or `proxy`
+    component: str  # `storage`, `instance`, `materializer`, `gateway` or `proxy`
     instance: str  # the name of its DBInstance; empty if it belongs to none
     node: str
     zone: str
@@ -261,6 +262,39 @@ class Facts:
     def materializer_pods(self) -> tuple[Pod, ...]:
         """Pods that make images of the volume. They are no instances: clients and promotions never reach them."""
         return tuple(p for p in self.pods if p.component == MATERIALIZER)
+
+    @property
+    def gateway_pods(self) -> tuple[Pod, ...]:
+        """Pods that talk with other regions."""
+        return tuple(p for p in self.pods if p.component == GATEWAY)
+
+    @property
+    def gateway(self) -> Pod | None:
+        """The newest gateway that is not being deleted."""
+        return max((p for p in self.gateway_pods if not p.terminating), key=lambda p: p.created, default=None)
+
+    @property
+    def gateway_status(self) -> GatewayStatus | None:
+        """What that gateway reports; None unless it answers, and knows the role that the cluster has now."""
+        status = self.gateway.instance_status if self.gateway else None
+        return status.gateway if status and self.volume and status.generation == self.volume.config.generation else None
+
+    @property
+    def is_secondary(self) -> bool:
+        """Whether no instance may write: another region is the primary, or is about to be."""
+        return self.volume is not None and self.volume.config.is_secondary
+
+    @property
+    def awaits_seed(self) -> bool:
+        """Whether this is a secondary that has no image yet from which a server could start."""
+        regions = self.volume.config.regions if self.volume else None
+        return regions is not None and not regions.seeded
+
+    @property
+    def leader(self) -> Pod | None:
+        """The pod that leads the volume: the writer, or in a secondary the gateway."""
+        seen = self.gateway_status
+        return self.gateway if self.is_secondary and seen is not None and seen.elected_under else self.writer
 
     @property
     def storage_class(self) -> StorageClass | None:

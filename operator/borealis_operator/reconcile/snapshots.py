@@ -41,7 +41,7 @@ async def _ask_statuses(agents: Agents, facts: Facts) -> tuple[InstanceStatus | 
     replaces = config.joining.replaces if config and config.joining else None
     # The member that is being replaced may be none any more by the time that it answers.
     replaced = {m.name for m in config.members if m.id == replaces} if config else set()
-    pods = [*([facts.writer] if facts.writer else []), *(p for p in facts.member_pods if p.name not in replaced)]
+    pods = [*([facts.leader] if facts.leader else []), *(p for p in facts.member_pods if p.name not in replaced)]
     answers = await asyncio.gather(*(_ask_status(agents, pod.uid) for pod in pods))
     writer = next((a for a in answers if isinstance(a, InstanceStatus)), None)
     return writer, [a for a in answers if isinstance(a, StorageStatus)]

@@ -57,3 +57,9 @@ def render_event(involved: Object, name: str, reason: str, message: str, *, warn
 def rfc3339(now: float) -> str:
     """Return seconds since 1970 as Kubernetes writes times, in UTC and whole seconds."""
     return datetime.fromtimestamp(now, tz=UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def render_diverged_snapshot(cluster: Cluster, name: str) -> Object:
+    """Return the Snapshot of what only this region has. It has no owner: only a user deletes it."""
+    metadata = {"name": name, "namespace": cluster.key.namespace}
+    return {"apiVersion": API_VERSION, "kind": "Snapshot", "metadata": metadata, "spec": {"clusterName": cluster.name}}

@@ -21,6 +21,7 @@ from borealis_operator.api.names import (
     ANNOTATION_MEMBER,
     ANNOTATION_PAGES,
     ANNOTATION_ZONE,
+    GATEWAY,
     INSTANCE,
     LABEL_COMPONENT,
     LABEL_INSTANCE,
@@ -52,7 +53,7 @@ DATA_PATH: Final = "/var/lib/borealis"
 RUN_PATH: Final = "/run/borealis"
 TMP_PATH: Final = "/tmp"
 SHM_PATH: Final = "/dev/shm"  # PostgreSQL's dynamic shared memory; a container's own is 64 MiB
-GRACE_S: Final = {STORAGE: 15, INSTANCE: 30, MATERIALIZER: 10, PROXY: proxy.GRACE_S}
+GRACE_S: Final = {STORAGE: 15, INSTANCE: 30, MATERIALIZER: 10, GATEWAY: 10, PROXY: proxy.GRACE_S}
 STORAGE_MEMORY: Final = "128Mi"  # requested if the spec names none, and no limit; also for a proxy
 HINTS: Final = {  # annotations for other tools; the user's come before them
     "prometheus.io/scrape": "true",
@@ -131,7 +132,7 @@ def render_instance_pod(
     cluster: Cluster, instance: str, name: str, config: VolumeConfig, *, request: PodRequest, position: PodPosition
 ) -> Object:
     """Return a pod of one DBInstance. It holds nothing durable."""
-    container, volumes = _database_container(
+    container, volumes = render_database_container(
         cluster, INSTANCE, "borealis-agent", config, position.zone, request.scratch
     )
     container["ports"].append({"name": cluster.spec.engine.name, "containerPort": cluster.spec.engine.port})
@@ -144,7 +145,7 @@ def render_instance_pod(
         text = export.to_json().replace("$", "\\u0024")  # the kubelet expands $(NAME) and $$, also in a role's name
         container["env"].append({"name": names.ENV_LOG_EXPORT, "value": text})
         _mount_secret(pod, export.secret, name="log-store", path=LOG_STORE_PATH, variable=names.ENV_LOG_SECRET_DIR)
-    _let_read(pod, config)
+    let_read(pod, config)
     return pod
 
 
@@ -168,7 +169,7 @@ def _mount_secret(pod: Object, secret: str, *, name: str, path: str, variable: s
         pod["spec"]["volumes"].append({"name": name, "secret": source})
 
 
-def _let_read(pod: Object, config: VolumeConfig) -> None:
+def let_read(pod: Object, config: VolumeConfig) -> None:
     """Let a pod use its volume's key and read its origins. It may outlive those, and must still start then."""
     key = KeyReference(id=config.kms_key_id, secret=config.kms_secret)
     mount_key(pod, key, name="kms", variable=names.ENV_KMS_SECRET_DIR)
@@ -187,11 +188,11 @@ def render_materializer_pod(
 
     It keeps off the Kubernetes nodes of instances if it can. `scratch` may be larger than that of the request.
     """
-    container, volumes = _database_container(
+    container, volumes = render_database_container(
         cluster, MATERIALIZER, "borealis-materializer", config, position.zone, scratch
     )
     pod = assemble_pod(cluster, name, container, volumes, request, position)
-    _let_read(pod, config)
+    let_read(pod, config)
     if (backup := cluster.spec.backup) is not None:
         place = BackupPlace(
             url=backup.url,
@@ -206,7 +207,7 @@ def render_materializer_pod(
     return pod
 
 
-def _database_container(
+def render_database_container(
     cluster: Cluster, name: str, command: str, config: VolumeConfig, zone: str, scratch: Scratch
 ) -> tuple[Object, list[Object]]:
     """Return a container with a database server that is attached to the volume, and the pod's volumes."""

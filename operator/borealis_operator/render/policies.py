@@ -7,7 +7,7 @@ before the volume, and no other client can cost anything.
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from borealis_engine.contract.names import CONTROL_PORT, LOG_PORT, PROBE_PORT
+from borealis_engine.contract.names import CONTROL_PORT, GATEWAY_PORT, LOG_PORT, PROBE_PORT
 
 from borealis_operator.api.clients import Peer
 from borealis_operator.api.cluster import Cluster
@@ -36,6 +36,8 @@ def render_policy(cluster: Cluster, operator: Mapping[str, Any], clients: Sequen
         {"from": [copying], "ports": [_port(LOG_PORT)]},
         {"ports": [_port(PROBE_PORT)]},
     ]
+    if cluster.spec.regions or cluster.status.raw.get("global"):  # no selector names another region
+        rules.append({"ports": [_port(GATEWAY_PORT)]})
     if clients is None:
         rules.append({"ports": [_port(cluster.spec.engine.port)]})
     elif clients:

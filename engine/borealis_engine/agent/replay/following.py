@@ -7,7 +7,7 @@ from borealis_engine.agent.replay.stall import ReplayState, Stall
 from borealis_engine.agent.replay.watch import Watch, sight
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.core.history import epoch_of
+from borealis_engine.core.history import epoch_of, timeline_of
 from borealis_engine.sql_engine.values import ReplayProgress
 
 SILENCE_S: Final = 5.0  # seconds without a message from any storage node, after which the lag is unknown
@@ -51,7 +51,7 @@ class Following:
         self.lag_seconds = None if now - records.heard_at > SILENCE_S else lag
         if self._watch is not None:
             self._watch.observe(sight(records, progress), now=now)
-        follows = self.caught_up and progress.connected and progress.epoch == epoch_of(records.begun)
+        follows = self.caught_up and progress.connected and progress.epoch == timeline_of(records.begun)
         is_done = follows and not progress.error and progress.replay >= max(records.whole, records.durable)
         self._replayed = (_find_end(records), now) if is_done else None
         self.stall.observe(

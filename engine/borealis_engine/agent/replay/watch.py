@@ -9,7 +9,7 @@ from typing import Final
 
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.core.history import epoch_of
+from borealis_engine.core.history import epoch_of, timeline_of
 from borealis_engine.host.errors import AttachFailed
 from borealis_engine.sql_engine.values import ReplayProgress
 
@@ -27,8 +27,8 @@ class Sight:
     epoch: Epoch  # newest known epoch of the volume; `durable` is its D
     durable: Lsn
     replay: Lsn
-    streamed: Epoch  # epoch that the server streams; 0 before the first one
-    newest: Epoch  # newest epoch that the server may know
+    streamed: Epoch  # timeline that the server streams; 0 before the first one
+    newest: Epoch  # newest timeline that the server may know
     heard_at: float  # when a storage node last sent anything
 
 
@@ -42,7 +42,7 @@ def sight(records: RecordStream, progress: ReplayProgress) -> Sight:
         durable=records.durable,
         replay=progress.replay,
         streamed=progress.epoch,
-        newest=epoch_of(records.begun),
+        newest=timeline_of(records.begun),
         heard_at=records.heard_at,
     )
 

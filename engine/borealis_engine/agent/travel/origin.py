@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Final, Protocol, TypeAlias
 
+from borealis_engine.agent.travel.kept_log import KeptLog
 from borealis_engine.client.borrowing import await_loan
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.creation import open_image
@@ -23,11 +24,12 @@ from borealis_engine.core.attachable import by_age, find_attachable
 from borealis_engine.core.messages import HeldImage, ImageList
 from borealis_engine.core.point import Point
 from borealis_engine.host.errors import AttachFailed
-from borealis_engine.images.image_choice import ImageChoice
+from borealis_engine.images.image_choice import NOT_ENCRYPTED, ImageChoice
 from borealis_engine.images.lazy.missing_pages import is_available
-from borealis_engine.images.starting_image import InitialImage, StartingImage
+from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.kms.key import KmsKey
 from borealis_engine.proto.image import Image
+from borealis_engine.proto.manifest import parse_manifest
 
 ANSWER_S: Final = 30.0  # seconds for a volume to show where its commits end, and which images it has
 PAUSE_S: Final = 0.1  # seconds between two questions for the images
@@ -110,6 +112,9 @@ class VolumeOrigin:
     async def find_log(self) -> LogUntil:
         """Return the log up to the point, or up to the end of its branch if that is a time."""
         at = self.point.time
+        if self.point.image:
+            kept = KeptLog((await self._read_kept()).manifest)
+            return LogUntil(kept, kept.history, kept.end)
         if at is not None and at.timestamp() > time.time():
             raise ImageNotMade(f"{at.isoformat()} lies in the future")
         try:
@@ -130,6 +135,8 @@ class VolumeOrigin:
 
     async def choose_image(self, log: LogUntil) -> StartingImage:
         """Return the newest image from before the point, which the volume keeps until `aclose`."""
+        if self.point.image:
+            return await self._read_kept()
         try:
             image = await self._choice.choose(log.history, set(), partial(self._is_late, log.end))
         except AttachFailed as error:
@@ -150,6 +157,14 @@ class VolumeOrigin:
         """Let the volume drop the image, and close all connections."""
         self._choice.release()
         await self._images.aclose()
+
+    async def _read_kept(self) -> LaterImage:
+        """Return a Snapshot's own image. The volume keeps it for as long as the Snapshot exists."""
+        name, images = self.point.image, self._images
+        manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))
+        if images.keys is not None and manifest.encryption is None:
+            raise ImageNotMade(f"the Snapshot's image cannot be used: {NOT_ENCRYPTED}")
+        return LaterImage(name, manifest, images.read, lazily=self.shares_blobs and is_available(), keys=images.keys)
 
     async def _initial_image(self, digest: str) -> Image:
         return open_image(await self._log.image(digest), digest)

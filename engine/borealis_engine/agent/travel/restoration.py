@@ -23,7 +23,7 @@ from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.log_until import LogUntil
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
-from borealis_engine.core.history import branch_start, epoch_of
+from borealis_engine.core.history import branch_start, epoch_of, timeline_of
 from borealis_engine.encryption.errors import EncryptionError
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.account import make_private
@@ -69,7 +69,8 @@ class Restored:
         if start < self.lowest:
             raise ImageNotMade(f"pages of up to {format_lsn(self.lowest)} cannot go on at {format_lsn(start)}")
         image = self.image
-        moved = self.engine.relocate(self.data, start, epoch, system_identifier=system_identifier, log=self.log)
+        timeline = epoch or Epoch(1)  # an image of no epoch lies in no history
+        moved = self.engine.relocate(self.data, start, timeline, system_identifier=system_identifier, log=self.log)
         point = ImagePoint(
             system_identifier=system_identifier, engine=image.engine, major=image.major, alignment=image.alignment,
             epoch=epoch, redo=moved.redo, end=moved.end, size=0, made_at=made_at, replay_rate=ASSUMED,
@@ -192,7 +193,7 @@ async def _fetching_all(replica: Replica) -> AsyncIterator[None]:
 async def _reach(replica: Replica, environment: Mapping[str, str], end: Lsn, tell: Tell) -> None:
     """Start the server, replay the log to its end, and promote there."""
     records, server = replica.records, replica.server
-    epoch = Epoch(epoch_of(records.begun) + 1)
+    epoch = Epoch(max(epoch_of(records.begun), timeline_of(records.begun)) + 1)
 
     async def while_closed(reason: str) -> None:
         """Promote at the log's end: no more log comes that could let the server admit sessions."""

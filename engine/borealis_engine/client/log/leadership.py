@@ -26,6 +26,7 @@ from borealis_engine.core.drain import Drain
 from borealis_engine.core.journal import NOBODY
 from borealis_engine.core.leading.fault_detection import MemberHealth
 from borealis_engine.core.leading.proposer import Proposer
+from borealis_engine.core.lineage import WRITER, Office
 from borealis_engine.core.messages import Append, BacktrackMark, Envelope
 from borealis_engine.core.retention import Retention
 from borealis_engine.encryption.errors import KeyMissing
@@ -44,6 +45,7 @@ class LeadershipState:
     """What a candidacy or leadership shows of its core, as it was when the core last had an input."""
 
     _core: Proposer
+    _held = False  # see `hold_log`
 
     @property
     def epoch(self) -> Epoch:
@@ -58,7 +60,7 @@ class LeadershipState:
     @property
     def room(self) -> int:
         """How many bytes may be offered now."""
-        return self._core.room
+        return 0 if self._held else self._core.room
 
     @property
     def floor(self) -> Lsn:
@@ -75,7 +77,7 @@ class Leadership(LeadershipState):
     def __init__(
         self, *, config: VolumeConfig, tls: Tls, lease: float, log: LogFormat,
         make_image: Callable[[], Awaitable[Image]], known: Epoch = NOBODY, backtrack: BacktrackMark | None = None,
-        keys: KeyRing | None = None, eager: bool = False,
+        keys: KeyRing | None = None, eager: bool = False, office: Office = WRITER,
     ) -> None:  # fmt: skip
         """Raise KeyMissing if the volume is encrypted and there are no `keys`: this leader would write plain log."""
         if config.encrypted and keys is None:
@@ -95,6 +97,7 @@ class Leadership(LeadershipState):
             salt=draw_salt(),
             cipher=self._cipher,
             eager=eager,
+            office=office,
         )
         self._drain = Drain(self._core.effects, self._carry_out)
         self.elected: asyncio.Future[fx.Elected] = self._loop.create_future()
@@ -141,6 +144,14 @@ class Leadership(LeadershipState):
         self._core.append_wal(lsn, data, self._loop.time())
         self._carry_on()
 
+    def hold_log(self, *, held: bool) -> None:
+        """Take no more log from the server, so that its commits wait; or take it again."""
+        self.take_back()
+        self._held = held
+        if not held and not self._closed:
+            self.on_durable(self._core.durable)  # the log writer then offers what has waited
+            self._carry_on()
+
     def retain(self, plan: Retention) -> None:
         """Tell the members what the volume keeps. Misuse if the leadership is not established, or above D."""
         if not self._closed:
@@ -177,7 +188,7 @@ class Leadership(LeadershipState):
 
     def _lend(self) -> None:
         self._lend_timer = None
-        if self._lender is not None and not self._lender.lent and not self.ended.done():
+        if self._lender is not None and not self._lender.lent and not self.ended.done() and not self._held:
             self._lender.lend()
 
     def configure(self, config: VolumeConfig) -> None:
@@ -185,7 +196,8 @@ class Leadership(LeadershipState):
         self.take_back()
         self._core.configure(config)
         self._members.configure(config)
-        self.ticker.review()
+        if not self._closed:
+            self._carry_on()
 
     def end(self, reason: str, cause: Cause = Cause.OTHER) -> None:
         """End the candidacy or the leadership: `ended` fails with the reason. A second call does nothing."""

@@ -12,7 +12,7 @@ from typing import Final
 from borealis_engine.client.errors import LogGone
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.core.history import epoch_of
+from borealis_engine.core.history import timeline_of
 from borealis_engine.host.errors import InstanceError, ServerDied
 from borealis_engine.mysql.formats.binlog import GTID_BYTES, Gtid, parse_gtid, render_new_file
 from borealis_engine.mysql.formats.records import SKIPPABLE, Kind, LogMalformed, RecordParser, RecordPart
@@ -35,7 +35,7 @@ class BinlogFeed:
         """The feed waits while mysqld has `window` bytes to apply, which lie on its disk."""
         self.records, self.comparison, self.applier = records, comparison, Applier(sessions, start)
         self.received = start  # end of what was sent, which may lie within a transaction
-        self.epoch = Epoch(0)  # the newest one when a storage node last answered; 0 before that
+        self.epoch = Epoch(0)  # the newest timeline when a storage node last answered; 0 before that
         self._sessions, self._version, self._window = sessions, version, window
         self._parser = RecordParser(start)
         self._own_binlog = b""  # its beginning
@@ -125,7 +125,7 @@ class BinlogFeed:
         records, parser, marks = self.records, self._parser, self.applier.marks
         async with aclosing(records.pieces(parser.fed)) as pieces:
             async for piece in pieces:
-                self.epoch = epoch_of(records.history)
+                self.epoch = timeline_of(records.history)
                 if piece.data:
                     async with self._between:
                         await self._send(piece.data)

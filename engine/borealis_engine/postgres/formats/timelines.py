@@ -24,8 +24,9 @@ def named_entries(history: History, durable: Lsn) -> tuple[EpochStart, ...]:
     epoch 1 comes with the image. A backtrack counts once another epoch follows it.
     """
     last = history[-1]
-    begun = durable >= last.start + FIRST_RECORD and last.backtrack is None
-    return history if len(history) == 1 or begun else history[:-1]
+    if len(history) == 1 or last.timeline == history[-2].timeline:  # a relay goes on in the timeline
+        return history
+    return history if durable >= last.start + FIRST_RECORD and last.backtrack is None else history[:-1]
 
 
 def limit(history: History, timeline: Epoch) -> Lsn | None:

@@ -15,7 +15,7 @@ from typing import Final
 from borealis_engine.contract.status import ImageStatus
 from borealis_engine.contract.volume import Lsn, MemberId, VolumeConfig
 from borealis_engine.core.attachable import by_age
-from borealis_engine.core.journal import NOWHERE
+from borealis_engine.core.journal import NOBODY, NOWHERE
 from borealis_engine.core.messages import HeldImage, Retain
 from borealis_engine.core.placement import keeps
 from borealis_engine.core.retention import ATTACH_S
@@ -152,7 +152,7 @@ class PageInventory:
         return max(starts, default=None)
 
     def describe_images(self) -> tuple[ImageStatus, ...]:
-        """Return the known images for the status, the oldest first."""
+        """Return the known images for the status, the oldest first, without those that lie in no log."""
         images = self.blobs.images
         return tuple(
             ImageStatus(
@@ -165,7 +165,7 @@ class PageInventory:
                 borrows=images[held.manifest].manifest.loan.image,
             )
             for held in self.list_images()
-            if held.manifest in images
+            if held.manifest in images and not (held.complete and held.epoch == NOBODY)
         )
 
     def list_images(self) -> tuple[HeldImage, ...]:

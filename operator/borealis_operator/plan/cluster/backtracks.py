@@ -64,6 +64,9 @@ def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
     except ConfigInvalid as fault:
         yield from _fail(backtrack, str(fault), facts)
         return
+    if facts.is_secondary:
+        yield from _fail(backtrack, "this cluster is a secondary: make the Backtrack in the primary region", facts)
+        return
     if facts.writer is None or facts.writer.instance_status is None:
         yield from _write(backtrack, PENDING, "it begins once the cluster has a writer", now=facts.now)
         return

@@ -58,7 +58,8 @@ def is_locked_out(facts: Facts, *, already: bool) -> bool:
 
 
 def _list_agent_pods(facts: Facts) -> list[Pod]:
-    return [pod for pod in (*facts.instance_pods, *facts.materializer_pods) if not pod.terminating and not pod.over]
+    agents = (*facts.instance_pods, *facts.materializer_pods, *facts.gateway_pods)
+    return [pod for pod in agents if not pod.terminating and not pod.over]
 
 
 def _list_last_statuses(facts: Facts) -> dict[str, KeyStatus]:

@@ -47,7 +47,11 @@ def plan_final_backup(a: Assessment) -> PassPlan:
     pods = a.facts.instance_pods
     actions = (
         *revoke_turns(a.facts),
-        *(Delete(kind="Pod", name=pod.name, uid=pod.uid) for pod in pods if not pod.terminating),
+        *(
+            Delete(kind="Pod", name=pod.name, uid=pod.uid)
+            for pod in (*pods, *a.facts.gateway_pods)
+            if not pod.terminating
+        ),
         *ask_materializers(a),
         *endpoint_steps(a.facts, leaving={pod.name for pod in pods}),
         *budget_steps(a),

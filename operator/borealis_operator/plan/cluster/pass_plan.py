@@ -11,6 +11,7 @@ from typing import Final
 
 from borealis_operator.api.errors import OperatorError, StateBroken
 from borealis_operator.plan.access.endpoints import endpoint_steps
+from borealis_operator.plan.access.gateway_service import gateway_service_steps
 from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps, database_steps, further_service_steps
 from borealis_operator.plan.actions import Action, Announce, AskPromotion, Patch
@@ -33,6 +34,7 @@ from borealis_operator.plan.cluster.turns import turn_steps
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.failover import Promote
+from borealis_operator.plan.instances.gateway import gateway_steps
 from borealis_operator.plan.instances.materializer import materializer_steps
 from borealis_operator.plan.instances.report import instance_events, instance_statuses
 from borealis_operator.plan.instances.settings import push_settings
@@ -69,11 +71,13 @@ def plan_pass(a: Assessment) -> PassPlan:
         *instance_steps(a.instances),
         *storage_rollout_steps(a.storage),
         *materializer_steps(a.instances),
+        *gateway_steps(a.instances),
         *withdrawal_steps(a),
         *autoscaler_steps(a.facts),
         *schedule_steps(a.facts, a.instances.backup),
         *request_steps(a),
         *further_service_steps(a.access),
+        *gateway_service_steps(a.facts),
         *proxy_steps(a.access.proxy),
     )
     return PassPlan(actions=actions, delay=_decide_delay(a, acted=bool(actions or [*database_steps(a.access)])))
@@ -123,7 +127,10 @@ def _restore_labels(facts: Facts) -> Iterator[Action]:
 
 def _decide_delay(a: Assessment, *, acted: bool) -> float:
     facts = a.facts
-    if facts.writer is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
+    regions = a.storage.configuration.regions
+    if regions.waits_for or regions.rebuild or facts.awaits_seed:
+        return BUSY_S
+    if facts.leader is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
         return URGENT_S
     if any(backtrack.is_open for backtrack in facts.backtracks):
         return BUSY_S
@@ -131,5 +138,5 @@ def _decide_delay(a: Assessment, *, acted: bool) -> float:
         return BUSY_S
     if a.storage.joining or any(health.fate is Fate.AILING for health in a.storage.members):
         return BUSY_S
-    quiet = facts.writer is not None and not any(p.agent.suspect or p.agent.status is None for p in facts.pods)
+    quiet = facts.leader is not None and not any(p.agent.suspect or p.agent.status is None for p in facts.pods)
     return SETTLED_S if quiet and not acted else BUSY_S

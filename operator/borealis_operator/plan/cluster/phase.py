@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from borealis_engine.contract.encryption import INACCESSIBLE
+from borealis_engine.contract.status import Role
 
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.names import PAUSES, STARTING
@@ -41,6 +42,18 @@ def decide_phase(before: str, epoch: int, writer: Pod | None, *, database_set: b
     if before in PAUSES and outage != INACCESSIBLE:
         return AVAILABLE if ready else STARTING
     return AVAILABLE if ready else outage if epoch else CREATING
+
+
+def decide_secondary_phase(facts: Facts, outage: str) -> str:
+    """Return the phase of a secondary, which is available from its first reader on. A rebuild creates it again."""
+    before = facts.cluster.status.phase
+    if facts.awaits_seed:
+        return CREATING
+    if any(pod.serves(Role.READER) and not pod.terminating for pod in facts.instance_pods):
+        return AVAILABLE
+    if outage == INACCESSIBLE:
+        return outage
+    return STARTING if before in PAUSES else CREATING if before in ("", CREATING) else AVAILABLE
 
 
 def begin_failover(a: Assessment) -> Iterator[Action]:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from borealis_operator.api.fields import Manifest, section, timestamp
-from borealis_operator.api.names import INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY
+from borealis_operator.api.names import GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.render.objects import rfc3339
@@ -24,7 +24,7 @@ def plan_removal(objects: Mapping[tuple[str, str], Manifest], instances: Sequenc
     if not pods and not claims and not instances:
         return None
     due = _deletions("DBInstance", instances)
-    users = (INSTANCE, MATERIALIZER, PROXY)
+    users = (INSTANCE, MATERIALIZER, GATEWAY, PROXY)
     running = [p for p in pods if (p["metadata"].get("labels") or {}).get(LABEL_COMPONENT) in users]
     if running:
         return due + _deletions("Pod", running)

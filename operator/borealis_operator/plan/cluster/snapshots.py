@@ -3,7 +3,7 @@
 The position is the durable LSN that the writer reports when it is asked after the Snapshot appeared, so every commit
 that was acknowledged before lies below it. Three storage nodes confirm that it was the only writer then: as long as
 three have promised no later epoch, no later epoch has a leader, since four must promise. The durable LSN of an epoch
-covers all earlier epochs.
+covers all earlier epochs. In a secondary the relay stands for the writer.
 
 The position is written into the Snapshot's status first. The configuration's pins follow the statuses
 (`plan.storage.pins`). The Snapshot is available once four members know the pin and none has given up what it needs;
@@ -66,7 +66,8 @@ def due_snapshots(snapshots: Sequence[Snapshot]) -> tuple[Snapshot, ...]:
 
 def decide_position(writer: InstanceStatus | None, storage: Sequence[StorageStatus]) -> Position | Unpinned:
     """Return the position to pin; all statuses must have been asked for after the Snapshot appeared."""
-    if writer is None or writer.role is not Role.WRITER or not writer.ready:
+    relays = writer is not None and writer.gateway is not None and writer.gateway.seeded and writer.epoch > 0
+    if writer is None or not (writer.role is Role.WRITER or relays) or not writer.ready:
         return Unpinned(reason="NoWriter", message="no instance is the writer now; it is taken as soon as there is one")
     bound = [s for s in storage if s.promised <= writer.epoch]
     if len(bound) < READ_QUORUM:
@@ -173,6 +174,7 @@ def _render(snapshot: Snapshot, found: Position | Kept | Unpinned, facts: Facts)
                 "time": now,
                 "engineVersion": facts.cluster.spec.engine_version,
                 **_render_key(facts.volume),
+                **({"rebuilds": facts.volume.config.rebuilds} if facts.volume and facts.volume.config.rebuilds else {}),
             }
         case Kept():
             message = f"pinned at {format_lsn(found.lsn)}"

@@ -27,7 +27,21 @@ from borealis_operator.plan.cluster.encryption import (
 from borealis_operator.plan.cluster.maintenance.pending import render_pending
 from borealis_operator.plan.cluster.maintenance.stop_state import STOP, delay_conditions
 from borealis_operator.plan.cluster.maintenance.upgrade import find_proven_image, upgrade_conditions
-from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, OUTAGES, decide_phase, name_outage
+from borealis_operator.plan.cluster.phase import (
+    AVAILABLE,
+    DELETING,
+    OUTAGES,
+    decide_phase,
+    decide_secondary_phase,
+    name_outage,
+)
+from borealis_operator.plan.cluster.regions import (
+    REPLICATION,
+    ROLE,
+    region_conditions,
+    render_global,
+    render_replication,
+)
 from borealis_operator.plan.cluster.running import pods_condition
 from borealis_operator.plan.cluster.storage_rollout import STORAGE_UP_TO_DATE, storage_rollout_condition
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING, tasks_condition
@@ -62,6 +76,8 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     STOP,
     WRITER_AVAILABLE,
     SWITCHOVER_READY,
+    ROLE,
+    REPLICATION,
     KEY_AVAILABLE,
     PAGES_AVAILABLE,
     REPLAY_RUNNING,
@@ -103,9 +119,10 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
 def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[str, Any]:
     """Return the status of the DBCluster as it should now be; `trouble` is what the pass could not do."""
     facts, cluster, writer = a.facts, a.facts.cluster, a.facts.writer
-    epoch = writer.instance_status.epoch if writer and writer.instance_status else 0
+    epoch = facts.leader.instance_status.epoch if facts.leader and facts.leader.instance_status else 0
     before, outage = cluster.status, name_outage(facts)
     phase = decide_phase(before.phase, before.epoch, writer, database_set=a.access.database_set, outage=outage)
+    phase = decide_secondary_phase(facts, outage) if facts.is_secondary else phase
     conditions = sorted(_conditions(a, trouble), key=lambda c: ORDER.index(c["type"]))
     used, now = a.storage.space.used, rfc3339(facts.now)
     return {
@@ -120,8 +137,9 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         "writer": writer.name if writer else "",
         "materializer": next((pod.name for pod in facts.materializer_pods if not pod.terminating), ""),
         "epoch": max(cluster.status.epoch, epoch),
-        "readers": sum(1 for p in facts.instance_pods if p.serves(Role.READER)),
-        "selector": readers_selector(cluster.name),
+        **_render_readers(facts),
+        "global": render_global(facts),
+        "replication": render_replication(facts),
         "storage": f"{a.storage.current}/{MEMBERS}",
         "storageUsed": "" if used is None else f"{used:.0%}",
         "durableLsn": _render_durable(facts),
@@ -137,6 +155,12 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         "storageNodes": render_storage_nodes(a.storage),
         "conditions": stamp_conditions(conditions, before.conditions, generation=cluster.generation, now=now),
     }
+
+
+def _render_readers(facts: Facts) -> dict[str, Any]:
+    """Return what the scale subresource shows. In a secondary, the instance that would be the writer does not count."""
+    serving = sum(1 for p in facts.instance_pods if p.serves(Role.READER))
+    return {"readers": max(0, serving - facts.is_secondary), "selector": readers_selector(facts.cluster.name)}
 
 
 def _render_endpoints(a: Assessment) -> dict[str, Any]:
@@ -166,6 +190,7 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
     instances = list(instance_conditions(a.instances))
     yield broken_condition(trouble) or _ready_condition(a, next(c for c in instances if c["type"] == WRITER_AVAILABLE))
     yield from instances
+    yield from region_conditions(a)
     yield from storage_conditions(a.storage)
     yield storage_rollout_condition(a.storage)
     yield from upgrade_conditions(a.facts)
@@ -183,7 +208,11 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
 
 
 def _ready_condition(a: Assessment, writer: Condition) -> Condition:
-    """Say whether applications can connect as the master user and write."""
+    """Say whether applications can connect as the master user and write; in a secondary, whether they can read."""
+    if a.facts.is_secondary and any(p.serves(Role.READER) for p in a.facts.instance_pods):
+        return condition("Ready", True, "Secondary", "the reader endpoint takes connections")
+    if a.facts.is_secondary:
+        return condition("Ready", False, "NoReader", f"no instance of this secondary serves yet; see {REPLICATION}")
     if writer["status"] == "False":
         return condition("Ready", False, writer["reason"], writer["message"])
     was_up = a.facts.cluster.status.phase in (AVAILABLE, *OUTAGES, *PAUSES, DELETING)
@@ -216,7 +245,7 @@ def status_patch(
     Without `refresh` these alone are never written: while a deletion waits, the events of such writes pile up.
     A recent field that the live status lacks counts as moving, since each write of it may be in vain.
     """
-    moving = [key for key in ("durableLsn", "volume", "backup", EARLIEST, LATEST) if key in before]
+    moving = [key for key in ("durableLsn", "volume", "backup", "replication", EARLIEST, LATEST) if key in before]
     moving += [key for key in RECENT_FIELDS if key not in before]
     changed = {k: v for k, v in after.items() if before.get(k) != v}
     settled = changed.keys() - {*moving, "lsnTime"}

@@ -78,7 +78,7 @@ def _find_unrest(a: StorageAssessment) -> str:
         return INCOMPATIBLE
     if behind := allow_storage_evictions(a).waits_for:
         return f"waits because {behind}"
-    return "waits for a writer" if a.facts.cluster.status.epoch and a.facts.writer is None else ""
+    return "waits for a writer" if a.facts.cluster.status.epoch and a.facts.leader is None else ""
 
 
 def _find_cordon(a: StorageAssessment, pod: Pod) -> str:

@@ -32,7 +32,7 @@ def stored_snapshot_steps(facts: Facts, reached: BackupStatus | None) -> Iterato
             continue
         if asked and reached and backup_pin_name(snapshot) in reached.snapshots:
             yield from write_snapshot_status(snapshot, _render_stored(facts, snapshot, asked))
-        elif asked and reached and snapshot.backup is None:
+        elif asked and reached and snapshot.backup is None and not snapshot.image:
             yield from write_snapshot_status(snapshot, _render(facts, snapshot, _explain(snapshot, asked, reached)))
         else:
             yield from restorable_steps(snapshot, now=facts.now)
@@ -40,7 +40,7 @@ def stored_snapshot_steps(facts: Facts, reached: BackupStatus | None) -> Iterato
 
 def find_unstored(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
     """Return the Snapshots that are taken, and that the backup has yet to keep."""
-    taken = (s for s in snapshots if not s.deleting and s.status.get("status") == AVAILABLE and s.backup is None)
+    taken = (s for s in snapshots if not s.deleting and s.restorable and s.backup is None and not s.image)
     return [s for s in taken if all(each["reason"] != "BeforeBackup" for each in s.status.get("conditions") or ())]
 
 

@@ -18,7 +18,8 @@ from borealis_operator.plan.instances.failover import is_sound_reader
 def turn_steps(a: Assessment) -> Iterator[SetTurns]:
     """Bring the turns up to date. They stay as they are during a failover. These steps come before a backtrack's."""
     facts = a.facts
-    if name_outage(facts) != FAILING_OVER or any(backtrack.is_open for backtrack in facts.backtracks):
+    is_backtracking = any(backtrack.is_open for backtrack in facts.backtracks)
+    if name_outage(facts) != FAILING_OVER or is_backtracking or facts.is_secondary:
         yield from revoke_turns(facts)
     elif facts.writer is not None and facts.writer.serves(Role.WRITER):
         yield from _send(facts, _order(a))

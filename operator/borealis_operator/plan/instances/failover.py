@@ -30,13 +30,13 @@ class Promote:
 class Hold:
     """Ask no pod now."""
 
-    reason: str  # empty: there is a writer, or the cluster has yet to get its first one
+    reason: str  # empty: there is a writer, or the cluster is not to have one yet
     lost: bool = True  # False: a running pod has not been heard yet, and may be the writer
 
 
 def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
     """Return which pod to ask in this pass, if any; `due` are names of pods that a rollout is to restart."""
-    if facts.writer or not (facts.sealed or facts.cluster.status.epoch):
+    if facts.writer or facts.is_secondary or not (facts.sealed or facts.cluster.status.epoch):
         return Hold(reason="", lost=False)
     unheard = [p.name for p in facts.instance_pods if p.phase == "Running" and p.ip and p.agent.unheard]
     if unheard:

@@ -42,6 +42,8 @@ def materializer_steps(a: InstancesAssessment, *, final: bool = False) -> Iterat
     facts, config = a.facts, a.storage.configuration.config
     if not facts.sealed or config is None or not facts.cluster.spec.image or a.storage.heard < WRITE_QUORUM:
         return
+    if config.regions and not config.regions.seeded:
+        return
     present = sorted((p for p in facts.materializer_pods if not p.terminating), key=_worth)
     judged = {pod.name: _judge(a, pod, final=final) for pod in present}
     good = [pod for pod in present if not judged[pod.name]]
@@ -73,7 +75,7 @@ def _judge(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
     if find_wrong_fields(facts):
         return ""
     live = facts.live("Pod", pod.name) or {}
-    request, behind = _request(facts), allow_storage_evictions(a.storage).waits_for
+    request, behind = request_beside_instances(facts), allow_storage_evictions(a.storage).waits_for
     if describe_upgrade(facts, pod) and (describe_hold(facts) or await_storage(facts, behind=behind)):
         request = replace(request, image=image_of(facts, pod))
     if not request.is_met_by(live):
@@ -102,7 +104,18 @@ def _choose_scratch(facts: Facts, present: Iterable[Pod]) -> Scratch:
 
 
 def _render(facts: Facts, config: VolumeConfig, *, lost: list[Pod]) -> dict[str, object]:
-    """Return a new pod, in a zone where it disturbs few instances and that did not fail to take the last one."""
+    return render_materializer_pod(
+        facts.cluster,
+        materializer_name(facts.cluster.name, pod_suffix(facts.entropy, "")),
+        config,
+        request=request_beside_instances(facts),
+        position=place_beside_instances(facts, config, lost=lost),
+        scratch=_choose_scratch(facts, lost),
+    )
+
+
+def place_beside_instances(facts: Facts, config: VolumeConfig, *, lost: list[Pod]) -> PodPosition:
+    """Return a zone where a pod disturbs few instances, and that did not fail to take the last one."""
     zone = choose_instance_zone(
         [member.zone for member in config.members],
         facts.instance_hosts,
@@ -112,19 +125,10 @@ def _render(facts: Facts, config: VolumeConfig, *, lost: list[Pod]) -> dict[str,
     )
     away = {pod.node for pod in lost if pod.agent.suspect}
     avoid = frozenset(node.hostname for node in facts.nodes if node.name in away)
-    return render_materializer_pod(
-        facts.cluster,
-        materializer_name(facts.cluster.name, pod_suffix(facts.entropy, "")),
-        config,
-        request=_request(facts),
-        position=PodPosition(
-            zone=zone, pinned=not is_stand_in(zone), avoid=avoid, architecture=choose_architecture(facts)
-        ),
-        scratch=_choose_scratch(facts, lost),
-    )
+    return PodPosition(zone=zone, pinned=not is_stand_in(zone), avoid=avoid, architecture=choose_architecture(facts))
 
 
-def _request(facts: Facts) -> PodRequest:
+def request_beside_instances(facts: Facts) -> PodRequest:
     """Return what the spec asks of the pod. It has an instance's limits, and as much memory within bounds."""
     spec = facts.cluster.spec
     asked = facts.classes.get(spec.instance_class, spec.resources)

@@ -63,6 +63,8 @@ def _writer_condition(a: InstancesAssessment) -> Condition:
         return condition(WRITER_AVAILABLE, True, "Writing", f"{writer.name} writes in epoch {status.epoch}")
     if writer and status:
         return condition(WRITER_AVAILABLE, False, "NotReady", f"{writer.name}: {status.message or 'is not ready'}")
+    if a.facts.is_secondary:
+        return condition(WRITER_AVAILABLE, False, "Secondary", "no instance writes in a secondary; see status.global")
     if a.facts.cluster.spec.origin and (step := _describe_copy(a.facts)):
         return condition(WRITER_AVAILABLE, False, "Copying", step)
     return condition(WRITER_AVAILABLE, False, "NoWriter", a.vacancy or "no instance is the writer")

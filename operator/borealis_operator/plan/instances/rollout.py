@@ -218,8 +218,8 @@ def _find_obstacle(facts: Facts, entitlements: Sequence[Entitlement], heard: int
         return freeze
     if find_incompatible(facts):
         return INCOMPATIBLE
-    if facts.writer is None or not facts.writer.serves(Role.WRITER):
-        return "waits for a writer"
+    if facts.leader is None or not facts.leader.serves(Role.WRITER, Role.GATEWAY):
+        return "waits for the gateway" if facts.is_secondary else "waits for a writer"
     if heard < WRITE_QUORUM:
         return f"waits for {WRITE_QUORUM} storage nodes to answer, {heard} do"
     if unfaithful := find_unfaithful(facts):  # the writer may have the only true copy

@@ -46,6 +46,8 @@ def instance_steps(a: InstancesAssessment) -> Iterator[Action]:
     if not a.facts.sealed or config is None:
         return
     yield from _keep_instances(a)
+    if config.regions and not config.regions.seeded:
+        return  # no server could start
     pods = list(source_key_steps(a.facts)) or list(_keep_pods(a, config))
     yield from pods or rollout_steps(a.facts, a.rollout)
     yield from _label_roles(a.facts)

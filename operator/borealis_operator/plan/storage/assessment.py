@@ -49,7 +49,7 @@ def assess_storage(facts: Facts) -> StorageAssessment:
     joining = judge_member(facts, config.joining.member, joins=True) if config and config.joining else None
     heard = sum(1 for pod in facts.member_pods if pod.storage_status)
     delay = facts.cluster.spec.storage.replacement_delay_s
-    writer_heard = facts.writer is not None and facts.writer.instance_status is not None
+    writer_heard = facts.leader is not None and facts.leader.instance_status is not None
     page_nodes = tuple(judge_member(facts, node, pages=True) for node in (config.page_nodes if config else ()))
     others = (*([joining] if joining else []), *page_nodes)
     waited = count_waits(members, others, facts.memory, heard=heard, delay=delay, writer_heard=writer_heard)

@@ -93,7 +93,7 @@ def _essence(config: VolumeConfig) -> VolumeConfig:
     members = tuple(replace(m, address="", weight=1) for m in config.members)
     joining = config.joining and replace(config.joining, member=replace(config.joining.member, address="", weight=1))
     bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), page_copies=PAGE_COPIES)
-    bare = replace(bare, loans=(), origins=(), origin_backup=None, copy_on_write=False, key_ring=None)
+    bare = replace(bare, loans=(), origins=(), origin_backup=None, copy_on_write=False, key_ring=None, regions=None)
     return replace(bare, pins=None, backup_pins=None, replay_target=REPLAY_TARGET_S, unknown="")
 
 

@@ -20,6 +20,7 @@ from borealis_operator.plan.storage.member_health import MemberHealth
 from borealis_operator.plan.storage.membership import plan_change
 from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_claim
 from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
+from borealis_operator.plan.storage.regions import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.space import Space
 from borealis_operator.plan.storage.window import undo_pins, window_pins
@@ -34,6 +35,7 @@ class ConfigurationPlan:
     config: VolumeConfig | None  # None: it cannot be made yet, or it is lost and `trouble` says so
     writes: tuple[Action, ...] = ()
     trouble: StateBroken | None = None
+    regions: RegionsPlan = RegionsPlan(config=None)  # noqa: RUF009 - it is frozen
 
 
 def plan_configuration(
@@ -52,6 +54,21 @@ def _advance_volume(
     cluster, config = facts.cluster, advance_config(volume.config, facts.storage_pods, settings)
     if config.sealed and (grown := advance_page_nodes(facts, config, page_nodes, space.growth)) != config:
         config = replace(grown, revision=max(config.revision, volume.config.revision + 1))
+    if not volume.config.sealed:
+        return _write_next(facts, volume, config, decision)
+    regions = plan_regions(facts, config)
+    placed = apply_regions(config, regions.config, before=volume.config)
+    if placed.generation == config.generation:
+        plan = _write_next(facts, volume, placed, decision)
+    else:
+        write = Replace(manifest=render_volume(cluster, placed, resource_version=volume.resource_version))
+        plan = ConfigurationPlan(config=placed, writes=(write,))
+    return replace(plan, writes=(*plan.writes, *regions.steps), regions=regions)
+
+
+def _write_next(facts: Facts, volume: Volume, config: VolumeConfig, decision: MembershipDecision) -> ConfigurationPlan:
+    """Plan the write of the next revision, with the next membership or key ring if one is due."""
+    cluster = facts.cluster
     if change := plan_change(facts, config, decision):
         write = Replace(manifest=render_volume(cluster, change.config, resource_version=volume.resource_version))
         # This pass goes on by the old membership. The new one holds once it is written, and the next pass reads it.
@@ -79,7 +96,12 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
     spec, origins, backup = facts.cluster.spec, wanted_origins(facts, config), wanted_origin_backup(facts, config)
     return VolumeSettings(
         replay_target_s=spec.storage.replay_target_s,
-        pins=(*wanted_pins(facts.snapshots, config), *window_pins(facts, config, space), *undo_pins(facts)),
+        pins=(
+            *wanted_pins(facts.snapshots, config),
+            *window_pins(facts, config, space),
+            *undo_pins(facts),
+            *peer_pins(facts, config),
+        ),
         backup_pins=wanted_backup_pins(facts.snapshots, facts.needed_snapshots, config) if spec.backup else None,
         loans=wanted_loans(facts, config),
         origins=origins,
@@ -130,6 +152,8 @@ def _make_first_config(facts: Facts) -> VolumeConfig:
         page_copies=spec.storage.page_copies,
         weight=weigh_claim(parse_bytes(spec.storage.size)),
     )
+    if spec.regions is not None:
+        config = replace(config, regions=begin_regions(spec.regions, joins=spec.regions.joins))
     return replace(config, kms_key_id=spec.kms_key.id, kms_secret=spec.kms_key.secret) if spec.kms_key else config
 
 

@@ -34,7 +34,8 @@ def choose_key_ring(facts: Facts, config: VolumeConfig) -> WrappedRing | None:
     if not may_replace(stored, latest) and may_replace(latest, stored):
         return latest
     if stored is None:  # only instances know the source whose data keys a first ring may inherit
-        firsts = (key.offer for key in list_key_statuses(facts.instance_pods).values() if key.offer)
+        makers = facts.gateway_pods if facts.awaits_seed else facts.instance_pods
+        firsts = (key.offer for key in list_key_statuses(makers).values() if key.offer)
         return None if is_ring_lost(facts, config) else next(firsts, None)
     offers = [key.offer for key in list_key_statuses(facts.pods).values() if key.state is KeyState.AVAILABLE]
     kinds = {offer and (offer.version, offer.key_ids) for offer in offers}

@@ -7,6 +7,7 @@ borrowed blob. The source lets go once the clone's status says so, or the clone 
 from dataclasses import replace
 from typing import Any
 
+from borealis_engine.contract.regions import GlobalConfig
 from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import LentImage, OriginBackup, OriginVolume, VolumeConfig
 
@@ -17,9 +18,13 @@ from borealis_operator.plan.facts import Facts
 
 
 def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
-    """Return the images that this volume keeps for clones. A storage node of an older release would drop them."""
-    needy = {clone.uid for clone in facts.clones}
+    """Return the images that this volume keeps for clones, and those that Snapshots have of their own.
+
+    A storage node of an older release would drop them.
+    """
+    needy = {*(clone.uid for clone in facts.clones), *(each.uid for each in facts.snapshots)}
     loans = {loan for loan in config.loans if loan.clone in needy}
+    loans |= {LentImage(clone=each.uid, image=each.image) for each in facts.snapshots if each.image}
     # Only the written status protects a clone from a deletion in the foreground (decision 053).
     protected = [clone for clone in facts.own_clones if clone.name in (facts.cluster.status.raw.get("clones") or ())]
     if not find_older(facts.storage_pods, Level.TIME_TRAVEL):
@@ -43,7 +48,11 @@ def wanted_origins(facts: Facts, config: VolumeConfig) -> tuple[OriginVolume, ..
     if source is None or (config.origins and config.origins[0].config.cluster_uid != source.config.cluster_uid):
         return config.origins
     own = tuple(loan for loan in source.config.loans if loan.clone == config.cluster_uid)
-    nearest = replace(source, config=replace(source.config, pins=(), backup_pins=None, origins=(), loans=own))
+    bare = replace(source.config, pins=(), backup_pins=None, origins=(), loans=own)
+    regions = bare.regions and GlobalConfig(
+        region=bare.regions.region, rebuilds=bare.rebuilds
+    )  # all that a guest needs
+    nearest = replace(source, config=replace(bare, regions=regions))
     # The source's pins come and go. They are no reason for a new revision here.
     if config.origins and replace(config.origins[0].config, revision=source.config.revision) == nearest.config:
         nearest = config.origins[0]

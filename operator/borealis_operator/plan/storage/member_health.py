@@ -91,7 +91,7 @@ def judge_member(facts: Facts, member: Member, *, joins: bool = False, pages: bo
 
 def _good_states(facts: Facts) -> tuple[StorageState, ...]:
     """Return the states of a member that lacks nothing; until the first writer has written, an empty one does not."""
-    begun = facts.cluster.status.epoch or facts.writer
+    begun = (facts.cluster.status.epoch or facts.writer) and not facts.awaits_seed
     return (StorageState.CURRENT,) if begun else (StorageState.EMPTY, StorageState.CURRENT)
 
 
@@ -134,7 +134,7 @@ def _ailment(
 
 def _lateness(facts: Facts, member: Member) -> tuple[Fate, str]:
     """Say whether the writer hears a good member late. Without a writer it counts as in time."""
-    writer = facts.writer.instance_status if facts.writer else None
+    writer = facts.leader.instance_status if facts.leader else None
     seconds = writer.slow.get(member.name) if writer else None
     return (Fate.GOOD, "") if seconds is None else (Fate.AILING, f"is slow (for {seconds} s)")
 

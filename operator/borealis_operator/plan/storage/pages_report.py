@@ -116,7 +116,7 @@ def _describe_log(facts: Facts, pages: KeptPages) -> str:
 
 def _find_holder(facts: Facts, pages: KeptPages) -> str:
     """Return what holds log that the newest image does not need; empty if nothing does."""
-    writer = facts.writer.instance_status if facts.writer else None
+    writer = facts.leader.instance_status if facts.leader else None
     if writer and writer.retained:
         return writer.retained.replace("/", " ")
     if pages.held <= SLACK:

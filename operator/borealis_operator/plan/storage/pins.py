@@ -30,7 +30,7 @@ def pinned_position(snapshot: Snapshot) -> Lsn | None:
 
 def wanted_pins(snapshots: Sequence[Snapshot], config: VolumeConfig | None) -> tuple[Pin, ...]:
     """Return the pins that there should be, by name; `config` is the present configuration."""
-    holding = (snapshot for snapshot in snapshots if not snapshot.released)
+    holding = (snapshot for snapshot in snapshots if not (snapshot.released or snapshot.image))
     return _find_pins(holding, (config.pins if config else None) or (), lambda snapshot: pin_name(snapshot.name))
 
 
@@ -48,7 +48,7 @@ def wanted_backup_pins(snapshots: Sequence[Snapshot], needed: Iterable[str], con
 
     The pin of a deleted Snapshot stays while its name is among `needed`.
     """
-    taken = (snapshot for snapshot in snapshots if snapshot.status.get("status") == "available" or snapshot.backup)
+    taken = (each for each in snapshots if (each.restorable or each.backup) and each.rebuilds == config.rebuilds)
     present, read = config.backup_pins or (), tuple(map(_backup_prefix, needed))
     pins = {pin.name: pin for pin in present if pin.name.startswith(read)}
     pins |= {pin.name: pin for pin in _find_pins(taken, present, backup_pin_name)}

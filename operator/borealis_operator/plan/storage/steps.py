@@ -13,6 +13,7 @@ from borealis_operator.plan.storage.hosts import barred_hosts, occupied_hosts
 from borealis_operator.plan.storage.member_health import Fate, MemberHealth
 from borealis_operator.plan.storage.membership import clear_up
 from borealis_operator.plan.storage.page_nodes import is_new, share_of
+from borealis_operator.plan.storage.rebuild import outdated_pod_steps
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.pods import render_pvc, render_storage_pod
 
@@ -23,6 +24,7 @@ def storage_steps(a: StorageAssessment) -> Iterator[Action]:
     yield from a.configuration.writes
     if config is None or (a.facts.volume is None and config.sealed):
         return  # a configuration that was only just rebuilt holds from the next pass on
+    yield from outdated_pod_steps(a.facts, config)
     for member in config.storage_nodes:
         yield from _keep_member(a, member, config)
     yield from clear_up(a.facts)

@@ -53,7 +53,7 @@ def plan_stop(a: Assessment) -> PassPlan:
     actions = (
         *key_secret_steps(facts),
         *revoke_turns(facts),
-        *_end(facts.instance_pods),
+        *_end((*facts.instance_pods, *facts.gateway_pods)),
         *endpoint_steps(facts, leaving={pod.name for pod in facts.instance_pods}),
         *autoscaler_steps(facts, idle=True),
         *budget_steps(a, idle=(INSTANCE, PROXY) if needed else (INSTANCE, PROXY, STORAGE)),

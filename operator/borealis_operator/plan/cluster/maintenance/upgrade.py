@@ -26,10 +26,12 @@ NEW_S: Final = 3600.0  # what ails an older pod is not blamed on its image
 def find_proven_image(facts: Facts) -> str:
     """Return the engine image with which all storage nodes and instances served last; empty before the first writer."""
     recorded = str(facts.cluster.status.raw.get("engineImage") or "")
-    if facts.writer is None or not facts.writer.serves(Role.WRITER):
+    readers = (pod for pod in facts.instance_pods if facts.is_secondary and pod.serves(Role.READER))
+    witness = facts.writer or next(readers, None)
+    if witness is None or not witness.serves(Role.WRITER, Role.READER):
         return recorded
     images = {image_of(facts, pod) for pod in (*facts.storage_pods, *facts.instance_pods) if not pod.terminating}
-    return recorded if recorded and len(images) > 1 else image_of(facts, facts.writer)
+    return recorded if recorded and len(images) > 1 else image_of(facts, witness)
 
 
 def upgrade_conditions(facts: Facts) -> Iterator[Condition]:

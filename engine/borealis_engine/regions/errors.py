@@ -1,0 +1,16 @@
+"""The errors of a gateway. Their texts are for users, and name field and remedy.
+
+VolumeError (client.errors)
+└── LinkBroken         another region's gateway gives nothing now
+    └── ImageWithdrawn     it no longer has the image that was being copied
+"""
+
+from borealis_engine.client.errors import VolumeError
+
+
+class LinkBroken(VolumeError):
+    """Another region's gateway gives nothing now."""
+
+
+class ImageWithdrawn(LinkBroken):
+    """The other region no longer has the image that was being copied."""

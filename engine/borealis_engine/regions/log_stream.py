@@ -1,0 +1,97 @@
+"""Sends the volume's log to another region.
+
+Invariant: only whole records at or below D leave, after the history that covers them. The first history includes every
+commit that was acknowledged before the request, so a relay never takes a node that lags for a source that has diverged.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from typing import Final
+
+from borealis_engine.client.errors import LogGone
+from borealis_engine.client.log.committed_end import find_committed_end
+from borealis_engine.client.log.log_format import LogFormat
+from borealis_engine.client.log.record_stream import RecordStream
+from borealis_engine.contract.volume import Lsn, format_lsn
+from borealis_engine.core.messages import History
+from borealis_engine.proto.history import write_history
+from borealis_engine.regions.frames import HEARTBEAT_S, FrameKind, GatewayFrame
+from borealis_engine.regions.own_volume import OwnVolume
+
+GATHER_S: Final = 0.01  # seconds between two small frames: one for each commit would cost the primary CPU time
+FRAME: Final = 1 << 20  # bytes of log in one frame; with as many waiting, no more are read
+LEADER_S: Final = 2.0  # seconds for the volume to show where its commits end
+
+
+async def open_log_stream(own: OwnVolume, log: LogFormat, start: Lsn) -> "OutgoingLog":
+    """Return the log from `start` on. Raise TimeoutError if the volume is empty, or has no leader now."""
+    async with asyncio.timeout(LEADER_S):
+        history, durable = await find_committed_end(own.images.connections, own.log, own.durable)
+    own.learn(history, durable)
+    log = log.with_alignment((await own.describe()).alignment)
+    return OutgoingLog(own, RecordStream(own.log, log, history=history, durable=durable), start)
+
+
+class OutgoingLog:
+    """The log for one request."""
+
+    def __init__(self, own: OwnVolume, records: RecordStream, start: Lsn) -> None:
+        self._own, self._records = own, records
+        self._at, self._waiting = start, bytearray()  # log that is read and not sent, and where it begins
+        self._came, self._left = asyncio.Event(), asyncio.Event()
+
+    async def frames(self) -> AsyncGenerator[GatewayFrame, None]:
+        """Yield frames without end, unless the log is gone."""
+        records, told = self._records, History()
+        reading = asyncio.create_task(self._read())
+        reading.add_done_callback(lambda _: self._came.set())
+        try:
+            while not reading.done():
+                if told is not records.history and told != records.history:
+                    told = records.history
+                    body = write_history(tuple(replace(entry, key_id="") for entry in told))
+                    yield GatewayFrame(FrameKind.HISTORY, 0, records.durable, body)
+                    continue  # it may have changed again meanwhile
+                told, frame = records.history, self._take()
+                yield frame
+                await self._gather(len(frame.body))
+            reading.result()
+        except LogGone as error:
+            yield GatewayFrame(FrameKind.GONE, body=str(error).encode())
+        finally:
+            reading.cancel()
+            await asyncio.gather(reading, return_exceptions=True)
+
+    def _take(self) -> GatewayFrame:
+        frame = GatewayFrame(FrameKind.LOG, self._at, self._records.durable, bytes(self._waiting[:FRAME]))
+        del self._waiting[:FRAME]
+        self._at = Lsn(self._at + len(frame.body))
+        self._left.set()
+        return frame
+
+    async def _gather(self, sent: int) -> None:
+        """Wait for more log, or until a heartbeat is due."""
+        await asyncio.sleep(GATHER_S if 0 < sent < FRAME // 8 else 0)
+        if not self._waiting:
+            self._came.clear()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(HEARTBEAT_S):
+                    await self._came.wait()
+
+    async def _read(self) -> None:
+        records, start = self._records, self._at
+        if start < records.history[0].start:
+            raise LogGone(f"its log begins at {format_lsn(records.history[0].start)}")
+        while records.durable < start:  # the peer is ahead, and judges that by the history
+            await asyncio.sleep(HEARTBEAT_S / 5)
+            await records.refresh()
+        async with aclosing(records.pieces(start)) as pieces:
+            async for piece in pieces:
+                self._own.learn(records.history, records.durable)
+                self._waiting += piece.data
+                self._came.set()
+                while len(self._waiting) >= FRAME:
+                    self._left.clear()
+                    await self._left.wait()

@@ -1,0 +1,66 @@
+"""The state of a gateway as Prometheus metrics, rendered when they are scraped."""
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from prometheus_client import CollectorRegistry
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState
+
+PREFIX: Final = "borealis_global_"
+
+
+class GatewayCollector(Collector):
+    """Reads a gateway at each scrape."""
+
+    def __init__(self, read: Callable[[], tuple[GlobalConfig, GatewayStatus, int, int]]) -> None:
+        """`read` also returns the bytes that were sent to other regions, and those that came."""
+        self._read = read
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield all metrics of the gateway."""
+        config, status, sent, received = self._read()
+        yield _gauge("primary", "1 if a writer may lead in this region.", config.writes)
+        yield _gauge("term", "Term of the mandate that this region knows.", config.mandate.term)
+        yield _gauge("rebuilds", "Times that the volume has begun anew with an image of the primary.", config.rebuilds)
+        states = GaugeMetricFamily(f"{PREFIX}state", "1 for the state that the relay is in.", labels=["state"])
+        for state in RelayState:
+            states.add_metric([state.value], float(state is status.state))
+        yield states
+        unknown = "absent on a primary, and before the first contact."
+        yield _gauge("lag_seconds", f"Lag behind the primary at the last contact; {unknown}", status.lag_s)
+        yield _gauge("lag_bytes", f"The same in bytes of log; {unknown}", status.lag_bytes)
+        yield _gauge("at_stake_seconds", f"Commits that a failover to here may lose; {unknown}", status.at_stake_s)
+        yield from _of_peers(status)
+        yield CounterMetricFamily(f"{PREFIX}sent_bytes", "Bytes sent to other regions, compressed.", value=sent)
+        yield CounterMetricFamily(f"{PREFIX}received_bytes", "Bytes of log and images that came.", value=received)
+
+
+def make_gateway_registry(read: Callable[[], tuple[GlobalConfig, GatewayStatus, int, int]]) -> CollectorRegistry:
+    """Return a new registry with the metrics of a gateway."""
+    registry = CollectorRegistry()
+    registry.register(GatewayCollector(read))
+    return registry
+
+
+def _of_peers(status: GatewayStatus) -> Iterator[Metric]:
+    connected, seconds, size = (
+        GaugeMetricFamily(f"{PREFIX}peer_{name}", text, labels=["region"])
+        for name, text in (
+            ("connected", "1 if the region's gateway is heard."),
+            ("lag_seconds", "Age of the oldest log of this region that the other lacks; absent unless it follows."),
+            ("lag_bytes", "Bytes of log of this region that the other lacks; absent unless it follows."),
+        )
+    )
+    for peer in status.peers:
+        connected.add_metric([peer.name], float(not peer.trouble))
+        if peer.lag_s is not None and peer.lag_bytes is not None:
+            seconds.add_metric([peer.name], peer.lag_s)
+            size.add_metric([peer.name], peer.lag_bytes)
+    yield from (connected, seconds, size)
+
+
+def _gauge(name: str, text: str, value: float | None) -> Metric:
+    return GaugeMetricFamily(PREFIX + name, text, value=None if value is None else float(value))

@@ -1,0 +1,81 @@
+"""What a gateway knows of its own cluster's volume: which database it holds, and how far its log is durable."""
+
+import asyncio
+import itertools
+import time
+from typing import Final
+
+from borealis_engine.client.creation import open_image
+from borealis_engine.client.images import ImageClient
+from borealis_engine.client.log.committed_end import ask_pre_vote
+from borealis_engine.client.log.log_source import NearestLogSource
+from borealis_engine.client.members import Members
+from borealis_engine.contract.regions import GlobalConfig, Tip
+from borealis_engine.contract.volume import READ_QUORUM, Lsn
+from borealis_engine.core.history import epoch_of
+from borealis_engine.core.lineage import find_tip
+from borealis_engine.core.messages import History
+from borealis_engine.proto.image import Image, ImageDescription
+
+LOOK_S: Final = 0.25  # seconds without news of D, after which a member is asked
+
+
+class OwnVolume:
+    """The volume, and the clients that all parts of a gateway share."""
+
+    def __init__(self, members: Members, *, zone: str) -> None:
+        self.members, self.zone = members, zone
+        self.images, self.log = ImageClient(members, zone=zone), NearestLogSource(members, zone=zone)
+        self.history: History = ()  # with `durable`, the highest (epoch, D) so far
+        self.durable = Lsn(0)
+        self.description: ImageDescription | None = None  # of image 0; None while the volume is empty or unread
+        self.known = asyncio.Event()  # the description was read, or a read quorum has shown an empty volume
+        self._learned_at = float("-inf")
+
+    @property
+    def config(self) -> GlobalConfig:
+        """Return the cluster's place in the global database. A volume never loses it."""
+        regions = self.members.config.regions
+        assert regions is not None
+        return regions
+
+    @property
+    def tip(self) -> Tip:
+        """Return the name of the durable log."""
+        return find_tip(self.history, self.durable)
+
+    def learn(self, history: History, durable: Lsn) -> None:
+        """Take a D that a storage node or the relay reports, with the history up to its epoch."""
+        self._learned_at = time.monotonic()
+        if history and (epoch_of(history), durable) > (epoch_of(self.history), self.durable):
+            self.history, self.durable = history, durable
+
+    async def read_first_image(self) -> Image:
+        """Return image 0, as the volume has it. Raise FeedBroken if no member gives it."""
+        digest = self.history[0].image
+        return await asyncio.to_thread(open_image, await self.log.image(digest), digest)
+
+    async def describe(self) -> ImageDescription:
+        """Return the description of a volume that has log. Raise FeedBroken if it cannot be read now."""
+        if self.description is None:
+            self.description = (await self.read_first_image()).head.description
+        self.known.set()
+        return self.description
+
+    async def watch(self) -> None:
+        """Ask one member after the other for D, unless it is known anyway, until cancelled."""
+        empty = set[str]()
+        for turn in itertools.count():
+            members = self.members.config.members
+            if time.monotonic() - self._learned_at >= LOOK_S:
+                member = members[turn % len(members)]
+                reply = await ask_pre_vote(self.images.connections, member)
+                if reply is not None and not reply.position.history:
+                    empty.add(member.id)
+                elif reply is not None and reply.position.durable_epoch == epoch_of(reply.position.history):
+                    self.learn(reply.position.history, reply.position.durable)
+            if self.history:
+                await self.describe()
+            elif len(empty) >= READ_QUORUM:
+                self.known.set()
+            await asyncio.sleep(LOOK_S if self.known.is_set() else LOOK_S / 10)

@@ -1,0 +1,194 @@
+"""Gives an empty volume its beginning: image 0 from the primary's log, and a copy of the primary's newest image.
+
+The volume is created first, and log is relayed while the files are copied. So the primary keeps no log for a long copy.
+
+Invariant: the image is published only once the log up to its end is durable here, under this volume's keys and epochs.
+"""
+
+import asyncio
+import hashlib
+import time
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from borealis_engine.agent.progress import ProgressText
+from borealis_engine.client.creation import open_image
+from borealis_engine.client.errors import ImageNotMade
+from borealis_engine.contract.regions import PeerRegion
+from borealis_engine.contract.volume import WRITE_QUORUM, Lsn
+from borealis_engine.core.lineage import find_next, find_owner
+from borealis_engine.core.messages import EpochStart
+from borealis_engine.core.placement import largest_blob
+from borealis_engine.host.account import make_private
+from borealis_engine.host.directories import discard
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.images.capture import Capture, Captured
+from borealis_engine.images.image_choice import newest_usable
+from borealis_engine.images.initial_image import encrypt_image
+from borealis_engine.proto.history import read_history
+from borealis_engine.proto.image import Image, ImageDescription, assemble_image
+from borealis_engine.proto.manifest import ImagePoint
+from borealis_engine.regions.errors import ImageWithdrawn, LinkBroken
+from borealis_engine.regions.frames import FrameKind, ImageOffer
+from borealis_engine.regions.image_stream import ExtentPlace, ImageListing, write_extent
+from borealis_engine.regions.link import PeerLinks
+from borealis_engine.regions.own_volume import OwnVolume
+from borealis_engine.regions.relay_leader import RelayLeader
+from borealis_engine.sql_engine.engine import SqlEngine
+from borealis_engine.sql_engine.setup import MIB, InstanceSetup
+
+
+@dataclass(slots=True, kw_only=True)
+class _Download:
+    """One image on its way. It outlives a link that breaks."""
+
+    name: str
+    point: ImagePoint
+    folder: Path
+    extents: list[ExtentPlace] | None = None  # None until the listing has come
+    count: int = 0  # of the extents that are written
+    size: int = 0  # their bytes
+    capturing: asyncio.Future[Captured] | None = None
+
+
+class Seeding:
+    """The beginning of one volume."""
+
+    def __init__(
+        self, own: OwnVolume, links: PeerLinks, engine: SqlEngine, setup: InstanceSetup, tell: Callable[[str], None]
+    ) -> None:
+        """`tell` is called with the present step."""
+        self.is_done = False  # instances can start; never reset
+        self._own, self._links, self._engine, self._setup, self._tell = own, links, engine, setup, tell
+        self._download: _Download | None = None
+
+    @property
+    def imaged(self) -> Lsn:
+        """Return the end of the image that is being copied; 0 if none is."""
+        return self._download.point.end if self._download else Lsn(0)
+
+    async def make_first_image(self, peer: PeerRegion) -> tuple[EpochStart, Image]:
+        """Return image 0 for an empty volume, and the primary's entry whose log it has."""
+        offer = await self._links.ask_for_image(peer)
+        entry, first = await self._read_beginning(peer, offer)
+        if offer.point is None:
+            blob = await self._links.read_first_image(peer)
+            plain = await asyncio.to_thread(lambda: open_image(blob, hashlib.sha256(blob).hexdigest()))
+        else:
+            await self._begin(offer.name, offer.point)
+            plain = _assemble(offer.point, first)
+        return entry, await asyncio.to_thread(encrypt_image, plain, self._own.members.keys, salt=entry.salt)
+
+    async def prepare(self, peer: PeerRegion) -> None:
+        """Find out whether a volume with log still needs an image, and choose that."""
+        own = self._own
+        self.is_done = self.is_done or own.config.seeded or (await own.describe()).has_files
+        if self.is_done or self._download is not None:
+            return
+        lists = await own.images.list_images(enough=WRITE_QUORUM)
+        self.is_done = newest_usable(lists.values(), own.history) is not None
+        if not self.is_done:
+            offer = await self._links.ask_for_image(peer)
+            if offer.point is None or offer.log_start < own.history[0].start:
+                raise LinkBroken(f"region {peer.name} has no image yet that lies in the log of this one")
+            await self._begin(offer.name, offer.point)
+
+    async def run(self, peer: PeerRegion, leader: RelayLeader) -> None:
+        """Copy and publish the chosen image. After an error, another call goes on from there."""
+        own, download = self._own, self._download
+        assert download is not None
+        try:
+            await self._copy(peer, download)
+        except ImageWithdrawn:
+            await self._drop()
+            raise
+        self._tell("waiting for the log up to the end of the image")
+        await leader.await_durable(download.point.end)
+        self._tell("bringing the image to the storage nodes")
+        download.capturing = download.capturing or asyncio.ensure_future(asyncio.to_thread(self._capture, download))
+        try:
+            captured = await asyncio.shield(download.capturing)
+        except Exception:
+            await self._drop()
+            raise
+        full = "the storage nodes have no room for the image: see spec.storage.size"
+        await own.images.publish(captured.manifest, captured.blobs, on_full=lambda: self._tell(full))
+        self.is_done = True
+        await self._drop()
+
+    async def _read_beginning(self, peer: PeerRegion, offer: ImageOffer) -> tuple[EpochStart, bytes]:
+        """Return the entry in which an image's log begins, and for an image of pages that log up to a record's end."""
+        start, first = offer.log_start, bytearray()
+        scan = self._engine.log.with_alignment(offer.point.alignment).scan_records(start) if offer.point else None
+        async with aclosing(self._links.follow_log(peer, start)) as frames:
+            step = find_next(read_history(memoryview((await anext(frames)).body), 0)[0], start)
+            while scan is not None:
+                frame = await anext(frames)
+                if frame.kind == FrameKind.GONE:
+                    raise LinkBroken(f"region {peer.name} has dropped the log of its image; a newer one is chosen")
+                if frame.kind == FrameKind.LOG:
+                    part = frame.body if step.upto is None else frame.body[: step.upto - frame.at]
+                    first += part
+                    end = scan.receive_data(part)
+                    if end > start or start + len(first) == step.upto:
+                        return step.entry, bytes(first[: end - start] if end > start else first)
+        return step.entry, b""
+
+    async def _begin(self, name: str, point: ImagePoint) -> None:
+        await self._drop()
+        needed, free = 2 * point.size, DiskSpace.of(self._setup.data).free  # the files, and their blobs
+        if free < needed:
+            raise ImageNotMade(
+                f"the copy of the database needs up to {needed // MIB} MiB in the gateway's pod, which has "
+                f"{free // MIB} MiB: enlarge spec.instance.scratch"
+            )
+        self._download = _Download(name=name, point=point, folder=self._setup.fresh("seed"))
+
+    async def _drop(self) -> None:
+        download, self._download = self._download, None
+        if download is not None:
+            await asyncio.to_thread(discard, download.folder)
+
+    async def _copy(self, peer: PeerRegion, download: _Download) -> None:
+        if download.extents is not None and download.count == len(download.extents):
+            return
+        data, progress = download.folder / "data", ProgressText(time.monotonic())
+        async with aclosing(self._links.follow_files(peer, download.name, download.count)) as frames:
+            listing = await asyncio.to_thread(ImageListing.parse, (await anext(frames)).body)
+            if download.extents is None:
+                await asyncio.to_thread(_lay_out, download.folder, listing)
+                download.extents = listing.list_extents()
+            while download.count < len(download.extents):
+                frame, place = await anext(frames), download.extents[download.count]
+                if (frame.kind, frame.at) != (FrameKind.PAGES, download.count):
+                    raise LinkBroken(f"region {peer.name} sends the files of its image out of order")
+                await asyncio.to_thread(write_extent, data, place, frame.body)
+                download.count, download.size = download.count + 1, download.size + place.size
+                done = progress.describe(download.size, download.point.size, time.monotonic())
+                self._tell(f"copying the image of region {peer.name}: {done}")
+
+    def _capture(self, download: _Download) -> Captured:
+        own, folder = self._own, download.folder
+        owner = find_owner(own.history, download.point.end)
+        assert owner is not None
+        capture = Capture(folder / "data", folder / "spool", self._engine.files, keys=own.members.keys)
+        point = replace(download.point, epoch=owner.epoch)
+        return capture.capture(point, largest_blob=largest_blob(own.members.config), tidy=False)
+
+
+def _lay_out(folder: Path, listing: ImageListing) -> None:
+    discard(folder)
+    make_private(folder, None)
+    make_private(folder / "data", None)
+    listing.create(folder / "data")
+
+
+def _assemble(point: ImagePoint, first: bytes) -> Image:
+    """Return the image 0 that has no files, and the first records of an image's log."""
+    description = ImageDescription(
+        system_identifier=point.system_identifier, engine=point.engine, major=point.major, alignment=point.alignment,
+        log_start=point.log_start, log_end=Lsn(point.log_start + len(first)), has_files=False,
+    )  # fmt: skip
+    return assemble_image(description, first)

@@ -1,0 +1,92 @@
+"""Parse `spec.global`: the cluster's place in a global database, and its gateway."""
+
+import re
+from dataclasses import dataclass
+from typing import Any, Final
+
+from borealis_engine.contract.mandates import MoveRequest
+from borealis_engine.contract.regions import MAX_SECONDARIES, PeerRegion
+from cryptography import x509
+
+from borealis_operator.api.errors import ConfigInvalid
+from borealis_operator.api.fields import Raw, duration, number, subsection, text
+from borealis_operator.api.services import TYPES, Service
+from borealis_operator.api.shapes import USER_ANNOTATIONS, one_of, shaped
+
+FIELD: Final = "spec.global"
+PEERS: Final = f"{FIELD}.peers"
+REGION: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
+ADDRESS: Final = re.compile(r"(?:[A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9A-Fa-f:.]+\]):([0-9]{1,5})")
+MAX_TERM: Final = 1_000_000_000
+_NAME_REMEDY: Final = "use lower case letters, digits and '-', such as eu-west"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GlobalSpec:
+    """What the user asked for, with defaults filled in."""
+
+    region: str
+    request: MoveRequest
+    peers: tuple[PeerRegion, ...] = ()
+    service: Service = Service()  # noqa: RUF009 - it is frozen
+    max_rpo_s: float = 0.0  # 0: commits never wait for secondaries
+
+    @property
+    def joins(self) -> bool:
+        """Whether a new cluster copies its database from another region. One with peers never creates one."""
+        return bool(self.peers) or self.request.primary != self.region
+
+
+def parse_global(spec: Raw, *, is_new: bool) -> GlobalSpec | None:
+    """Return `spec.global`, or None if it is left out. `is_new`: the cluster has no database yet."""
+    given = subsection(spec, "global")
+    if not given:
+        return None
+    region = text(given, "region", f"{FIELD}.region", pattern=REGION, remedy=_NAME_REMEDY)
+    if not region:
+        raise ConfigInvalid(f"{FIELD}.region", "is missing", "name this cluster's region, such as eu-west")
+    primary = text(given, "primary", f"{FIELD}.primary", pattern=REGION, remedy=_NAME_REMEDY) or region
+    term = number(given, "term", f"{FIELD}.term", default=1, low=1, high=MAX_TERM)
+    lossy = number(given, "allowDataLossInTerm", f"{FIELD}.allowDataLossInTerm", default=0, low=0, high=MAX_TERM)
+    gateway, rpo = subsection(spec, "global", "gateway"), given.get("maxRpo")
+    found = GlobalSpec(
+        region=region,
+        request=MoveRequest(primary=primary, term=term, allows_loss=lossy == term),
+        peers=_parse_peers(given.get("peers") or [], region),
+        service=Service(
+            type=shaped(gateway, "type", f"{FIELD}.gateway.type", one_of(*TYPES)) or TYPES[0],
+            annotations=shaped(gateway, "annotations", f"{FIELD}.gateway.annotations", USER_ANNOTATIONS) or {},
+        ),
+        max_rpo_s=0.0 if rpo is None else duration(given, "maxRpo", f"{FIELD}.maxRpo", default=""),
+    )
+    if is_new and found.joins and spec.get("source"):
+        remedy = f"leave it out; or leave out {PEERS} and {FIELD}.primary, for a global database of its own"
+        raise ConfigInvalid("spec.source", "a secondary begins with the database of its primary", remedy)
+    return found
+
+
+def _parse_peers(given: Any, own: str) -> tuple[PeerRegion, ...]:
+    if not isinstance(given, list) or not all(isinstance(each, dict) for each in given):
+        raise ConfigInvalid(PEERS, "is no list of regions", "give each one a region, an address and a certificate")
+    if len(given) > MAX_SECONDARIES:
+        raise ConfigInvalid(PEERS, f"has {len(given)} regions", f"name {MAX_SECONDARIES} at most")
+    peers = tuple(map(_parse_peer, given))
+    if len({own, *(peer.name for peer in peers)}) <= len(peers):
+        raise ConfigInvalid(PEERS, "names a region twice, or this one", "give each region a name of its own")
+    if len({peer.certificate for peer in peers}) < len(peers):
+        raise ConfigInvalid(PEERS, "has one certificate twice", "copy the status.global.certificate of each region")
+    return peers
+
+
+def _parse_peer(given: Raw) -> PeerRegion:
+    name, address, certificate = (text(given, key, PEERS).strip() for key in ("region", "address", "certificate"))
+    if not re.fullmatch(REGION, name):
+        raise ConfigInvalid(PEERS, f"{name!r} is no name of a region", _NAME_REMEDY)
+    if not (found := ADDRESS.fullmatch(address)) or not 0 < int(found[1]) < 1 << 16:
+        raise ConfigInvalid(PEERS, f"the address of {name}, {address!r}, is none", "use a form such as 10.0.0.7:7403")
+    try:
+        x509.load_pem_x509_certificates(certificate.encode())
+    except ValueError as error:
+        remedy = "copy the status.global.certificate of that cluster, with all its lines"
+        raise ConfigInvalid(PEERS, f"the certificate of {name} cannot be read", remedy) from error
+    return PeerRegion(name=name, address=address, certificate=certificate)

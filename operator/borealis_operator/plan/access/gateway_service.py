@@ -1,0 +1,38 @@
+"""Keep the Service by which other regions reach the gateway, and say where it is."""
+
+from collections.abc import Iterator
+
+from borealis_engine.contract.names import GATEWAY_PORT
+
+from borealis_operator.api.fields import section
+from borealis_operator.api.names import gateway_name
+from borealis_operator.api.services import Service
+from borealis_operator.plan.access.services import ensure_service
+from borealis_operator.plan.actions import Action, Delete
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.gateway import wants_gateway
+from borealis_operator.plan.storage.regions import read_global
+from borealis_operator.render.gateway import render_gateway_service
+
+
+def gateway_service_steps(facts: Facts) -> Iterator[Action]:
+    """Create, correct or delete the Service. Without a spec that can be read it stays, and a new one is not exposed."""
+    name, asked = gateway_name(facts.cluster.name), read_global(facts)
+    live = facts.live("Service", name)
+    if wants_gateway(facts, facts.volume.config if facts.volume else None):
+        if asked is not None or live is None:
+            yield from ensure_service(
+                facts, render_gateway_service(facts.cluster, asked.service if asked else Service())
+            )
+    elif live is not None and facts.volume is not None:
+        yield Delete(kind="Service", name=name, uid=live["metadata"]["uid"])
+
+
+def find_gateway_address(facts: Facts) -> str:
+    """Return host:port of the Service. It is empty until a load balancer has one, and for a NodePort."""
+    live = facts.live("Service", gateway_name(facts.cluster.name)) or {}
+    spec = section(live, "spec")
+    ingress = next(iter(section(live, "status", "loadBalancer").get("ingress") or ()), {})
+    hosts = {"LoadBalancer": ingress.get("hostname") or ingress.get("ip"), "ClusterIP": spec.get("clusterIP")}
+    host = str(hosts.get(spec.get("type", "ClusterIP")) or "")
+    return host and (f"[{host}]:{GATEWAY_PORT}" if ":" in host else f"{host}:{GATEWAY_PORT}")

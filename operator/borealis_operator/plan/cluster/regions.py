@@ -1,0 +1,152 @@
+"""Report the cluster's place in a global database: its role, the state of the relay, and the lag."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from borealis_engine.contract.certificates import CERTIFICATE_FILE
+from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, PeerStatus, RelayState
+from borealis_engine.contract.volume import VolumeConfig
+
+from borealis_operator.api.fields import section
+from borealis_operator.api.live import read_secret
+from borealis_operator.api.names import gateway_name
+from borealis_operator.plan.access.gateway_service import find_gateway_address
+from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.gateway import wants_gateway
+from borealis_operator.render.objects import rfc3339
+
+ROLE: Final = "GlobalRole"
+REPLICATION: Final = "GlobalReplication"
+UNREACHABLE: Final = "unreachable"
+
+
+def _find_config(facts: Facts) -> VolumeConfig | None:
+    """Return the configuration as it was read, if the cluster has a gateway."""
+    config = facts.volume.config if facts.volume else None
+    return config if wants_gateway(facts, config) else None
+
+
+def render_global(facts: Facts) -> dict[str, Any] | None:
+    """Return `status.global`. A key with None is one that the merge patch removes."""
+    config, seen = _find_config(facts), facts.gateway_status
+    if config is None or (known := config.regions) is None:
+        return None if facts.volume else facts.cluster.status.raw.get("global")
+    secret = facts.live("Secret", gateway_name(facts.cluster.name))
+    unheard = RelayState.PRIMARY if known.writes else RelayState.DISCONNECTED
+    peers = ((seen and seen.find_peer(peer.name)) or PeerStatus(name=peer.name) for peer in known.peers)
+    fields = {
+        "region": known.region,
+        "role": "primary" if known.writes else "secondary",
+        "primary": known.mandate.primary or None,
+        "term": max(known.heeded, known.mandate.term),
+        "switchingTo": known.handover.to if known.handover else None,
+        "state": (seen.state if seen and not known.writes else unheard).value,
+        "address": find_gateway_address(facts) or None,
+        "certificate": read_secret(secret, CERTIFICATE_FILE) if secret else None,
+        "gateway": facts.gateway.name if facts.gateway else None,
+        "rebuilds": known.rebuilds,
+        "backupUid": config.backup_uid,
+        "peers": [_render_peer(peer) for peer in peers],
+    }
+    return _as_patch(fields, section(facts.cluster.status.raw, "global"))
+
+
+def _render_peer(peer: PeerStatus) -> dict[str, str]:
+    state = peer.report.state.value if peer.report and not peer.trouble else UNREACHABLE
+    return {"region": peer.name, "state": state, **({"message": peer.trouble} if peer.trouble else {})}
+
+
+def render_replication(facts: Facts) -> dict[str, Any] | None:
+    """Return `status.replication`. A secondary keeps its last contact, which a new gateway does not know."""
+    config, seen, before = _find_config(facts), facts.gateway_status, section(facts.cluster.status.raw, "replication")
+    if config is None or config.regions is None:
+        return None
+    fields: dict[str, Any] = dict.fromkeys(before)
+    if config.regions.mandate.primary == config.regions.region:
+        lagging = [peer for peer in (seen.peers if seen else ()) if peer.lag_s is not None]
+        fields["peers"] = [{"region": p.name, "lagSeconds": p.lag_s, "lagBytes": p.lag_bytes} for p in lagging]
+    elif seen is not None and seen.silent_s is not None:
+        fields |= {"lagSeconds": seen.lag_s, "lagBytes": seen.lag_bytes}
+        fields["lastContact"] = rfc3339(facts.now - seen.silent_s)
+    else:
+        fields |= {key: value for key, value in before.items() if key != "peers"}
+    return _as_patch(fields, before) or None
+
+
+def _as_patch(fields: dict[str, Any], before: Any) -> dict[str, Any]:
+    """Leave out the keys with None that the live status does not have, so that an unchanged one compares equal."""
+    return {key: value for key, value in fields.items() if value is not None or key in before}
+
+
+def region_conditions(a: Assessment) -> Iterator[Condition]:
+    """Report the role and the replication; nothing for a cluster that is in no global database, and asks for none."""
+    plan, config = a.storage.configuration.regions, _find_config(a.facts)
+    known = config.regions if config else None
+    if plan.refusal:
+        yield condition(ROLE, False, "Refused", plan.refusal)
+    elif known is not None and known.handover is not None:
+        message = f"commits wait until region {known.handover.to} takes over"
+        yield condition(ROLE, False, "SwitchingOver", f"{message}: {plan.waits_for}".removesuffix(": "))
+    elif plan.waits_for:
+        yield condition(ROLE, False, "Waiting", f"spec.global is not in force yet: {plan.waits_for}")
+    elif known is not None:
+        yield _describe_role(a.facts, known)
+    if known is not None:
+        seen = a.facts.gateway_status
+        if seen is None:
+            reason = "Rebuilding" if known.rebuilds and not known.seeded else "NoGateway"
+            yield condition(
+                REPLICATION, False, reason, "the gateway's pod does not answer yet; see condition PodsRunning"
+            )
+        elif known.mandate.primary == known.region and known.seeded:
+            yield _judge_secondaries(a.facts, seen)
+        else:
+            yield _judge_relay(known, seen, plan.rebuild)
+
+
+def _describe_role(facts: Facts, known: GlobalConfig) -> Condition:
+    asked, mandate = facts.cluster.spec.regions, known.mandate
+    message = f"region {mandate.primary} is the primary in term {mandate.term}"
+    if not mandate.term:
+        message = "no other region has been heard yet; a new cluster with spec.global.peers creates no database"
+    elif asked is None:
+        message += "; spec.global is missing, and only a failover makes this cluster one of its own"
+    elif asked.request.primary != mandate.primary:
+        message += f"; spec.global.primary names {asked.request.primary} in the past term {asked.request.term}"
+    if known.writes:
+        return condition(ROLE, True, "Primary", message)
+    return condition(ROLE, True, "Secondary", message)
+
+
+def _judge_secondaries(facts: Facts, seen: GatewayStatus) -> Condition:
+    writer = facts.writer.instance_status if facts.writer else None
+    behind = [
+        peer.trouble or f"region {peer.name} is {peer.report.state.value if peer.report else UNREACHABLE}"
+        for peer in seen.peers
+        if peer.trouble or peer.report is None or peer.report.state is not RelayState.FOLLOWING
+    ]
+    if writer is not None and writer.held:
+        remedy = "to let them pass, raise or remove spec.global.maxRpo"
+        return condition(
+            REPLICATION, False, "CommitsHeld", "; ".join([f"commits wait: {writer.held}", *behind, remedy])
+        )
+    if behind:
+        return condition(REPLICATION, False, "PeerBehind", "; ".join(behind))
+    if not seen.peers:
+        return condition(REPLICATION, True, "NoPeers", "spec.global.peers names no other region")
+    return condition(REPLICATION, True, "Replicating", f"{', '.join(peer.name for peer in seen.peers)} follow")
+
+
+def _judge_relay(known: GlobalConfig, seen: GatewayStatus, rebuild: str) -> Condition:
+    anew = f"{seen.message}; the volume is built anew" + (f" once {rebuild}" if rebuild else "")
+    if seen.state is RelayState.FOLLOWING:
+        return condition(REPLICATION, True, "Following", f"the log of region {known.mandate.primary} arrives")
+    if seen.state is RelayState.DIVERGED:
+        return condition(REPLICATION, False, "Diverged", anew)
+    if seen.state is RelayState.OUTDATED:
+        return condition(REPLICATION, False, "Outdated", anew)
+    if seen.state is RelayState.SEEDING:
+        return condition(REPLICATION, False, "Seeding", seen.message or "the image of the primary is being copied")
+    return condition(REPLICATION, False, "Disconnected", seen.message or "the relay connects")

@@ -1,0 +1,94 @@
+"""Rebuild the volume of a secondary whose log the primary does not continue (decision 100).
+
+Invariant: a rebuild loses nothing. It waits until what only this region has is a Snapshot, each Snapshot has an image
+of its own or lies in the backup, and no clone reads the volume. It begins only while the primary is heard.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from borealis_engine.contract.names import ENV_VOLUME
+from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState
+from borealis_engine.contract.volume import VolumeConfig
+
+from borealis_operator.api.pods.containers import read_variable
+from borealis_operator.plan.actions import Action, Announce, Create, Delete, Patch
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.pins import pinned_position
+from borealis_operator.render.objects import render_diverged_snapshot
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RebuildPlan:
+    """The next step towards a rebuild, or the rebuild itself."""
+
+    config: GlobalConfig
+    steps: tuple[Action, ...] = ()
+    waits_for: str = ""
+
+
+def plan_rebuild(facts: Facts, config: VolumeConfig, known: GlobalConfig) -> RebuildPlan:
+    """Decide by what the gateway has found. `config` is what this pass writes, with the loans of all Snapshots."""
+    seen = facts.gateway_status
+    if seen is None or known.mandate.primary == known.region:
+        return RebuildPlan(config=known)
+    if seen.state not in (RelayState.DIVERGED, RelayState.OUTDATED):
+        return RebuildPlan(config=replace(known, keep={}))
+    name = f"{facts.cluster.name}-diverged-{known.rebuilds + 1}"
+    diverged = seen.state is RelayState.DIVERGED and known.seeded
+    if diverged and not any(each.name == name and each.status.get("status") != "failed" for each in facts.snapshots):
+        create = Create(manifest=render_diverged_snapshot(facts.cluster, name))
+        return RebuildPlan(config=known, steps=(create,), waits_for=f"Snapshot {name} is taken")
+    if known.seeded and (keeping := _keep_snapshots(facts, known, seen)):
+        return keeping
+    known = replace(known, keep={})
+    if obstacle := _find_obstacle(facts, config, known, seen):
+        return RebuildPlan(config=known, waits_for=obstacle)
+    promised = [status.promised for pod in facts.storage_pods if (status := pod.storage_status)]
+    last = max(facts.cluster.status.epoch, known.rebuilt_after, *promised)
+    kept = f"; Snapshot {name} has all that this region had" if diverged else ""
+    message = f"{seen.message}, so the volume begins anew with an image of region {known.mandate.primary}{kept}"
+    return RebuildPlan(
+        config=replace(known, rebuilds=known.rebuilds + 1, rebuilt_after=last, seeded=False, gateway=""),
+        steps=(Announce(reason="VolumeRebuilt", message=message, warning=True),),
+    )
+
+
+def _keep_snapshots(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> RebuildPlan | None:
+    """Ask for an image of each Snapshot that rests on the log, and note those that have come. None: all have one."""
+    resting = [
+        each for each in facts.snapshots if not (each.image or each.released or each.status.get("status") == "failed")
+    ]
+    taken = {each.name: lsn for each in resting if each.restorable and (lsn := pinned_position(each)) is not None}
+    steps = tuple(
+        Patch(kind="Snapshot", name=each.name, status=True, body={
+            "metadata": {"resourceVersion": each.version},
+            "status": {"image": seen.kept[each.name], "logStart": None, "logBytes": None},
+        })
+        for each in resting
+        if each.name in seen.kept and known.keep.get(each.name) == taken.get(each.name)
+    )  # fmt: skip
+    if not resting:
+        return None
+    waits_for = f"Snapshot {resting[0].name} has an image of its own"
+    return RebuildPlan(config=replace(known, keep=dict(taken)), steps=steps, waits_for=waits_for)
+
+
+def _find_obstacle(facts: Facts, config: VolumeConfig, known: GlobalConfig, seen: GatewayStatus) -> str:
+    primary = seen.find_peer(known.mandate.primary)
+    if primary is None or primary.trouble or primary.report is None or primary.report.state is not RelayState.PRIMARY:
+        return f"region {known.mandate.primary} is heard, and writes"
+    if clones := [clone.name for clone in facts.own_clones if clone.reading]:
+        return f"the clone {clones[0]} has copied its pages (spec.source.mode: copy), or is deleted"
+    return f"storage node {config.joining.member.name} has joined" if config.joining else ""
+
+
+def outdated_pod_steps(facts: Facts, config: VolumeConfig) -> Iterator[Delete]:
+    """Delete the pods that were made before the last rebuild. None of them ever adopts the present configuration."""
+    for pod in facts.pods if config.rebuilds else ():
+        if not pod.terminating and _read_rebuilds(facts, pod.name) < config.rebuilds:
+            yield Delete(kind="Pod", name=pod.name, uid=pod.uid)
+
+
+def _read_rebuilds(facts: Facts, pod: str) -> int:
+    return VolumeConfig.from_json(read_variable(facts.live("Pod", pod) or {}, ENV_VOLUME)).rebuilds
