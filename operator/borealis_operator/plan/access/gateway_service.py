@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from borealis_engine.contract.names import GATEWAY_PORT
 
-from borealis_operator.api.fields import section
+from borealis_operator.api.fields import Raw, section
 from borealis_operator.api.names import gateway_name
 from borealis_operator.api.services import Service
 from borealis_operator.plan.access.services import ensure_service
@@ -32,7 +32,7 @@ def find_gateway_address(facts: Facts) -> str:
     """Return host:port of the Service. It is empty until a load balancer has one, and for a NodePort."""
     live = facts.live("Service", gateway_name(facts.cluster.name)) or {}
     spec = section(live, "spec")
-    ingress = next(iter(section(live, "status", "loadBalancer").get("ingress") or ()), {})
+    ingress: Raw = next(iter(section(live, "status", "loadBalancer").get("ingress") or ()), {})
     hosts = {"LoadBalancer": ingress.get("hostname") or ingress.get("ip"), "ClusterIP": spec.get("clusterIP")}
     host = str(hosts.get(spec.get("type", "ClusterIP")) or "")
     return host and (f"[{host}]:{GATEWAY_PORT}" if ":" in host else f"{host}:{GATEWAY_PORT}")

@@ -66,7 +66,8 @@ def plan_regions(facts: Facts, config: VolumeConfig) -> RegionsPlan:
     known, seen = _follow_spec(facts, known, asked), facts.gateway_status
     if later_generations(config, facts.storage_pods):
         return RegionsPlan(config=known, waits_for="storage nodes know a later configuration: see StorageHealthy")
-    move = decide_move(known, asked and asked.request, seen, generation=config.generation, now=facts.now)
+    request = asked.request if asked else None
+    move = decide_move(known, request, seen, generation=config.generation, now=facts.now)
     if isinstance(move, Move):
         event = Announce(reason=move.kind.value, message=move.message, warning=move.kind in WARNINGS)
         return RegionsPlan(config=replace(move.config, keep={}), steps=(event,))
