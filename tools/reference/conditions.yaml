@@ -3,10 +3,12 @@
 conditions:
   DBCluster:
     Ready:
-      means: Applications can connect as the master user and write.
+      means: Applications can connect as the master user and write; in a secondary region, read.
       true:
         Available: The writer endpoint takes connections.
+        Secondary: The cluster is a secondary region, and its reader endpoint takes connections.
       false:
+        NoReader: No instance of a secondary region serves. `GlobalReplication` says how far it is.
         NoWriter: No instance is the writer. The message says what the election waits for.
         NotReady: The writer does not serve clients. The message has its own words.
         Copying: A clone or a restored cluster is being recovered to its point.
@@ -32,7 +34,32 @@ conditions:
         NoWriter: As for `Ready`.
         NotReady: As for `Ready`.
         Copying: As for `Ready`.
+        Secondary: Another region is the primary, or is about to be.
         Deleting: As for `Ready`.
+    GlobalRole:
+      means: The cluster has the role that `spec.global` asks for, or a later one. Only a cluster of a global database has this condition.
+      true:
+        Primary: This region writes.
+        Secondary: Another region writes. The message says so if the spec is of a past term.
+      false:
+        Waiting: The request is not carried out yet. The message says what it waits for.
+        SwitchingOver: Commits wait until the other region has all of the log and takes over, or for 30 seconds.
+        Refused: A cluster with a database of its own cannot become a secondary, and no cluster can change its region.
+    GlobalReplication:
+      means: The log reaches all regions, as far as this one sees.
+      true:
+        Following: The log of the primary arrives.
+        Replicating: All other regions follow this one.
+        NoPeers: There is no other region.
+      false:
+        Seeding: The relay copies the primary's image. The message shows its progress.
+        Disconnected: No log arrives. The message names field and remedy. Readers serve what they have.
+        Outdated: The primary was backtracked, or has dropped log that this region lacks. The volume is built anew.
+        Diverged: This region may have commits that the primary lacks. They become a Snapshot, and the volume is built anew.
+        Rebuilding: The pods are replaced for a volume that begins anew.
+        PeerBehind: A region is not heard, or does not follow.
+        CommitsHeld: Commits wait, because all other regions lag more than `spec.global.maxRpo`.
+        NoGateway: The gateway's pod does not answer.
     KeyAvailable:
       means: The pods can use `spec.kmsKeyId`. Only an encrypted cluster has this condition.
       true:
@@ -429,6 +456,12 @@ events:
     PageNodeAdded: A storage node for pages was added. It is a Warning if the node replaces a lost one.
     PageNodeRemoved: A storage node for pages was removed.
     MaterializerReplaced: The materializer's pod ended, was silent, or differs from the spec.
+    GatewayReplaced: The gateway's pod ended, was silent, or differs from the spec.
+    GlobalSwitchoverStarted: The writer stops, so that another region can take over.
+    GlobalSwitchoverCompleted: That region has all of the log, and is the primary.
+    GlobalSwitchoverCancelled: A later request took the switchover back, and this region writes again.
+    PrimaryRegionConfirmed: A new term names the region that is the primary already.
+    PrimaryRegionChanged: Another region has told of a later mandate.
     ProxyPodDraining: An outdated pod of the proxy has a successor. It leaves the Service, and serves its clients for an hour at most.
     ProxyPodDeleted: A pod of the proxy has drained, ended, was silent, or does not serve and differs from the spec.
     AuthorityPublished: All pods trust a new CA. The message says from when it signs, and clients need it by then.
@@ -445,6 +478,9 @@ events:
     BacktrackFailed: A Backtrack failed. The message says why.
     SnapshotGivenUp: A scheduled Snapshot did not reach the object store, and is deleted.
     FinalBackupSkipped: The cluster is removed although its backup may lack the last commits.
+    GlobalSwitchoverAbandoned: The other region did not get the end of the log in time, and this one writes again.
+    GlobalFailover: This region takes over without waiting for the primary.
+    VolumeRebuilt: The volume of a secondary begins anew. The message says why, and names the Snapshot of what only it had.
     LabelsRestored: Objects of the cluster had lost their labels, and have them again.
     VolumeConfigRebuilt: The volume's ConfigMap was lost, and is rebuilt from the storage nodes.
 

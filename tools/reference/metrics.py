@@ -14,6 +14,7 @@ _PROGRAMS: Final = {
     "instance": "Instances and the materializer",
     "storage": "Storage nodes",
     "proxy": "Proxy",
+    "global": "Gateway",
 }
 
 

@@ -1,7 +1,20 @@
 # What each metric shows in a healthy cluster. A test fails if this lacks a metric, or has one that does not exist.
+borealis_global_at_stake_seconds: about 1 on a secondary; grows while the primary is not heard
+borealis_global_lag_bytes: what the primary writes in a fraction of a second
+borealis_global_lag_seconds: below 1
+borealis_global_peer_connected: '1'
+borealis_global_peer_lag_bytes: what the primary writes in a second at most
+borealis_global_peer_lag_seconds: below 1
+borealis_global_primary: 1 in exactly one region
+borealis_global_rebuilds: constant
+borealis_global_received_bytes_total: on a secondary, rises with the primary's writes
+borealis_global_sent_bytes_total: rises slowly, and on the primary with its writes
+borealis_global_state: '`primary` in one region, else `following`'
+borealis_global_term: the same in all regions
 borealis_instance_attached_lsn: constant; higher after each new start
 borealis_instance_attachments_total: constant
 borealis_instance_commit_seconds: 'a few milliseconds: the disks'' sync and the network'
+borealis_instance_commits_held: '0'
 borealis_instance_commits_waiting: no more than clients that write
 borealis_instance_compared_timestamp_seconds: with MySQL, not older than `borealis_compare_seconds` and the time of a comparison; absent before the first
 borealis_instance_connections: '`idle_in_transaction` short-lived'

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import Final
 
+from borealis_engine.contract.mandates import MoveKind
 from borealis_operator.api import errors
 
 from tools.reference import ROOT
@@ -14,7 +15,7 @@ from tools.reference import ROOT
 _WORD: Final = re.compile(r"(?:[A-Z][a-z0-9]+)+")
 _NO_REASONS: Final = {  # other words of that form in the plans
     *("True", "False", "Unknown", "Pod", "Secret", "Service", "ConfigMap", "EndpointSlice", "NetworkPolicy"),
-    *("Bound", "Exist", "Gi", "Ground", "Node", "PersistentVolumeClaim", "Snapshot", "Storage"),
+    *("Bound", "Exist", "Gi", "Ground", "LoadBalancer", "Node", "PersistentVolumeClaim", "Snapshot", "Storage"),
 }
 
 
@@ -40,6 +41,7 @@ def read_vocabulary() -> Vocabulary:
         constants = shared | _find_constants(module)
         for call in (node for node in ast.walk(module) if isinstance(node, ast.Call)):
             _note_call(call, constants, found)
+    found.words.update(kind.value for kind in MoveKind)
     classes = (value for value in vars(errors).values() if isinstance(value, type))
     found.words.update(each.__name__ for each in classes if issubclass(each, errors.OperatorError))
     return found

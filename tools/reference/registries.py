@@ -1,4 +1,4 @@
-"""Reads the metrics of the operator, an instance, a storage node and a proxy from their Prometheus registries."""
+"""Reads the metrics of the operator, an instance, a storage node, a proxy and a gateway from their registries."""
 
 import re
 from collections.abc import Mapping
@@ -8,16 +8,18 @@ from typing import Final
 from borealis_engine.agent.counters import Counters
 from borealis_engine.agent.metrics import make_registry
 from borealis_engine.contract.proxy import ProxyStatus
+from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, PeerStatus
 from borealis_engine.contract.status import InstanceStatus, Role, StorageState, StorageStatus
 from borealis_engine.postgres.proxy.metrics import make_proxy_registry
 from borealis_engine.postgres.proxy.pgbouncer import PoolUsage
+from borealis_engine.regions.metrics import make_gateway_registry
 from borealis_engine.storage.metrics import StorageMetrics
 from borealis_operator.observe import peer_identity
 from borealis_operator.reconcile import metrics
 from prometheus_client import REGISTRY
 from prometheus_client.metrics_core import Metric
 
-NAME: Final = re.compile(r"\bborealis_(?:operator|instance|storage|proxy)_\w+")
+NAME: Final = re.compile(r"\bborealis_(?:operator|instance|storage|proxy|global)_\w+")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,6 +41,8 @@ def read_metrics() -> Mapping[str, Known]:
     storage.watch(lambda: StorageStatus(name="s", member="m", state=StorageState.CURRENT), lambda: 0.0)
     families = [*REGISTRY.collect(), *make_registry(lambda: status, Counters()).collect(), *storage.registry.collect()]
     families += make_proxy_registry(lambda: (ProxyStatus(name="p"), PoolUsage(), 0.0)).collect()
+    place, seen = GlobalConfig(region="r"), GatewayStatus(peers=(PeerStatus(name="p", lag_s=0.0, lag_bytes=0),))
+    families += make_gateway_registry(lambda: (place, seen, 0, 0)).collect()
     return {_name(family): _describe(family) for family in families if NAME.match(family.name)}
 
 
@@ -50,6 +54,7 @@ def _describe(family: Metric) -> Known:
     sampled = {label for sample in family.samples for label in sample.labels} - {"le"}
     # The operator's registry is global, and gains series for clusters and actions while it runs
     fixed = set() if family.name.startswith(("borealis_operator_cluster", "borealis_operator_actions")) else sampled
+    fixed = fixed - {"region"}  # users name them
     values = {label: tuple(dict.fromkeys(sample.labels[label] for sample in family.samples)) for label in fixed}
     labels = frozenset(sampled | set(getattr(family, "_labelnames", ())))
     return Known(type=family.type, help=family.documentation, labels=labels, values=values)
