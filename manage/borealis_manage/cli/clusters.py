@@ -21,7 +21,7 @@ from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, deletion, scaling
 from borealis_manage.operations.deletion import DeletionPlan
 
-COLUMNS = ("NAMESPACE", "NAME", "STATUS", "VERSION", "READERS", "STORAGE", "AGE")
+COLUMNS = ("NAMESPACE", "NAME", "STATUS", "VERSION", "READERS", "STORAGE", "AGE", "REGION", "ROLE")
 WithSnapshotsOption = Annotated[
     bool, typer.Option("--with-snapshots", help="Also delete the Snapshots that only its disks keep.")
 ]
@@ -48,7 +48,8 @@ def list_clusters(
     if form:
         output.show_list(found, form)
     elif found:
-        output.show_columns(COLUMNS[first:], [_render_row(each)[first:] for each in found])
+        shown = slice(first, None if any(map(clusters.global_status, found)) else COLUMNS.index("REGION"))
+        output.show_columns(COLUMNS[shown], [_render_row(each)[shown] for each in found])
     else:
         nothing = f"there is no DBCluster in {client.place}" if everywhere else client.locate("there is no DBCluster")
         output.note(f"{nothing}: make one with `{target.spell('create NAME')}`")
@@ -64,6 +65,7 @@ def _render_row(cluster: Object) -> tuple[str, ...]:
         f"{status.get('readers', 0)}/{clusters.wanted_readers(cluster)}",
         status.get("storage", "-"),
         output.render_age(metadata["creationTimestamp"]),
+        *(clusters.global_status(cluster).get(field, "-") for field in ("region", "role")),
     )
 
 
@@ -132,6 +134,10 @@ def delete(
             with output.awaiting(f"waiting for {cluster}") as progress:
                 deletion.await_deletion(client, plan.cluster, progress, timeout)
         output.say("\n  ".join([f"{cluster} is {'deleted' if wait else 'being deleted'}", *holds]))
+        if (asked := plan.cluster["spec"].get("global", {})).get("peers"):
+            output.note(
+                f"its other regions forget it with `borealis global remove {cluster} --region {asked['region']}`"
+            )
 
 
 def _explain_holds(target: Target, plan: DeletionPlan, *, with_snapshots: bool) -> list[str]:
@@ -153,4 +159,6 @@ def _name_snapshots(plan: DeletionPlan) -> str:
 def _render_question(plan: DeletionPlan, *, with_snapshots: bool) -> str:
     url = plan.cluster["spec"].get("backup", {}).get("url")
     lost = f"Its backup stays in {url}." if url else "It has no backup, so all its data is lost."
+    if peers := [each["region"] for each in plan.cluster["spec"].get("global", {}).get("peers", ())]:
+        lost = f"{lost if url else 'It has no backup.'} Its other regions stay: {', '.join(peers)}."
     return f"{lost}{f' {_name_snapshots(plan)} will go too.' if with_snapshots and plan.snapshots else ''} Go on?"

@@ -174,6 +174,8 @@ def uri(
     live = clusters.select_cluster(client, client.namespace, cluster)
     authority = _choose_authority_file(live) if verify else None
     host = access.choose_proxy(live) if proxy else access.choose_endpoint(live, custom=endpoint, instance=instance)
+    if clusters.is_secondary(live) and (proxy or not (reader or host)):
+        output.note(f"{live['metadata']['name']} is a secondary here, so this leads to no writer now: see --reader")
     if multi_host:
         _print_uri(find_multi_host_uri(client, live, authority), {}, form)
     elif forward:

@@ -157,7 +157,7 @@ def _draw_instance(overview: Overview, instance: InstanceSummary, canvas: Canvas
     if instance.state == "writer":
         state = Text("WRITER", "bold cyan")
     elif instance.state == "reader" and (lag := instance.lag_seconds) is not None:
-        state = Text(f"lag {_render_lag(lag)}", "yellow" if lag >= 1 else "")
+        state = Text(f"lag {render_lag(lag)}", "yellow" if lag >= 1 else "")
     return _draw_entry(overview, instance.name, instance.health, state, canvas)
 
 
@@ -225,10 +225,18 @@ def _describe_turn(restart: PendingRestart) -> str:
 
 def _list_endpoints(overview: Overview) -> Iterator[tuple[str, ...]]:
     """Yield the label, the address and the details of each endpoint."""
-    if overview.endpoint:
+    secondary = overview.role == "secondary"
+    if overview.role:
+        yield "Region", overview.region, overview.role, output.respell("see `borealis global status`")
+    if secondary and overview.primary_region not in ("", overview.region):
+        yield "Writer", f"in region {overview.primary_region}"
+    elif overview.endpoint:
         yield "Writer", overview.endpoint, f"epoch {overview.epoch}" if overview.writer else "none now"
     if overview.reader_endpoint:
         ready = f"{overview.readers} of {max(overview.readers, overview.readers_wanted)} ready"
+        if secondary:  # the instance that would be the writer reads too
+            serving = sum(each.state == "reader" for zone in overview.zones for each in zone.instances)
+            ready = f"{serving} of {max(serving, overview.readers_wanted + 1)} ready"
         lagging = len(overview.readers_lagging)
         instead = "leads to the writer" if overview.writer and overview.readers <= lagging else ""
         yield "Readers", overview.reader_endpoint, ready, f"{lagging} left out for lag" if lagging else "", instead
@@ -288,7 +296,7 @@ def draw_list(overviews: Sequence[Overview], canvas: Canvas, *, namespaces: bool
         table.add_row(
             canvas.mark(each.health),
             canvas.text(f"{each.namespace}/{each.name}" if namespaces else each.name),
-            canvas.text(each.status),
+            canvas.text(f"{each.status} ({each.role})" if each.role else each.status),
             f"{each.quorum.current}/{each.quorum.copies}",
             f"{each.readers}/{max(each.readers, each.readers_wanted)}",
             canvas.text(f"{worst} (+{more})" if more > 0 else worst, COLOURS[each.health]),
@@ -300,7 +308,8 @@ def _count(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"
 
 
-def _render_lag(seconds: float) -> str:
+def render_lag(seconds: float) -> str:
+    """Return a short span of time in the unit that suits it."""
     if seconds < 0.0995:
         return f"{seconds * 1000:.0f} ms"
     return f"{seconds:.1f} s" if seconds < 9.95 else _render_age(seconds)

@@ -176,9 +176,10 @@ class ApiClient:
         query = urlencode({"fieldManager": "borealis", "force": "true", "fieldValidation": "Strict"})
         return dict(self.request("PATCH", f"{path}?{query}", obj, kind=APPLY))
 
-    def create(self, collection: str, obj: Mapping[str, Any]) -> Object:
+    def create(self, collection: str, obj: Mapping[str, Any], *, dry_run: bool = False) -> Object:
         """Create an object, and return it. The server refuses a name that is taken, and fields that it lacks."""
-        return dict(self.request("POST", f"{collection}?fieldManager=borealis&fieldValidation=Strict", obj))
+        query = "fieldManager=borealis&fieldValidation=Strict" + ("&dryRun=All" if dry_run else "")
+        return dict(self.request("POST", f"{collection}?{query}", obj))
 
     def delete(self, path: str, uid: str) -> None:
         """Begin the deletion of an object, unless it is gone or a later one has taken its name."""

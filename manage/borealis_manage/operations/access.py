@@ -138,6 +138,8 @@ def reach(
     receives the reason whenever a connection cannot begin.
     """
     clusters.require_running(cluster)
+    if not reader and not endpoint:
+        clusters.require_primary(cluster, "write", instead="to read here, add --reader")
     login, metadata = find_login(client, cluster, reader=reader, endpoint=endpoint), cluster["metadata"]
     if reaches_services(client):
         yield login

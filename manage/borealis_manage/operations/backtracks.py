@@ -15,6 +15,7 @@ def plan_backtrack(client: ApiClient, cluster: Object, point: Mapping[str, str])
     CommandError if one is under way, or if the point is a Snapshot of another cluster.
     """
     clusters.require_running(cluster)
+    clusters.require_primary(cluster, "take the database back")
     if "snapshot" in point:
         snapshots.require_own(client, cluster, point["snapshot"])
     listed = client.items(clusters.object_path("backtracks", client.namespace))

@@ -106,6 +106,33 @@ def require_running(cluster: Mapping[str, Any]) -> None:
         raise CommandError(f"spec.stopped of {name} is true: start it first, with `borealis start {name}`")
 
 
+def global_status(cluster: Mapping[str, Any]) -> Object:
+    """Return status.global of a cluster; empty if it is in no global database."""
+    return (cluster.get("status") or {}).get("global") or {}
+
+
+def is_secondary(cluster: Mapping[str, Any]) -> bool:
+    """Return whether a cluster is meant to have no writer, because another region writes or is about to."""
+    return global_status(cluster).get("role") == "secondary"
+
+
+def require_primary(cluster: Mapping[str, Any], doing: str, *, instead: str = "") -> None:
+    """Raise CommandError if a cluster is a secondary. `doing` follows "to", and `instead` is another remedy."""
+    if is_secondary(cluster):
+        known = global_status(cluster)
+        primary = known.get("switchingTo") or known.get("primary")
+        where = f"region {primary}" if primary else "the primary"
+        raise CommandError(
+            f"{cluster['metadata']['name']} is a secondary here, and has no writer: to {doing}, "
+            f"name the --context of {where}{instead and f'; {instead}'}"
+        )
+
+
+def backup_uid(cluster: Mapping[str, Any]) -> str:
+    """Return the uid under which a cluster's present volume is backed up."""
+    return str(global_status(cluster).get("backupUid") or cluster["metadata"]["uid"])
+
+
 def is_observed(cluster: Mapping[str, Any]) -> bool:
     """Return whether the status describes the current spec."""
     return bool((cluster.get("status") or {}).get("observedGeneration", 0) >= cluster["metadata"].get("generation", 0))
@@ -130,6 +157,6 @@ def progress(cluster: Mapping[str, Any]) -> str:
     if not status.get("status"):
         return FOR_THE_OPERATOR
     parts = [f"status {status['status']}", f"storage {status.get('storage') or '0/6'}"]
-    parts.append(f"writer {status.get('writer') or 'none yet'}")
+    parts.append("a secondary" if is_secondary(cluster) else f"writer {status.get('writer') or 'none yet'}")
     parts.append(f"readers {status.get('readers', 0)}/{wanted_readers(cluster)}")
     return ", ".join(parts)

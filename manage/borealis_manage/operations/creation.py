@@ -35,7 +35,7 @@ class ClusterPlan:
 
 def plan_cluster(client: ApiClient, name: str, asked: Mapping[str, Any]) -> ClusterPlan:
     """Plan a cluster with the fields `asked`; CommandError if one of that name differs from them."""
-    if (live := _find_earlier(client, name)) is not None:
+    if (live := find_earlier(client, name)) is not None:
         if differing := list(_find_differences(asked, live["spec"], "spec")):
             raise CommandError(
                 f"{client.locate(f'there is another DBCluster {name}')}, which differs in {', '.join(differing)}: "
@@ -64,7 +64,7 @@ def plan_clone(
     origin = {} if "snapshot" in point else {"cluster": source["metadata"]["name"]}
     origin |= {**point, "mode": "copyOnWrite" if copy_on_write else "copy"}
     spec = inheritance.inherit(source["spec"]) | {"readers": 0, "source": origin}
-    if (live := _find_earlier(client, name)) is not None:
+    if (live := find_earlier(client, name)) is not None:
         if any(live["spec"].get(field) != spec.get(field) for field in ("source", "kmsKeyId")):
             raise CommandError(f'there is another DBCluster "{name}": choose another name')
         return ClusterPlan(name=name, spec=spec, exists=True)
@@ -75,7 +75,8 @@ def plan_clone(
     return ClusterPlan(name=name, spec=spec, left_out=inheritance.list_left_out(source["spec"]))
 
 
-def _find_earlier(client: ApiClient, name: str) -> Object | None:
+def find_earlier(client: ApiClient, name: str) -> Object | None:
+    """Return the DBCluster that has the name of a new one, or None; CommandError if it is being deleted."""
     if not name:
         raise CommandError("the name of the new DBCluster is empty: give one, such as shop")
     live = client.find(clusters.cluster_path(client.namespace, name))
@@ -135,10 +136,16 @@ def await_cluster(client: ApiClient, name: str, progress: Progress, seconds: flo
             return cluster
         if status.get("status") in ("stopping", "stopped"):
             clusters.require_running(cluster)
-        for each in conditions.values():
-            if each.get("reason") in REFUSALS or NOT_RESTORED in each.get("message", ""):
-                raise CommandError(f"{each['message']}\nDBCluster {name} goes on trying until you delete it")
+        require_hope(cluster)
         wait.pause(f"{name}: {describe_wait(cluster)}", noticed=bool(status))
+
+
+def require_hope(cluster: Mapping[str, Any]) -> None:
+    """Raise CommandError if a new cluster will not serve until its user acts."""
+    for each in conditions_of(cluster).values():
+        if each.get("reason") in REFUSALS or NOT_RESTORED in each.get("message", ""):
+            name = cluster["metadata"]["name"]
+            raise CommandError(f"{each['message']}\nDBCluster {name} goes on trying until you delete it")
 
 
 def describe_wait(cluster: Mapping[str, Any]) -> str:

@@ -16,6 +16,7 @@ def plan_failover(client: ApiClient, cluster: Object, to: str) -> Object | None:
     if clusters.is_deleted(cluster):
         raise CommandError(f"{name} is being deleted, and its writer stays")
     clusters.require_running(cluster)
+    clusters.require_primary(cluster, "change the writer", instead="`borealis global switchover` moves it here")
     if not status.get("writer") or not status.get("epoch"):
         raise CommandError(f"{name} has no writer that could hand over: see `borealis status {name}`")
     listed = client.items(clusters.object_path("dbinstances", cluster["metadata"]["namespace"]))

@@ -89,6 +89,8 @@ def open_import(
     """Yield the import into a DBCluster, of whose URI `to` may replace parts; without a client, into `to` alone."""
     cluster = clusters.select_cluster(client, client.namespace, name) if client else None
     engine = POSTGRESQL if isinstance(source, Database) else MYSQL
+    if cluster:
+        clusters.require_primary(cluster, "import")
     if cluster and (other := clusters.engine_of(cluster)) is not engine:
         raise CommandError(f"{name} runs {other.title}, and --from is for {engine.title}: name another --cluster")
     if isinstance(source, Database):

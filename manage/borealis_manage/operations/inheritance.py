@@ -18,6 +18,7 @@ NOT_INHERITED: Final = (
     "masterUserSecret",  # the users of the copy must not learn the source's password
     "services",  # their annotations claim the source's addresses and names in the DNS
     *("enableIAMDatabaseAuthentication", "iam"),  # a token for the source's audience or names would open the copy
+    "global",  # a copy is another database, and no region of this one
     "deletionProtection",
     "stopped",
 )

@@ -18,7 +18,7 @@ from borealis_manage.errors import CommandError, NotFound, RequestFailed, Unreac
 from borealis_manage.kube.client import TIMEOUT_S, ApiClient, Object
 from borealis_manage.operations import clusters, pods
 
-GROUPS: Final = ("writer", "readers", "instances", "storage", "materializer", "proxy", "operator", "all")
+GROUPS: Final = ("writer", "readers", "instances", "storage", "materializer", "proxy", "gateway", "operator", "all")
 LOCAL_OPERATOR: Final = "/local/operator/log"  # in local mode the operator has no pod
 QUIET_S: Final = 60.0  # a silent stream is opened anew, since its pod's node may be gone
 LOOK_S: Final = 2.0  # between two looks for new pods, and between two attempts to open a log
@@ -69,8 +69,10 @@ def find_sources(client: ApiClient, cluster: Object, which: str, notify: Notify)
     name, own = cluster["metadata"]["name"], pods.list_pods(client, cluster)
     writer = (cluster.get("status") or {}).get("writer")
     if which == "writer" and own and all(pod["metadata"]["name"] != writer for pod in own):
-        notify(f"{name} has no writer now: these are the logs of all its instances")
-        which = "instances"
+        why, which = "is a secondary" if clusters.is_secondary(cluster) else "has no writer now", "instances"
+        if clusters.is_secondary(cluster) and all(pods.label(pod, pods.COMPONENT) != "instance" for pod in own):
+            which = "gateway"
+        notify(f"{name} {why}: these are the logs of {'all its instances' if which == 'instances' else 'its gateway'}")
     found = [describe_source(pod) for pod in own if {which, f"{name}-{which}"} & _list_aliases(pod, writer)]
     if which == "all":
         try:

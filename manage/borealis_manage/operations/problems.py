@@ -12,6 +12,7 @@ IN_ORDER: Final = (  # reasons that are no problem
     "NotCompared",  # of an Unknown that a sound cluster has for up to a day
     "Scheduled",  # restarts wait for the maintenance window
     "Stopped",
+    "Secondary",  # it is meant to have no writer
 )
 STORAGE_FIELDS: Final = ("name", "zone", "node", "state", "since", "message")
 KINDS: Final = ("DBCluster", "DBInstance", "Snapshot")

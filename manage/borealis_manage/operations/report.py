@@ -107,7 +107,9 @@ class Report:
     def _list_events(self) -> list[Object]:
         """Return the events of the objects collected so far, and of the cluster's pods that are gone, oldest first."""
         names = {each["metadata"]["name"] for found in self._objects.values() for each in found}
-        gone = re.compile(rf"{re.escape(self._name)}-(storage-\d+|instance-\d+(-\w{{5}})?|(materializer|proxy)-\w+)")
+        gone = re.compile(
+            rf"{re.escape(self._name)}-(storage-\d+|instance-\d+(-\w{{5}})?|(materializer|proxy|gateway)-\w+)"
+        )
         events = self._client.items(f"/api/v1/namespaces/{self._namespace}/events")
         own = [
             each for each in events if (name := each["involvedObject"].get("name", "")) in names or gone.fullmatch(name)
@@ -139,14 +141,19 @@ class Report:
         self.add("versions.txt", read)
 
     def add_metrics(self) -> None:
-        """Add the metrics of the collected pods, without those that have SQL."""
+        """Add the metrics of the collected pods, without those that have SQL, and the status of a gateway."""
 
         def read(pod: Object) -> list[str]:
             return [line for line in pods.read_metrics(self._client, pod) if not line.startswith(WITH_SQL)]
 
+        def read_regions(pod: Object) -> Iterator[str]:
+            return map(redact_text, pods.read_probe(self._client, pod, "/global"))
+
         self._progress("reading metrics")
         for pod in self._objects.get("pods", ()):
             self.add(f"metrics/{pod['metadata']['name']}.txt", partial(read, pod))
+            if pods.label(pod, pods.COMPONENT) == "gateway":
+                self.add(f"metrics/{pod['metadata']['name']}.json", partial(read_regions, pod))
 
     def add_logs(self, wanted: logs.LogRange) -> None:
         """Add the logs of the cluster's pods and of the operator, also those from before a restart."""
@@ -164,7 +171,7 @@ class Report:
 
     def _read_log(self, source: logs.LogSource, wanted: logs.LogRange) -> Iterator[str]:
         lines = logs.read_log(self._client, source, wanted)
-        with_server = source.container in ("instance", "materializer")
+        with_server = source.container in ("instance", "materializer", "gateway")
         return redact_log(lines, with_server=with_server, engine=clusters.engine_of(self._cluster))
 
 

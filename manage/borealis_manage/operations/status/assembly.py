@@ -45,7 +45,7 @@ def assemble(seen: Observation) -> Overview:
     quorum, durable = _count_quorum(seen, zones), find_durable_lsn(seen)
     findings = list_findings(seen, zones, quorum)
     phase = "deleting" if clusters.is_deleted(seen.cluster) else status.get("status") or "new"
-    engine = spec.get("engine") or DEFAULT_ENGINE.name
+    engine, known = spec.get("engine") or DEFAULT_ENGINE.name, clusters.global_status(seen.cluster)
     return Overview(
         name=seen.cluster["metadata"]["name"], namespace=seen.cluster["metadata"]["namespace"],
         time=render_time(seen.now.replace(microsecond=0)),
@@ -57,10 +57,9 @@ def assemble(seen: Observation) -> Overview:
         proxy_endpoint=_add_port(seen, status.get("proxyEndpoint") or ""),
         proxy_state=next((c["reason"] for c in status.get("conditions") or () if c["type"] == "ProxyReady"), ""),
         custom_endpoints=_list_custom_endpoints(seen),
-        writer=status.get("writer") or "",
-        epoch=status.get("epoch") or 0,
-        readers=status.get("readers") or 0,
-        readers_wanted=clusters.wanted_readers(seen.cluster),
+        region=known.get("region", ""), role=known.get("role", ""), primary_region=known.get("primary", ""),
+        writer=status.get("writer") or "", epoch=status.get("epoch") or 0,
+        readers=status.get("readers") or 0, readers_wanted=clusters.wanted_readers(seen.cluster),
         readers_lagging=tuple(each["pod"] for each in status.get("laggingReaders") or ()),
         zones=zones,
         quorum=quorum,

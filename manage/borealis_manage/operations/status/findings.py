@@ -37,6 +37,7 @@ WHOSE_LOG: Final = {  # by condition, for those whose message may have no remedy
     "PagesAvailable": "instances",
     "TasksRunning": "all",
     "ProxyReady": "proxy",
+    "GlobalReplication": "gateway",
     "BackupReady": "materializer",
     "BackupVerified": "materializer",
     "Reconciled": "operator",

@@ -123,6 +123,9 @@ class Overview:
     proxy_endpoint: str  # empty without spec.proxy
     proxy_state: str  # the reason of condition ProxyReady
     custom_endpoints: tuple[CustomEndpointSummary, ...]
+    region: str  # its name in a global database; this field and the next two are empty without one
+    role: str  # `primary` or `secondary`
+    primary_region: str
     writer: str  # its pod
     epoch: int
     readers: int
@@ -147,7 +150,12 @@ class Overview:
 
     def to_object(self) -> dict[str, Any]:
         """Return the overview as plain data for JSON or YAML."""
-        return asdict(self, dict_factory=lambda fields: {_camel(name): _plain(value) for name, value in fields})
+        return render_plainly(self)
+
+
+def render_plainly(value: Any) -> dict[str, Any]:
+    """Return a dataclass as plain data, with its fields in camel case."""
+    return asdict(value, dict_factory=lambda fields: {_camel(name): _plain(each) for name, each in fields})
 
 
 def _camel(name: str) -> str:

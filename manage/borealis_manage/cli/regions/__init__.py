@@ -1,0 +1,1 @@
+"""`borealis global`: the commands, their options, and the view of the regions."""

@@ -1,0 +1,51 @@
+"""Prints how a region stands in its global database."""
+
+from borealis_manage.cli import output
+from borealis_manage.cli.status_view import render_lag
+from borealis_manage.operations.regions.standing import RegionSummary, Standing
+
+COLUMNS = ("REGION", "ROLE", "STATE", "LAG", "BEHIND")
+
+
+def show_standing(standing: Standing) -> None:
+    """Print the regions, what is at stake, and what is wrong."""
+    role = f"a secondary of {standing.primary}" if standing.primary != standing.region else "the primary"
+    moving = f", and hands over to {standing.switching_to}" if standing.switching_to else ""
+    output.say(f"{standing.name} in region {standing.region} is {role} in term {standing.term}{moving}\n")
+    output.show_columns(COLUMNS, [_render_row(each) for each in standing.regions])
+    output.say(f"\nAt stake: {describe_stake(standing)}")
+    if standing.max_rpo and standing.primary == standing.region:
+        output.say(f"Commits wait while all secondaries lag more than {standing.max_rpo}")
+    messages = {each.message: each.region for each in standing.regions if each.message}
+    for message, region in messages.items():
+        if not any(message in finding for finding in standing.findings):
+            output.say(f"{region}: {message}")
+    for finding in standing.findings:
+        output.say(f"! {finding}")
+    if not standing.fresh:
+        output.say("Note: the figures may be a minute old: the gateway does not answer, or you may not get pods/proxy")
+
+
+def describe_stake(standing: Standing) -> str:
+    """Return what a failover may lose now."""
+    leads, seconds = standing.primary == standing.region, standing.at_stake_seconds
+    if leads and len(standing.regions) == 1:
+        return "everything, for no other region has a copy"
+    failover = f"a failover to {'the nearest secondary' if leads else standing.region}"
+    if seconds is None:
+        return f"it is not known how many commits {failover} would lose"
+    size = f" ({_render_bytes(standing.lag_bytes)} of log are known to be missing)" if standing.lag_bytes else ""
+    return f"{failover} may lose the commits of the last {render_lag(seconds)}{size}"
+
+
+def _render_row(region: RegionSummary) -> tuple[str, ...]:
+    lag = "-" if region.lag_seconds is None else render_lag(region.lag_seconds)
+    behind = "-" if region.lag_bytes is None else _render_bytes(region.lag_bytes)
+    return region.region, region.role, region.state or "-", lag, behind
+
+
+def _render_bytes(size: int) -> str:
+    for unit, shift in (("GiB", 30), ("MiB", 20), ("KiB", 10)):
+        if size >> shift:
+            return f"{size / (1 << shift):.1f} {unit}"
+    return f"{size} B"

@@ -1,0 +1,169 @@
+"""One DBCluster of a global database, with the way to its Kubernetes, and the changes of its `spec.global`."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from http import HTTPStatus
+from typing import Any, Final
+
+from borealis_manage.errors import CommandError, NotInstalled, RequestFailed
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations import clusters
+from borealis_manage.operations.waiting import Wait, conditions_of
+
+ADDRESS: Final = "borealis.dev/gateway-address"  # annotation: where the user says that other regions reach the gateway
+ATTEMPTS: Final = 20  # of a change, each of which a new status may overtake
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A DBCluster as it was last read."""
+
+    client: ApiClient
+    cluster: Object
+
+    @property
+    def name(self) -> str:
+        """The name of the DBCluster."""
+        return str(self.cluster["metadata"]["name"])
+
+    @property
+    def place(self) -> str:
+        """The DBCluster with its namespace and Kubernetes, for a message."""
+        return self.client.locate(f"DBCluster {self.name}")
+
+    @property
+    def asked(self) -> Object:
+        """Its spec.global; empty if it has none."""
+        return self.cluster["spec"].get("global") or {}
+
+    @property
+    def known(self) -> Object:
+        """Its status.global; empty if it has none."""
+        return clusters.global_status(self.cluster)
+
+    @property
+    def region(self) -> str:
+        """Its name among the regions; empty if it is in no global database."""
+        return str(self.asked.get("region") or self.known.get("region") or "")
+
+    @property
+    def primary(self) -> str:
+        """The region that has the right to write, as far as this one has heard."""
+        return str(self.known.get("primary") or self.asked.get("primary") or self.region)
+
+    @property
+    def term(self) -> int:
+        """The highest term that it has acted on or heard of."""
+        return int(self.known.get("term", 0))
+
+    @property
+    def next_term(self) -> int:
+        """The lowest term that a new request may have here."""
+        return max(self.term, int(self.asked.get("term", 1))) + 1
+
+    @property
+    def moving_to(self) -> str:
+        """The region of a switchover that this primary has begun, or is asked for; empty if there is none."""
+        if self.primary != self.region:
+            return ""
+        is_open = self.asked.get("term", 1) > self.term
+        wanted = self.asked.get("primary") if is_open else self.known.get("switchingTo")
+        return str(wanted or "") if wanted != self.region else ""
+
+    @property
+    def peers(self) -> dict[str, Object]:
+        """The entries of spec.global.peers, by region."""
+        return {each["region"]: each for each in self.asked.get("peers") or ()}
+
+    @property
+    def address(self) -> str:
+        """Where other regions reach its gateway; empty while that is not known."""
+        return str((self.cluster["metadata"].get("annotations") or {}).get(ADDRESS) or self.known.get("address") or "")
+
+    def render_entry(self) -> Object:
+        """Return what the other regions need of this one in spec.global.peers."""
+        return {"region": self.region, "address": self.address, "certificate": self.known["certificate"]}
+
+    def find_state(self, region: str) -> str:
+        """Return the state of another region as this one's status has it; empty if it has none."""
+        return next((each.get("state", "") for each in self.known.get("peers") or () if each["region"] == region), "")
+
+    def explain(self, kind: str) -> str:
+        """Return the message of a condition that is False; empty otherwise."""
+        condition = conditions_of(self.cluster).get(kind, {})
+        return condition.get("message", "") if condition.get("status") == "False" else ""
+
+    def reread(self, wait: Wait) -> "Member":
+        """Return it as it is now; CommandError if it is deleted or stopped."""
+        cluster = wait.read(self.client, clusters.cluster_path(self.client.namespace, self.name))
+        clusters.require_running(cluster)
+        return replace(self, cluster=cluster)
+
+
+def read_member(client: ApiClient, name: str) -> Member:
+    """Return the DBCluster of that name, or the only one if `name` is empty."""
+    return Member(client, clusters.select_cluster(client, client.namespace, name))
+
+
+def require_global(member: Member) -> None:
+    """Raise CommandError unless the operator has given a DBCluster its place in a global database."""
+    if not member.region:
+        raise CommandError(f"{member.place} has no spec.global: `borealis global add {member.name}` adds a region")
+    if not member.known:
+        raise CommandError(f"{member.place} has no status.global yet: see `borealis status {member.name}`")
+
+
+def require_related(one: Member, other: Member) -> None:
+    """Raise CommandError unless two DBClusters are different regions of one global database."""
+    if one.region == other.region or not (_knows(one, other) or _knows(other, one)):
+        raise CommandError(
+            f"{other.place} is no other region of {one.place}: neither has the other's certificate or address in "
+            "spec.global.peers. Name another context or namespace"
+        )
+
+
+def _knows(one: Member, other: Member) -> bool:
+    """Names alone prove nothing. The address counts because it outlasts a new certificate."""
+    entry, certificate = one.peers.get(other.region), other.known.get("certificate", "").strip()
+    return bool(entry and (entry["address"] == other.address or (certificate and certificate in entry["certificate"])))
+
+
+def amend(member: Member, decide: Callable[[Member], Mapping[str, Any] | None]) -> Member:
+    """Merge into spec.global the fields that `decide` returns, or remove it for None. Return the result.
+
+    The change applies only to the version that `decide` saw. If there is a later one, `decide` is asked again.
+    """
+    for _ in range(ATTEMPTS):
+        fields, own = decide(member), member.cluster["metadata"]
+        if fields is not None and all(member.asked.get(key) == value for key, value in fields.items()):
+            return member
+        try:
+            version = {"resourceVersion": own["resourceVersion"]}
+            changed = clusters.change_cluster(member.client, member.cluster, spec={"global": fields}, metadata=version)
+        except RequestFailed as error:
+            if error.code != HTTPStatus.CONFLICT:
+                raise
+            member = read_member(member.client, member.name)
+            if member.cluster["metadata"]["uid"] != own["uid"]:
+                raise CommandError(f"somebody has deleted {member.place}, and made another") from error
+            continue
+        if fields and "global" not in changed["spec"]:
+            raise NotInstalled(f"the CRD in {member.client.place} has no spec.global: upgrade Borealis and its CRDs")
+        return replace(member, cluster=changed)
+    raise CommandError(f"{member.place} changes all the time: try again")
+
+
+def render_request(primary: str, term: int, *, allows_loss: bool = False) -> Object:
+    """Return the fields of spec.global that ask for a primary."""
+    return {"primary": primary, "term": term, "allowDataLossInTerm": term if allows_loss else None}
+
+
+def await_writer(member: Member, wait: Wait) -> Member:
+    """Return a region once it is the primary, and its writer serves."""
+    while True:
+        member = member.reread(wait)
+        writes = member.cluster.get("status", {}).get("writer") and not clusters.is_secondary(member.cluster)
+        if writes and conditions_of(member.cluster).get("Ready", {}).get("status") == "True":
+            return member
+        why = member.explain("GlobalRole") or member.explain("Ready") or "waiting for its writer"
+        wait.pause(f"{member.region}: {why}", noticed=clusters.is_observed(member.cluster))

@@ -1,0 +1,62 @@
+"""The master user's password in two regions. A writer puts that of its own Secret into force, so they must agree."""
+
+import base64
+from typing import Final
+
+from borealis_manage.errors import CommandError
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations import access, clusters
+from borealis_manage.operations.regions.members import Member
+
+MERGE: Final = "application/merge-patch+json"
+MARK: Final = "borealis.dev/copy-of"  # annotation of a Secret that this module has made, and may change
+
+
+def name_copy(cluster: str) -> str:
+    """Return the name of the Secret with a secondary's copy of the password."""
+    return f"{cluster}-global-password"
+
+
+def copy_password(primary: Member, client: ApiClient, spec: Object) -> None:
+    """Put the primary's password into the Secret of a secondary with that `spec`. A user's Secret is only compared."""
+    password = access.read_master(primary.client, primary.cluster)["password"]
+    own = (spec.get("masterUserSecret") or {}).get("name")
+    name, data = own or f"{primary.name}-master", {"password": base64.b64encode(password.encode()).decode()}
+    live = client.find(_path(client, name))
+    if live is None and name == name_copy(primary.name):
+        metadata = {"name": name, "annotations": {MARK: primary.name}}
+        client.create(_path(client), {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data})
+    elif live is None or (live.get("data") or {}).get("password") != data["password"]:
+        if live is None or (own and not _is_copy(live)):
+            raise CommandError(
+                f"spec.masterUserSecret: {client.locate(f'Secret {name}')} lacks the primary's password: "
+                "put it there under the key password"
+            )
+        client.request("PATCH", _path(client, name), {"data": data}, kind=MERGE)
+
+
+def adopt_copy(secondary: Member) -> None:
+    """Make a secondary the owner of its copy of the password, so that both are deleted together."""
+    path = _path(secondary.client, name_copy(secondary.name))
+    if (live := secondary.client.find(path)) and _is_copy(live):
+        owner = {"apiVersion": clusters.API_VERSION, "kind": "DBCluster", "name": secondary.name}
+        owners = [{**owner, "uid": secondary.cluster["metadata"]["uid"]}]
+        secondary.client.request("PATCH", path, {"metadata": {"ownerReferences": owners}}, kind=MERGE)
+
+
+def require_same_password(primary: Member, successor: Member) -> None:
+    """Raise CommandError if the successor's writer would change the master user's password."""
+    first, second = (access.read_master(each.client, each.cluster)["password"] for each in (primary, successor))
+    if first != second:
+        raise CommandError(
+            f"region {successor.region} has another master password, which its writer would put into force: "
+            "run `borealis global add` for it again, which copies the primary's"
+        )
+
+
+def _is_copy(secret: Object) -> bool:
+    return MARK in (secret["metadata"].get("annotations") or {})
+
+
+def _path(client: ApiClient, name: str = "") -> str:
+    return f"/api/v1/namespaces/{client.namespace}/secrets" + (f"/{name}" if name else "")

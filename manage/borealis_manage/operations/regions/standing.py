@@ -1,0 +1,127 @@
+"""How one region stands in its global database. The fields, in camel case, are the JSON of `borealis global status`.
+
+Lag changes too fast for a status, so it comes from the gateway if that answers. None means that a value is not known.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final
+
+from borealis_engine.contract.regions import GatewayStatus
+
+from borealis_manage.errors import CommandError
+from borealis_manage.operations import pods, problems
+from borealis_manage.operations.regions.members import Member
+
+UNREACHABLE: Final = "unreachable"
+CONDITIONS: Final = ("GlobalRole", "GlobalReplication")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RegionSummary:
+    """One region, as the region that was asked sees it."""
+
+    region: str
+    role: str  # `primary` or `secondary`
+    state: str  # as in status.global.state, or `unreachable`
+    lag_seconds: float | None = None  # behind the primary. A secondary knows only its own
+    lag_bytes: int | None = None
+    message: str = ""  # its progress, or why it is not heard
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Standing:
+    """All that `borealis global status` shows."""
+
+    name: str
+    namespace: str
+    region: str
+    role: str
+    primary: str
+    term: int
+    switching_to: str
+    state: str
+    lag_seconds: float | None  # of a secondary; of a primary, that of its nearest secondary
+    lag_bytes: int | None
+    at_stake_seconds: float | None  # of commits that a failover may lose now: to this secondary, or to the nearest
+    max_rpo: str
+    fresh: bool  # the figures are the gateway's. Otherwise they are from the status, and up to a minute old
+    regions: tuple[RegionSummary, ...]  # this one first
+    findings: tuple[str, ...]
+
+    @property
+    def hears_primary(self) -> bool:
+        """Whether the primary's gateway answers this region."""
+        return any(each.region == self.primary and each.state not in ("", UNREACHABLE) for each in self.regions)
+
+
+def read_gateway(member: Member) -> GatewayStatus | None:
+    """Return the present status of a region's gateway; None if it has none, or the user cannot reach it."""
+    if not (name := member.known.get("gateway")):
+        return None
+    pod = {"metadata": {"namespace": member.client.namespace, "name": name}}
+    try:
+        return GatewayStatus.from_json("".join(pods.read_probe(member.client, pod, "/global")))
+    except (CommandError, ValueError, TypeError):  # the last two: an answer of another release
+        return None
+
+
+def assess(member: Member, gateway: GatewayStatus | None, now: datetime) -> Standing:
+    """Return the standing of a region from its DBCluster, and from its gateway if that has answered. Pure."""
+    leads, peers = member.primary == member.region, list(_summarize_peers(member, gateway))
+    state = gateway.state.value if gateway else member.known.get("state", "")
+    own = RegionSummary(region=member.region, role=_name_role(member, member.region), state=state)
+    if leads:
+        nearest = min((each for each in peers if each.lag_seconds is not None), key=_lag_of, default=own)
+        at_stake = nearest.lag_seconds
+    else:
+        own, at_stake = _measure_secondary(own, member, gateway, now)
+        nearest = own
+    return Standing(
+        name=member.name, namespace=member.client.namespace,
+        region=member.region, role=member.known.get("role") or own.role, primary=member.primary, term=member.term,
+        switching_to=member.known.get("switchingTo", ""), state=state,
+        lag_seconds=nearest.lag_seconds, lag_bytes=nearest.lag_bytes, at_stake_seconds=at_stake,
+        max_rpo=member.asked.get("maxRpo", ""), fresh=gateway is not None,
+        regions=(own, *peers),
+        findings=tuple(
+            each.get("message", "") for each in problems.list_abnormal(member.cluster) if each["type"] in CONDITIONS
+        ),
+    )  # fmt: skip
+
+
+def _lag_of(region: RegionSummary) -> float:
+    return region.lag_seconds or 0.0
+
+
+def _name_role(member: Member, region: str) -> str:
+    return "primary" if region == member.primary else "secondary"
+
+
+def _measure_secondary(
+    own: RegionSummary, member: Member, gateway: GatewayStatus | None, now: datetime
+) -> tuple[RegionSummary, float | None]:
+    """Return a secondary with its lag, and the seconds at stake. A new gateway may never have heard the primary."""
+    own = replace(own, message=gateway.message if gateway else "")
+    if gateway and gateway.at_stake_s is not None:
+        return replace(own, lag_seconds=gateway.lag_s, lag_bytes=gateway.lag_bytes), gateway.at_stake_s
+    last = member.cluster["status"].get("replication") or {}
+    own = replace(own, lag_seconds=last.get("lagSeconds"), lag_bytes=last.get("lagBytes"))
+    if own.lag_seconds is None or "lastContact" not in last:
+        return own, None
+    return own, own.lag_seconds + max(0.0, (now - datetime.fromisoformat(last["lastContact"])).total_seconds())
+
+
+def _summarize_peers(member: Member, gateway: GatewayStatus | None) -> Iterator[RegionSummary]:
+    said = {each["region"]: each for each in member.known.get("peers") or ()}
+    lags = {each["region"]: each for each in (member.cluster["status"].get("replication") or {}).get("peers") or ()}
+    for region in member.peers:
+        last = {**said.get(region, {}), **lags.get(region, {})}
+        state, message = last.get("state", ""), last.get("message", "")
+        seconds, size = last.get("lagSeconds"), last.get("lagBytes")
+        if peer := gateway and gateway.find_peer(region):
+            state = peer.report.state.value if peer.report and not peer.trouble else UNREACHABLE
+            message, seconds, size = peer.trouble, peer.lag_s, peer.lag_bytes
+        summary = RegionSummary(region=region, role=_name_role(member, region), state=state, message=message)
+        yield replace(summary, lag_seconds=seconds, lag_bytes=size) if member.primary == member.region else summary
