@@ -8,11 +8,17 @@ from collections.abc import Iterator
 from tests.prometheus import MONITORING, Prometheus
 
 DASHBOARD = json.loads((MONITORING / "dashboard.json").read_text())
-MAY_BE_EMPTY = {  # on a healthy cluster of PostgreSQL without a backup
+MAY_BE_EMPTY = {  # on a healthy cluster of PostgreSQL without a backup, in one region
     "Last failover",
     "Conditions that do not hold",
     "Since the last comparison",
     "Backup behind",
+    "Role of the region",
+    "Lag between regions",
+    "At stake",
+    "Log not in the other region",
+    "Traffic between regions",
+    "Regions heard, and commits held",
 }
 _SPANS = {"$__rate_interval": "1m", "$__range": "3h"}
 

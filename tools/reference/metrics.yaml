@@ -62,6 +62,8 @@ borealis_operator_cluster_condition: 1, except for `SnapshotsExist`, `ClonesExis
 borealis_operator_cluster_epoch: rises by failovers only
 borealis_operator_cluster_failover_seconds: below 15; absent before the first
 borealis_operator_cluster_failovers_total: constant
+borealis_operator_cluster_global_lag_seconds: below 1, and refreshed once a minute; absent without another region
+borealis_operator_cluster_global_secondary: constant between switchovers; absent without `spec.global`
 borealis_operator_cluster_image_timestamp_seconds: moves while much is written; absent before the first image
 borealis_operator_cluster_last_pass_timestamp_seconds: less than a minute ago
 borealis_operator_cluster_log_kept_bytes: below 1 GiB, or what Snapshots hold

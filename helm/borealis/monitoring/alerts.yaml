@@ -8,6 +8,7 @@ groups:
           min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="WriterAvailable"}) == 0
           and on (dbcluster_namespace, dbcluster) borealis_operator_cluster_epoch > 0
           unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_phase{phase="starting"} == 1
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_global_secondary == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -15,7 +16,9 @@ groups:
           description: Nothing can be written for more than a minute; a failover takes seconds.
           runbook_url: RUNBOOKS/BorealisNoWriter.md
       - alert: BorealisCreationStuck
-        expr: borealis_operator_cluster_phase{phase="creating"} == 1
+        expr: >-
+          borealis_operator_cluster_phase{phase="creating"} == 1
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Seeding|Rebuilding"}
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -38,7 +41,9 @@ groups:
           description: "{{ $value | humanize }} failovers within an hour."
           runbook_url: RUNBOOKS/BorealisFailoversOften.md
       - alert: BorealisReadersMissing
-        expr: borealis_operator_cluster_readers_ready < borealis_operator_cluster_readers_wanted
+        expr: >-
+          borealis_operator_cluster_readers_ready < borealis_operator_cluster_readers_wanted
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Seeding|Rebuilding"}
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -246,6 +251,64 @@ groups:
           summary: "Commits on {{ $labels.namespace }}/{{ $labels.pod }} wait {{ $value | humanizeDuration }}"
           description: One in a hundred pieces of log waits longer than 0.25 s for four of six disks.
           runbook_url: RUNBOOKS/BorealisCommitsSlow.md
+  - name: borealis-regions
+    rules:
+      - alert: BorealisGlobalLag
+        expr: >-
+          borealis_operator_cluster_global_lag_seconds > 10
+          and on (dbcluster_namespace, dbcluster) borealis_operator_cluster_condition{condition="GlobalReplication"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A secondary of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is {{ $value | humanizeDuration }} behind"
+          description: It gets log, but more slowly than the primary writes it. A failover would lose that much.
+          runbook_url: RUNBOOKS/BorealisGlobalLag.md
+      - alert: BorealisGlobalDisconnected
+        expr: >-
+          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Disconnected|NoGateway"}) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is cut off from its other regions"
+          description: A secondary gets no log, or the gateway does not run. What a failover would lose grows with every commit.
+          runbook_url: RUNBOOKS/BorealisGlobalDisconnected.md
+      - alert: BorealisGlobalPeerBehind
+        expr: >-
+          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalReplication",reason="PeerBehind"}) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A secondary of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} does not follow"
+          description: The primary does not hear a region, or that region does not follow; condition GlobalReplication says which.
+          runbook_url: RUNBOOKS/BorealisGlobalPeerBehind.md
+      - alert: BorealisGlobalRebuildStuck
+        expr: >-
+          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Diverged|Outdated|Rebuilding"}) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} cannot follow its primary, and is not rebuilt"
+          description: Its log does not lead on to the primary's, and for half an hour it has not begun a new copy.
+          runbook_url: RUNBOOKS/BorealisGlobalRebuildStuck.md
+      - alert: BorealisGlobalCommitsHeld
+        expr: >-
+          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalReplication",reason="CommitsHeld"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Commits on {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} wait for a secondary"
+          description: All secondaries lag more than spec.global.maxRpo, or none is reached.
+          runbook_url: RUNBOOKS/BorealisGlobalCommitsHeld.md
+      - alert: BorealisGlobalRequestWaits
+        expr: >-
+          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalRole"}) == 0
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Seeding|Rebuilding"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} does not have the role that its spec asks for"
+          description: A switchover or failover waits or is refused; condition GlobalRole says why. A waiting one begins whenever it can.
+          runbook_url: RUNBOOKS/BorealisGlobalRequestWaits.md
   - name: borealis-operator
     rules:
       - alert: BorealisNoOperator

@@ -37,6 +37,8 @@ GAUGES: Final[Mapping[str, str]] = {
     "image_timestamp_seconds": "Time at which the newest image of the pages was made.",
     "backup_lag_seconds": "Age of the newest time as of which the cluster can be restored from its backup.",
     "reader_lag_seconds": "Age of the oldest durable byte that the slowest reader has not replayed.",
+    "global_secondary": "1 while the cluster is a secondary of a global database, 0 while it is the primary.",
+    "global_lag_seconds": "Lag of a secondary at its last contact; of a primary, that of its slowest secondary.",
     "failover_seconds": "Seconds without a writer at the last change of writer that this operator saw.",
     "certificate_expiry_timestamp_seconds": "Time at which the first of the cluster's certificates ends.",
     "last_pass_timestamp_seconds": "Time at which the last complete pass ended.",
@@ -69,6 +71,18 @@ class _Seen:
         """Whether the instances are not meant to run."""
         return self.conditions.get("Ready", ("", False))[0] == "Stopped"
 
+    @property
+    def secondary(self) -> bool:
+        """Whether the cluster is meant to have no writer, because another region writes."""
+        return bool(self.numbers.get("global_secondary"))
+
+    def note(self, numbers: Mapping[str, float | None]) -> None:
+        """Set gauges, and end the series of those that are None."""
+        for name, value in numbers.items():
+            self.numbers.pop(name, None)
+            if value is not None:
+                self.numbers[name] = float(value)
+
     def shows(self, gauge: str) -> bool:
         """Return whether a gauge has a series. Storage nodes of a stopped cluster may run, for clones or the backup."""
         of_running = gauge == "storage_members_current" and "StorageHealthy" in self.conditions
@@ -86,7 +100,10 @@ class ClusterGauges(Collector):
         """Update the gauges of a cluster from its live DBCluster."""
         status, seen = section(raw, "status"), self._seen.setdefault(key, _Seen())
         before, epoch = seen.numbers.get("epoch", 0.0), float(status.get("epoch") or 0)
-        seen.failovers += 1 if before and epoch > before and seen.phase not in PAUSES else 0
+        was_secondary = seen.secondary
+        seen.note(_measure_regions(status))
+        changed = bool(before) and epoch > before and not (was_secondary or seen.secondary)  # a relay has epochs too
+        seen.failovers += 1 if changed and seen.phase not in PAUSES else 0
         seen.phase = str(status.get("status") or CREATING)
         seen.conditions = {
             str(c["type"]): (str(c.get("reason", "")), c["status"] == "True") for c in status.get("conditions") or ()
@@ -99,7 +116,7 @@ class ClusterGauges(Collector):
         members = frozenset(str(node.get("id")) for node in nodes)
         seen.replaced += len(members - seen.members) if seen.members and members else 0
         seen.members = members or seen.members
-        if before and epoch > before:
+        if changed:
             seen.numbers |= _time_switchover(section(status, "lastFailover"), epoch)
         self._time_failover(seen, began=bool(before))
 
@@ -111,10 +128,7 @@ class ClusterGauges(Collector):
                 "certificate_expiry_timestamp_seconds": expiry,
                 "last_pass_timestamp_seconds": now,
             }
-            for name, value in numbers.items():
-                seen.numbers.pop(name, None)
-                if value is not None:
-                    seen.numbers[name] = float(value)
+            seen.note(numbers)
 
     def forget(self, key: ClusterKey) -> None:
         """Drop the series of a cluster that is gone."""
@@ -157,16 +171,23 @@ class ClusterGauges(Collector):
         """Measure a failover from the first status without a writer to the first with one.
 
         A failover that began before this operator did is not measured, nor is the creation of a cluster (`began`
-        False), nor a stop.
+        False), nor a stop, nor the time as a secondary.
         """
         _, writes = seen.conditions.get("WriterAvailable", ("", False))
-        if seen.phase in PAUSES:
+        if seen.phase in PAUSES or seen.secondary:
             seen.down_since = None
         elif not writes:
             seen.down_since = self._clock() if began and seen.down_since is None else seen.down_since
         elif seen.down_since is not None:
             seen.numbers["failover_seconds"] = self._clock() - seen.down_since
             seen.down_since = None
+
+
+def _measure_regions(status: Raw) -> dict[str, float | None]:
+    role, replication = section(status, "global").get("role"), section(status, "replication")
+    lagging = [replication] if role == "secondary" else replication.get("peers") or ()
+    lags = [each["lagSeconds"] for each in lagging if role and "lagSeconds" in each]
+    return {"global_secondary": role == "secondary" if role else None, "global_lag_seconds": max(lags, default=None)}
 
 
 def _time_switchover(record: Raw, epoch: float) -> Numbers:

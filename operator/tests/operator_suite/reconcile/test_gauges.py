@@ -77,6 +77,20 @@ def test_a_failover_is_counted_and_timed() -> None:
     assert found(gauges, "condition") == [1.0]  # of three reasons the one that holds
 
 
+def test_a_secondary_shows_its_lag_and_its_epochs_are_no_failovers() -> None:
+    gauges = ClusterGauges(lambda: 0.0)
+    replication = {"lagSeconds": 0.5, "peers": [{"lagSeconds": 1}, {"lagSeconds": 3}, {}]}
+    steps = (("primary", [0], [3]), ("secondary", [1], [0.5]), ("secondary", [1], [0.5]), ("primary", [0], [3]))
+    for epoch, (role, secondary, lag) in enumerate(steps, 1):
+        live = raw(epoch=epoch, writes=role == "primary")
+        live["status"] |= {"global": {"role": role}, "replication": replication}
+        gauges.read(KEY, live)
+        assert (found(gauges, "global_secondary"), found(gauges, "global_lag_seconds")) == (secondary, lag)
+    gauges.read(KEY, raw(epoch=4, writes=True))
+    assert (found(gauges, "failovers_total"), found(gauges, "failover_seconds")) == ([0], [])
+    assert (found(gauges, "global_secondary"), found(gauges, "global_lag_seconds")) == ([], [])
+
+
 def test_a_switchover_is_timed_by_its_own_record() -> None:
     gauges = ClusterGauges(lambda: 0.0)
     for epoch, recorded, total, shown in ((1, 1, 9.0, []), (2, 2, 0.4, [0.4]), (4, 3, 9.0, [0.4])):

@@ -1,0 +1,72 @@
+"""Prometheus evaluates the alert rules on the operator's gauges of a global database: which fire, and which do not."""
+
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from borealis_engine.testing.programs import find_programs
+from borealis_operator.api.cluster import ClusterKey
+from borealis_operator.reconcile.gauges import ClusterGauges
+
+from tests.prometheus import MONITORING
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+NO_WRITER = ("WriterAvailable", False, "NoWriter")
+
+
+def status(role: str, replication: str, *more: tuple[str, bool, str], lag: float = 0.1, **fields: Any) -> Any:
+    """Return the status of a region whose condition GlobalReplication has that reason."""
+    conditions = [("GlobalReplication", replication in ("Following", "Replicating"), replication), *more]
+    conditions += [NO_WRITER] if role == "secondary" else []
+    return {
+        "status": "available", "epoch": 3, "storage": "6/6", "global": {"role": role},
+        "replication": {"lagSeconds": lag, "peers": [{"lagSeconds": lag}]},
+        "conditions": [{"type": kind, "status": str(holds), "reason": reason} for kind, holds, reason in conditions],
+        **fields,
+    }  # fmt: skip
+
+
+CASES = {  # by name of the cluster: its status for an hour, and the alert that fires then
+    "primary": (status("primary", "Replicating"), ""),
+    "secondary": (status("secondary", "Following"), ""),
+    "seeding": (status("secondary", "Seeding", lag=900, status="creating"), ""),
+    "never-seeds": (status("secondary", "Following", status="creating"), "CreationStuck"),
+    "no-writer": (status("primary", "Replicating", NO_WRITER), "NoWriter"),
+    "slow": (status("secondary", "Following", lag=11), "GlobalLag"),
+    "slow-peer": (status("primary", "Replicating", lag=11), "GlobalLag"),
+    "cut-off": (status("secondary", "Disconnected", lag=11), "GlobalDisconnected"),
+    "no-gateway": (status("primary", "NoGateway"), "GlobalDisconnected"),
+    "peer-away": (status("primary", "PeerBehind"), "GlobalPeerBehind"),
+    "held": (status("primary", "CommitsHeld"), "GlobalCommitsHeld"),
+    "waits": (status("primary", "Replicating", ("GlobalRole", False, "Waiting")), "GlobalRequestWaits"),
+    **{each: (status("secondary", each), "GlobalRebuildStuck") for each in ("Diverged", "Outdated", "Rebuilding")},
+}
+
+
+def test_each_trouble_between_regions_raises_one_alert_and_a_sound_secondary_none(tmp_path: Path) -> None:
+    gauges = ClusterGauges(lambda: 0.0)
+    for name, (reported, _) in CASES.items():
+        gauges.read(ClusterKey("default", name), {"status": reported})
+    series = [
+        {"series": name_series(each.name, each.labels), "values": f"{each.value}+0x60"}
+        for family in gauges.collect()
+        for each in family.samples
+    ]
+    firing = [
+        {"labels": name_series("", {"dbcluster": name, "alertname": f"Borealis{alert}"}), "value": 1}
+        for name, (_, alert) in CASES.items()
+        if alert
+    ]
+    query = 'count by (dbcluster, alertname) (ALERTS{alertstate="firing",dbcluster!=""})'
+    test = {"input_series": series, "promql_expr_test": [{"expr": query, "eval_time": "1h", "exp_samples": firing}]}
+    document = {"rule_files": [str(MONITORING / "alerts.yaml")], "tests": [{"interval": "1m", **test}]}
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump(document))
+    command = [find_programs("prometheus") / "promtool", "test", "rules", tmp_path / "test.yaml"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def name_series(name: str, labels: dict[str, str]) -> str:
+    return name + "{" + ",".join(f'{label}="{value}"' for label, value in labels.items()) + "}"
