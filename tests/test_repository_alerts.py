@@ -19,7 +19,7 @@ NO_WRITER = ("WriterAvailable", False, "NoWriter")
 def status(role: str, replication: str, *more: tuple[str, bool, str], lag: float = 0.1, **fields: Any) -> Any:
     """Return the status of a region whose condition GlobalReplication has that reason."""
     conditions = [("GlobalReplication", replication in ("Following", "Replicating"), replication), *more]
-    conditions += [NO_WRITER] if role == "secondary" else []
+    conditions += [("WriterAvailable", False, "Secondary")] if role == "secondary" else []
     return {
         "status": "available", "epoch": 3, "storage": "6/6", "global": {"role": role},
         "replication": {"lagSeconds": lag, "peers": [{"lagSeconds": lag}]},

@@ -302,7 +302,6 @@ groups:
       - alert: BorealisGlobalRequestWaits
         expr: >-
           min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalRole"}) == 0
-          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Seeding|Rebuilding"}
         for: 15m
         labels: {severity: warning}
         annotations:

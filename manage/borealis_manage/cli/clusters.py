@@ -48,7 +48,8 @@ def list_clusters(
     if form:
         output.show_list(found, form)
     elif found:
-        shown = slice(first, None if any(map(clusters.global_status, found)) else COLUMNS.index("REGION"))
+        has_roles = any("role" in clusters.global_status(each) for each in found)
+        shown = slice(first, None if has_roles else COLUMNS.index("REGION"))
         output.show_columns(COLUMNS[shown], [_render_row(each)[shown] for each in found])
     else:
         nothing = f"there is no DBCluster in {client.place}" if everywhere else client.locate("there is no DBCluster")

@@ -120,7 +120,6 @@ def us(add, eu, new_region):
     region = new_region()
     add(region, "us")
     region.set_password("the first password")
-    region.home.put("DBInstance", "one", {"pod": "one-abcde"}, clusterName="shop")
     eu.obey()
     return region
 
@@ -241,6 +240,16 @@ def test_gateways_get_a_load_balancer_between_two_kubernetes_unless_both_are_loc
     assert [each.asked().get("gateway", {}).get("type") for each in (eu, us)] == [kind, kind]
 
 
+def test_a_gateway_that_is_exposed_is_not_reached_at_its_cluster_ip(run, add, eu, us):
+    service = {"metadata": {"name": "shop-gateway"}, "spec": {"ports": [{"port": 7403}]}}
+    address = eu.client.apply({"apiVersion": "v1", "kind": "Service", **service}, eu.name)["spec"]["clusterIP"]
+    eu.change(**{"global": {"gateway": {"type": "LoadBalancer"}}})
+    eu.report("eu", 1, address=f"{address}:7403")
+    said = run("global", "add", "shop", "--to-namespace", us.name, "--timeout", "0", code=1).stderr
+    assert "waiting for an address of Service shop-gateway" in said
+    assert "--address: name a node" in add(us, "us", "--service-type", "NodePort", code=1).stderr
+
+
 def request_of(region):
     return region.asked().get("primary"), region.asked().get("term")
 
@@ -311,7 +320,7 @@ def test_a_failover_says_what_it_may_lose_and_needs_consent(run_in, us, meanwhil
 
 
 def test_a_region_without_a_copy_neither_fails_over_nor_leaves(run_in, us):
-    us.report("eu", 1, state="seeding")
+    us.home.report("DBCluster", "shop", status="creating")
     for words in (["failover", "shop", "--allow-data-loss"], ["remove", "shop"]):
         assert "has no copy of the database" in run_in(us, "global", *words, code=1).stderr
     assert (request_of(us), set(us.peers())) == (("eu", 1), {"eu"})

@@ -74,7 +74,9 @@ def plan_join(primary: Member, client: ApiClient, others: Sequence[Member], requ
         raise CommandError(f"{earlier.place} exists, and is no secondary: delete it, or choose another --to-namespace")
     for each in (*others, *([earlier] if earlier else [])):
         members.require_related(primary, each)
-    own = _name_region(request.primary, primary.region, "--region", taken=[request.secondary.region])
+    own = _name_region(
+        request.primary, primary.region or primary.known.get("region", ""), "--region", taken=[request.secondary.region]
+    )
     new = _name_region(request.secondary, earlier.region if earlier else "", "--to-region", taken=[own.region])
     if not earlier and not request.secondary.region and new.region not in request.secondary.hints:
         new = _name_region(request.secondary, "", "--to-region", taken=[own.region, *primary.peers])
@@ -109,7 +111,7 @@ def _check_primary(primary: Member, client: ApiClient, request: JoinRequest) -> 
 def _name_region(side: Side, present: str, option: str, *, taken: Sequence[str]) -> Side:
     """Return a side with its name: the present one, the one asked for, a hint, or else a number."""
     if present and side.region not in ("", present):
-        raise CommandError(f"{option}: spec.global.region is {present}, and cannot change: leave the option out")
+        raise CommandError(f"{option}: the cluster is region {present}, which cannot change: leave the option out")
     if side.region and not REGION.fullmatch(side.region):
         raise CommandError(f"{option}: use lower case letters, digits and '-', such as eu-west")
     names = chain(side.hints, (f"region-{number}" for number in count(1)))
@@ -197,16 +199,28 @@ def _open_gateway(plan: JoinPlan, member: Member, side: Side, wait: Wait) -> Mem
         member = replace(member, cluster=clusters.change_cluster(member.client, member.cluster, metadata=annotations))
     member = members.amend(member, lambda live: {"region": side.region, **_choose_service(plan, live.asked)})
     option = "--address" if side is plan.sides[0] else "--to-address"
+    if member.asked.get("gateway", {}).get("type") == "NodePort" and not member.named_address:
+        raise CommandError(f"{option}: name a node and the port of Service {member.name}-gateway in {side.region}")
     while True:
         member = member.reread(wait)
         observed, certificate = clusters.is_observed(member.cluster), member.known.get("certificate")
-        if observed and certificate and member.address:
+        if observed and conditions_of(member.cluster).get("GlobalRole", {}).get("reason") == "Refused":
+            raise CommandError(f"{member.place}: {member.explain('GlobalRole')}")
+        if observed and certificate and _has_address(member):
             return member
         if observed and side is plan.sides[1]:
             creation.require_hope(member.cluster)
         lack = f"an address of Service {member.name}-gateway ({option} names one)" if certificate else "its gateway"
-        why = member.explain("Reconciled") or f"waiting for {lack}"
+        why = member.explain("Reconciled") or member.explain("GlobalRole") or f"waiting for {lack}"
         wait.pause(f"{side.region}: {why}", noticed=bool(member.known) or observed)
+
+
+def _has_address(member: Member) -> bool:
+    """For a moment, the status of a Service that becomes a load balancer still has its cluster IP."""
+    if member.named_address or member.asked.get("gateway", {}).get("type") != "LoadBalancer":
+        return bool(member.address)
+    service = member.client.find(f"/api/v1/namespaces/{member.client.namespace}/services/{member.name}-gateway") or {}
+    return member.address.rpartition(":")[0].strip("[]") not in ("", service.get("spec", {}).get("clusterIP"))
 
 
 def await_secondary(member: Member, progress: Progress, seconds: float) -> Member:

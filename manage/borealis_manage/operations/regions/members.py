@@ -44,7 +44,7 @@ class Member:
     @property
     def region(self) -> str:
         """Its name among the regions; empty if it is in no global database."""
-        return str(self.asked.get("region") or self.known.get("region") or "")
+        return str(self.asked.get("region") or (self.known.get("role") and self.known["region"]) or "")
 
     @property
     def primary(self) -> str:
@@ -78,7 +78,12 @@ class Member:
     @property
     def address(self) -> str:
         """Where other regions reach its gateway; empty while that is not known."""
-        return str((self.cluster["metadata"].get("annotations") or {}).get(ADDRESS) or self.known.get("address") or "")
+        return self.named_address or str(self.known.get("address") or "")
+
+    @property
+    def named_address(self) -> str:
+        """The address that the user has given in place of the Service's; empty if there is none."""
+        return str((self.cluster["metadata"].get("annotations") or {}).get(ADDRESS) or "")
 
     def render_entry(self) -> Object:
         """Return what the other regions need of this one in spec.global.peers."""
@@ -109,7 +114,7 @@ def require_global(member: Member) -> None:
     """Raise CommandError unless the operator has given a DBCluster its place in a global database."""
     if not member.region:
         raise CommandError(f"{member.place} has no spec.global: `borealis global add {member.name}` adds a region")
-    if not member.known:
+    if not member.known.get("role"):
         raise CommandError(f"{member.place} has no status.global yet: see `borealis status {member.name}`")
 
 

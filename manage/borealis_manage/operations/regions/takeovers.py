@@ -12,7 +12,6 @@ from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters
 from borealis_manage.operations.regions import members
 from borealis_manage.operations.regions.members import Member
-from borealis_manage.operations.status.observation import list_dependents
 from borealis_manage.operations.waiting import FOR_THE_OPERATOR, Wait
 from borealis_manage.progress import Progress
 
@@ -43,17 +42,11 @@ def check_failover(member: Member) -> None:
             f"region {member.region} is the primary, and is handing over to {member.moving_to}: "
             f"`borealis global switchover {member.name} --cancel` takes that back"
         )
-    if not is_taking_over(member) and not _has_copy(member):
+    if not is_taking_over(member) and member.cluster["status"].get("status") == "creating":  # also in a rebuild
         raise CommandError(
             f"region {member.region} has no copy of the database yet, so it cannot write: wait for it, or delete it. "
             f"`borealis global status {member.name}` shows how far it is"
         )
-
-
-def _has_copy(member: Member) -> bool:
-    """A secondary gets its instances with its first image, and loses their pods in a rebuild."""
-    instances = list_dependents(member.client, member.cluster, "dbinstances")
-    return member.known.get("state") != "seeding" and any(each.get("status", {}).get("pod") for each in instances)
 
 
 def request_failover(member: Member) -> Member:
