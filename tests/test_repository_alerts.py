@@ -48,7 +48,7 @@ CASES = {  # by name of the cluster: its status for an hour, and the alert that 
 def test_each_trouble_between_regions_raises_one_alert_and_a_sound_secondary_none(tmp_path: Path) -> None:
     gauges = ClusterGauges(lambda: 0.0)
     for name, (reported, _) in CASES.items():
-        gauges.read(ClusterKey("default", name), {"status": reported})
+        gauges.read(ClusterKey(namespace="default", name=name), {"status": reported})
     series = [
         {"series": name_series(each.name, each.labels), "values": f"{each.value}+0x60"}
         for family in gauges.collect()
