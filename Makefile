@@ -158,6 +158,6 @@ e2e: setup  ## every scenario on a kind cluster of its own (KEEP=1 keeps it, DEP
 	$(BIN)/python -m pytest e2e --verbose -s --durations 0
 
 clean:  ## remove what the other targets made: environment, caches, reports, the kind cluster of e2e
-	-@if command -v kind >/dev/null; then kind delete cluster --name borealis-e2e 2>/dev/null; fi
+	-@if command -v kind >/dev/null; then kind delete clusters borealis-e2e borealis-e2e-second 2>/dev/null; fi
 	rm -rf $(VENV) build dist e2e/out .stamps .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
 	find . -name __pycache__ -prune -exec rm -rf {} +

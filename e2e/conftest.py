@@ -54,6 +54,7 @@ THEMES = (
     "backup",
     "placement",
     "mysql",
+    "regions",
     "upgrade",
 )
 POSTPONED = {"test_rotated": "bad_input"}  # runs just before that theme, so that others use the time that it waits

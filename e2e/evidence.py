@@ -7,7 +7,10 @@ from pathlib import Path
 from e2e.kind import Kind
 from e2e.process import OUT, CommandFailed
 
-KINDS = "dbclusters,dbinstances,snapshots,backtracks,hpa,pdb,pods,pvc,services,endpointslices,configmaps,leases,events"
+KINDS = (
+    "dbclusters,dbinstances,snapshots,backtracks,hpa,pdb,pods,pvc,services,endpointslices,networkpolicies,configmaps,"
+    "leases,events"
+)
 
 
 def collect(kind: Kind, scenario: str) -> Path:

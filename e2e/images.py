@@ -55,11 +55,12 @@ def publish_image(kind: Kind, image: str) -> str:
     registry = os.environ.get("KIND_REGISTRY")
     name = f"{registry}/{repository}:{digest}" if registry else f"{repository}:{digest}"
     run("docker", "tag", image, name)
-    _bring(kind, name)
+    bring(kind, name)
     return name
 
 
-def _bring(kind: Kind, name: str) -> None:
+def bring(kind: Kind, name: str) -> None:
+    """Bring an image to a cluster under the name that docker has for it."""
     if os.environ.get("KIND_REGISTRY"):
         run("docker", "push", "--quiet", name, timeout=300)
     else:
@@ -74,5 +75,5 @@ def renamed(kind: Kind, images: Images) -> Images:
 def _other_name(kind: Kind, image: str) -> str:
     name = f"{image}-next"
     run("docker", "tag", image, name)
-    _bring(kind, name)
+    bring(kind, name)
     return name

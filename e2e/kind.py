@@ -160,13 +160,33 @@ def create() -> Kind:
                 kind.kubectl("delete", kind_of, *words, timeout=110, check=False)
             return kind
         delete(kind)
-    command = ["kind", "create", "cluster", "--name", NAME, "--config", "-", "--wait", "180s"]
+    _boot(kind)
+    return kind
+
+
+@contextmanager
+def second() -> Iterator[Kind]:
+    """Yield another cluster on the same docker network, and delete it afterwards.
+
+    It has one worker: on two cores, the control plane's own pods reserve too much CPU for a database beside them.
+    """
+    kind = Kind(name=f"{NAME}-second", kubeconfig=OUT / "kubeconfig-second")
+    delete(kind)
+    try:
+        _boot(kind, nodes=[{"role": "control-plane"}, {"role": "worker"}])
+        yield kind
+    finally:
+        delete(kind)
+
+
+def _boot(kind: Kind, **changes: object) -> None:
+    """Create a cluster by kind-config.yaml with these changes, and wait until its nodes are ready."""
+    command = ["kind", "create", "cluster", "--name", kind.name, "--config", "-", "--wait", "180s"]
     config = yaml.safe_load((ROOT / "kind-config.yaml").read_text()) | {"kubeadmConfigPatches": [LIGHT_CONTROL_PLANE]}
     if image := os.environ.get("KIND_NODE_IMAGE"):
         command += ["--image", image]
-    run(*command, "--kubeconfig", str(kubeconfig), stdin=yaml.safe_dump(config), timeout=900)
+    run(*command, "--kubeconfig", str(kind.kubeconfig), stdin=yaml.safe_dump(config | changes), timeout=900)
     kind.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=180s", timeout=200)
-    return kind
 
 
 def delete(kind: Kind) -> None:

@@ -245,6 +245,36 @@ places = sys.argv[1:]
 print(json.dumps(dict(zip(places, ThreadPoolExecutor(len(places)).map(reached, places)))))
 """
 
+# Arguments: a key and its certificate as PEM, then any number of host:port. Runs in a pod of a cluster. Shakes hands at
+# each place with that certificate (`given`), and with the pod's own one (`own`). A server of TLS 1.3 judges the client
+# only after the client's handshake has ended. So it prints for each whether the server keeps the connection for 3 s.
+SHAKE_HANDS = """
+import json, os, socket, ssl, sys, tempfile
+from concurrent.futures import ThreadPoolExecutor
+def load(*files):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.load_cert_chain(*files)
+    return context
+def kept(context, place):
+    host, _, port = place.rpartition(":")
+    with context.wrap_socket(socket.create_connection((host, int(port)), timeout=20)) as secure:
+        secure.settimeout(3)
+        try:
+            return bool(secure.recv(1))
+        except TimeoutError:
+            return True
+        except (ssl.SSLError, ConnectionError):
+            return False
+with tempfile.NamedTemporaryFile("w") as given:
+    print(sys.argv[1], file=given, flush=True)
+    own = (os.path.join(os.environ["BOREALIS_TLS_DIR"], name) for name in ("tls.crt", "tls.key"))
+    contexts, places = {"given": load(given.name), "own": load(*own)}, sys.argv[2:]
+threads = ThreadPoolExecutor(2 * len(places))
+begun = {name: threads.map(kept, [context] * len(places), places) for name, context in contexts.items()}
+print(json.dumps({name: dict(zip(places, answers)) for name, answers in begun.items()}))
+"""
+
 # Arguments: number, port, then hosts. Keeps that many TLS handshakes open to each host, each of which sends one byte a
 # second, and replaces those that the host ends. Prints `open` once each was tried, waits for a line, prints counts.
 SLOW_HANDSHAKES = """

@@ -1,4 +1,4 @@
-# Storage nodes, instances, proxy: PostgreSQL's server, PgBouncer, Python, the pinned dependencies, and the project.
+# Storage nodes, instances, gateway, proxy: PostgreSQL's server, PgBouncer, Python, the pinned dependencies, the project.
 # Build from the root of the project: docker build -f images/engine.Dockerfile .
 ARG BASE=debian:trixie-slim
 

@@ -155,6 +155,7 @@ REPEATS = {
     "e2e/test_parameters.py::test_by_restart": "e2e/test_unnoticed.py::test_parameter",
     "e2e/test_parameters.py::test_misspelt": "local/tests/cluster/test_bad_input.py::test_a_misspelt_parameter",
     "e2e/test_placement.py::test_all_pods_changed": "e2e/test_upgrade.py::test_from_the_last_release",
+    "e2e/test_regions.py::test_two_kubernetes_clusters": "e2e/test_regions.py::test_two_namespaces",
     "e2e/test_scaling.py::test_by_load": "operator/tests/operator_suite/instances/test_autoscaling.py",
     "e2e/test_statements.py::test_volume_filled": (
         "engine/tests/agent/test_agent_space.py::test_a_statement_that_would_fill"
