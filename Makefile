@@ -94,9 +94,9 @@ growth: setup  ## a volume that grows from nothing to 128 TiB, without disks: th
 
 ENGINE := postgresql
 PROGRAMS = $(if $(findstring mysql,$(ENGINE)),mysql,postgres)
-demo: setup  ## a cluster on this machine without Kubernetes: load, a killed writer, the failover (ENGINE=mysql; KEEP=1 keeps it)
+demo: setup  ## a cluster on this machine without Kubernetes: load, a killed writer, the failover (ENGINE=mysql; KEEP=1 keeps it; REGIONS=2: a switchover between two regions)
 	tools/prepare $(PROGRAMS)
-	$(BIN)/python -m borealis_local.demo --engine $(ENGINE) $(if $(KEEP),--keep)
+	$(BIN)/python -m borealis_local.demo --engine $(ENGINE) $(if $(KEEP),--keep) $(if $(REGIONS),--regions $(REGIONS))
 
 soak: setup  ## an encrypted local cluster under load, with random kills, freezes and power cuts (ENGINE=mysql MINUTES=5 SEED=n REPORT=file PLAIN=1; TRAVEL=1: clones, backtracks)
 	tools/prepare $(PROGRAMS)

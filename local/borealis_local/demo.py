@@ -2,7 +2,7 @@
 
 The last line of stdout is `demo: ok failover=<seconds> acked=<n> lost=0 readers=<n>`; after anything else the exit
 status is not 0. For MySQL, whose readers repeat the writer's work, the line ends with `checksums=equal`. With `--keep`
-the cluster goes on running afterwards.
+the cluster goes on running afterwards. With `--regions 2` the demo is that of `regions.demo`.
 """
 
 import argparse
@@ -22,6 +22,7 @@ from borealis_manage.kube.contexts import ENV_STATE
 
 from borealis_local import checksums
 from borealis_local.ledger.book import is_acked_after
+from borealis_local.regions.demo import show_switchover
 from borealis_local.sessions import DRIVER_ERRORS
 from borealis_local.state import State, default_directory
 
@@ -45,8 +46,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="make demo", description=__doc__)
     parser.add_argument("--keep", action="store_true", help="leave the cluster running and say how to connect")
     parser.add_argument("--engine", choices=ENGINES, default=DEFAULT_ENGINE.name)
+    parser.add_argument("--regions", type=int, choices=(1, 2), default=1, help="2: move the writer to another region")
     given = parser.parse_args()
     keep = given.keep
+    if given.regions == 2:
+        if keep:
+            parser.error("--keep needs one region: the link between two ends with the demo")
+        raise SystemExit(show_switchover(ENGINES[given.engine]))
     if _state() != _own_state() and State(root=Path(_state()).expanduser()).exists():
         raise SystemExit(f"demo: {ENV_STATE} names a state that the demo would delete: unset it, or name a new folder")
     try:

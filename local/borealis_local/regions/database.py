@@ -138,7 +138,7 @@ def run_regions(
     At first `eu` has a cluster of its own that serves, and `us` has none: see `GlobalDatabase.join`.
     """
     eu, us = (
-        Region(name=name, local=LocalCluster(state=scratch / name, scratch=scratch, name=NAME, env=env or {}))
+        Region(name=name, local=LocalCluster(state=scratch / name / "state", scratch=scratch, name=NAME, env=env or {}))
         for name in ("eu", "us")
     )
     password = secrets.token_urlsafe(16)

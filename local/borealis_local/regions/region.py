@@ -9,10 +9,12 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlencode
 
 from borealis_engine.contract import names
 from borealis_engine.contract.regions import GatewayStatus
 from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations.access import find_login
 from borealis_manage.operations.clusters import cluster_path, render_object
 from borealis_manage.operations.waiting import conditions_of
 
@@ -30,11 +32,16 @@ TAIL: Final = 3000  # characters of each log in a failure's message
 
 @dataclass(kw_only=True)
 class Region:
-    """A region. `spec` is that of the manifest which was applied last."""
+    """A region, whose Secrets `start` creates."""
 
     name: str
     local: LocalCluster
-    spec: Mapping[str, Any] = field(default_factory=dict)
+    applied: list[Mapping[str, Any]] = field(default_factory=list)  # the specs of all its manifests, the oldest first
+
+    @property
+    def spec(self) -> Mapping[str, Any]:
+        """The spec of the manifest that was applied last."""
+        return self.applied[-1]
 
     @cached_property
     def client(self) -> ApiClient:
@@ -53,7 +60,7 @@ class Region:
     def apply(self, spec: Mapping[str, Any]) -> None:
         """Apply the DBCluster's whole manifest."""
         self.client.apply(render_object("DBCluster", self.local.name, spec), "default")
-        self.spec = spec
+        self.applied.append(spec)
 
     def declare(self, **fields: object) -> None:
         """Apply the manifest with other fields of `spec.global`; None removes a field."""
@@ -105,6 +112,13 @@ class Region:
             return self.local.ask(statement, reader=reader)
         except sessions.DRIVER_ERRORS:
             return None
+
+    def list_instance_uris(self) -> list[str]:
+        """Return a URI for each instance that has an address. It leads there whatever the instance's role is."""
+        login = find_login(self.client, self.read(), reader=False)
+        selector = f"borealis.dev/cluster={self.local.name},borealis.dev/component=instance"
+        pods = self.client.items(f"{CORE}/pods?{urlencode({'labelSelector': selector})}")
+        return [login.uri_at([address]) for pod in pods if (address := pod.get("status", {}).get("podIP"))]
 
     @property
     def supervisor(self) -> int:

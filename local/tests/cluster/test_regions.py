@@ -1,12 +1,33 @@
 """A global database of two local states, 80 ms apart. Each test begins with a primary and a secondary that follows."""
 
-from collections.abc import Iterator
+import socket
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from itertools import product
 from pathlib import Path
 
 import pytest
-from borealis_local.regions.database import GlobalDatabase, run_regions
+from borealis_engine.contract.mandates import MoveKind
+from borealis_local.ledger.audit import audit
+from borealis_local.regions.database import NAME, GlobalDatabase, run_regions
+from borealis_local.regions.load import RegionLedger, run_ledger
+from borealis_local.regions.region import OPERATOR, Region
+from borealis_local.regions.wire import LOOPBACK, Order
+from borealis_local.statuses import CORE
+from borealis_manage.operations import clusters
+
+from tests.suites import FULL
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
+
+# The gateway is that of the old primary, and the relay that of the new one. The writer and the operator are those of
+# the old primary until it has given the mandate away, and then those of the new one.
+VICTIMS = ("relay", "gateway", "writer", "operator")
+STEPS = ("unasked", "asked", "holding", "granted", "adopted")
+KILLS = [("relay", "holding"), ("gateway", "granted"), ("writer", "adopted"), ("operator", "holding")]
+NOTES = "select note from notes"
+ROWS = "select count(*) from borealis_ledger"
 
 
 @pytest.fixture(scope="module")
@@ -21,6 +42,7 @@ def joined(scratch: Path) -> Iterator[GlobalDatabase]:
 def both(joined: GlobalDatabase, request: pytest.FixtureRequest) -> Iterator[GlobalDatabase]:
     """Yield the regions once they have settled. After a failure, name a copy of their logs."""
     failures = request.session.testsfailed
+    joined.order(Order.MEND)
     joined.settle()
     yield joined
     if request.session.testsfailed > failures:
@@ -30,7 +52,24 @@ def both(joined: GlobalDatabase, request: pytest.FixtureRequest) -> Iterator[Glo
 def write_note(both: GlobalDatabase, note: str) -> None:
     """Commit a row on the primary, and wait until the secondary's reader has it."""
     both.primary.local.ask(f"insert into notes values ('{note}')")
-    both.until(lambda: note in (both.secondary.peek("select note from notes") or ()), f"{note} does not arrive")
+    both.until(lambda: note in (both.secondary.peek(NOTES) or ()), f"{note} does not arrive")
+
+
+def count_rebuilds(region: Region) -> int:
+    return region.place().get("rebuilds", 0)
+
+
+def count_events(region: Region, kind: MoveKind) -> int:
+    return sum(each.get("count") or 1 for each in region.client.items(f"{CORE}/events") if each["reason"] == kind)
+
+
+def check_ledger(both: GlobalDatabase, ledger: RegionLedger, *writers: Region) -> None:
+    """Assert that these regions wrote one after another, and that both have every acknowledged row."""
+    found = ledger.audit()
+    assert (found.lost, found.doubled, found.risen) == ((), (), ())
+    assert ledger.list_writers() == [region.name for region in writers]
+    rows = both.primary.local.ask(ROWS)
+    both.until(lambda: both.secondary.peek(ROWS) == rows, "the secondary does not get all rows")
 
 
 def test_a_secondary_follows_and_the_writer_moves_there_and_back(both: GlobalDatabase) -> None:
@@ -44,5 +83,193 @@ def test_a_secondary_follows_and_the_writer_moves_there_and_back(both: GlobalDat
     write_note(both, "from us")
     both.switch_over()
     write_note(both, "from eu again")
-    assert {"from eu", "from us", "from eu again"} <= set(eu.local.ask("select note from notes"))
-    assert [each.place().get("rebuilds", 0) for each in both.regions] == [0, 0]
+    assert {"from eu", "from us", "from eu again"} <= set(eu.local.ask(NOTES))
+    assert [count_rebuilds(each) for each in both.regions] == [0, 0]
+
+
+def reach_step(both: GlobalDatabase, step: str) -> int:
+    """Ask for a switchover, and return its term once it is at a step or past it."""
+    (old, new), term = both.regions, both.begin_switchover()
+    reached: dict[str, Callable[[], bool]] = {
+        "asked": lambda: True,
+        "holding": lambda: old.place()["term"] >= term,
+        "granted": lambda: old.place()["primary"] == new.name,
+        "adopted": lambda: new.place()["primary"] == new.name,
+    }
+    both.until(reached[step], f"the switchover does not reach the step {step}")
+    return term
+
+
+def choose_victim(both: GlobalDatabase, victim: str, step: str) -> tuple[Region, str]:
+    """Return the region and the pod to kill. With one instance in each region, that one is or becomes the writer."""
+    old, new = both.regions
+    holder = new if step in ("granted", "adopted") else old
+    [instance] = [pod for pod in holder.local.names("pods") if pod.startswith(f"{NAME}-instance-")]
+    return {
+        "relay": (new, new.place()["gateway"]),
+        "gateway": (old, old.place()["gateway"]),
+        "writer": (holder, instance),
+        "operator": (holder, OPERATOR),
+    }[victim]
+
+
+@pytest.mark.parametrize(("victim", "step"), list(product(VICTIMS, STEPS)) if FULL else KILLS)
+def test_a_switchover_with_a_kill_loses_nothing_and_has_one_writer(
+    both: GlobalDatabase, victim: str, step: str
+) -> None:
+    (old, new), (region, pod) = both.regions, choose_victim(both, victim, step)
+    rebuilds = [count_rebuilds(old), count_rebuilds(new)]
+    with run_ledger(both) as ledger:
+        [earlier] = old.local.ask(f"{ROWS} where run <> '{ledger.run}'")
+        term = 0 if step == "unasked" else reach_step(both, step)
+        assert region.kill(pod)
+        assert both.finish_switchover(term or both.begin_switchover()), both.explain("the switchover was given up")
+        ledger.await_commit(new)
+        both.settle()
+    check_ledger(both, ledger, old, new)
+    assert new.local.ask(f"{ROWS} where run <> '{ledger.run}'") == [earlier]
+    assert [count_rebuilds(old), count_rebuilds(new)] == rebuilds
+
+
+def test_a_switchover_is_taken_back(both: GlobalDatabase) -> None:
+    old, new = both.regions
+    cancelled = count_events(old, MoveKind.TAKEN_BACK)
+    with run_ledger(both) as ledger:
+        both.order(Order.CUT)  # the target still counts as heard, but cannot get the end of the log
+        ledger.await_commit(old)
+        term = both.begin_switchover()
+        both.until(lambda: old.place().get("state") == "holding", "the switchover does not begin")
+        assert (old.place()["switchingTo"], old.condition("GlobalRole")["reason"]) == (new.name, "SwitchingOver")
+        old.declare(primary=old.name, term=term + 1)
+        ledger.await_commit(old)
+        both.order(Order.MEND)
+        both.until(lambda: new.place()["term"] == term + 1, "the secondary does not hear of the new term")
+        both.settle()
+        ledger.await_commit(old)
+    check_ledger(both, ledger, old)
+    assert count_events(old, MoveKind.TAKEN_BACK) == cancelled + 1
+
+
+def test_readers_serve_while_the_link_is_cut_and_max_rpo_holds_commits(both: GlobalDatabase) -> None:
+    primary, secondary = both.regions
+    waiting = "select count(*) from pg_stat_activity where wait_event = 'SyncRep' and query like '%''held''%'"
+    write_note(both, "before the cut")
+    both.order(Order.CUT, Order.RESET)
+    both.until(lambda: secondary.condition("GlobalReplication")["reason"] == "Disconnected", "the cut goes unnoticed")
+    primary.local.ask("insert into notes values ('in the cut')")
+    assert {"before the cut", "in the cut"} & set(secondary.local.ask(NOTES, reader=True)) == {"before the cut"}
+
+    primary.declare(maxRpo="1s")
+    both.until(lambda: primary.condition("GlobalReplication")["reason"] == "CommitsHeld", "no commits are held")
+    with ThreadPoolExecutor() as thread:
+        try:
+            commit = thread.submit(primary.local.ask, "insert into notes values ('held')")
+            both.until(lambda: commit.done() or primary.local.ask(waiting) == [1], "the commit does not begin")
+            # The secondary's reader starts again without the primary, and the commit waits all that time
+            [reader] = [pod for pod in secondary.local.names("pods") if "-instance-" in pod]
+            assert secondary.kill(reader)
+            both.until(lambda: "before the cut" in (secondary.peek(NOTES) or ()), "the reader does not come back")
+            assert not commit.done()
+        finally:
+            both.order(Order.MEND)
+        commit.result(timeout=90)
+    write_note(both, "after the cut")
+    assert {"in the cut", "held"} <= set(secondary.local.ask(NOTES, reader=True))
+    primary.declare(maxRpo=None)
+
+
+@pytest.mark.parametrize("wrong", ["address", "certificate"])
+def test_a_wrong_peer_gives_a_message_with_field_and_remedy(both: GlobalDatabase, wrong: str) -> None:
+    secondary, right = both.secondary, both.introduce(both.primary)
+    with socket.socket() as closed:
+        closed.bind((LOOPBACK, 0))  # it does not listen, so connections are refused
+        values = {"address": f"{LOOPBACK}:{closed.getsockname()[1]}", "certificate": secondary.place()["certificate"]}
+        try:
+            secondary.declare(peers=[{**right, wrong: values[wrong]}])
+            remedy = f"status.global.{wrong}"
+            both.until(lambda: remedy in secondary.condition("GlobalReplication")["message"], "no message says why")
+            said = secondary.condition("GlobalReplication")
+            assert (said["status"], said["reason"]) == ("False", "Disconnected")
+            assert "spec.global.peers" in said["message"]
+        finally:
+            secondary.declare(peers=[right])
+    write_note(both, f"after a wrong {wrong}")
+
+
+def read_snapshot(both: GlobalDatabase, region: Region, snapshot: str, ledger: RegionLedger) -> list[int]:
+    """Return the ledger's ids in a cluster that is restored from a Snapshot. Both are deleted afterwards."""
+    spec = {key: value for key, value in region.spec.items() if key != "global"} | {"source": {"snapshot": snapshot}}
+    region.client.apply(clusters.render_object("DBCluster", "restored", spec), "default")
+    path = clusters.cluster_path("default", "restored")
+    both.until(
+        lambda: region.client.request("GET", path).get("status", {}).get("writer"), f"{snapshot} is not restored"
+    )
+    ids = ledger.read_ids(region.local.uri("restored"))
+    for each in (path, clusters.object_path("snapshots", "default", snapshot)):
+        region.client.request("DELETE", each)
+    both.until(lambda: region.client.find(path) is None, "the restored cluster is not deleted")
+    return ids
+
+
+@pytest.mark.parametrize("number", range(10 if FULL else 1))
+def test_what_a_failover_loses_is_what_the_old_primarys_snapshot_has_more(both: GlobalDatabase, number: int) -> None:
+    """Without a reset, the log that was under way arrives after the failover."""
+    old, new = both.regions
+    rebuilds = count_rebuilds(old)
+    with run_ledger(both) as ledger:
+        write_note(both, f"before failover {number}")
+        both.order(Order.CUT, *([Order.RESET] if number % 2 else []))
+        ledger.await_commit(old)
+        both.fail_over()
+        ledger.await_commit(new)
+        ledger.await_commit(old)  # nothing stops it while it is cut off
+        both.order(Order.MEND)
+        both.until(lambda: count_rebuilds(old) > rebuilds, "the old primary does not begin anew")
+    both.settle()
+    present = ledger.read_ids(new.local.uri())
+    kept = read_snapshot(both, old, f"{NAME}-diverged-{rebuilds + 1}", ledger)
+    assert audit(ledger.books[new.name], present).ok
+    there = audit(ledger.books[old.name], kept)
+    assert there.ok, "the Snapshot is not the old primary's last state"
+    missing = set(audit(ledger.books[old.name], present).lost)
+    assert missing
+    assert len(missing) < len(ledger.list_acked(old))
+    assert set(kept) - set(present) - set(there.unknown_present) == missing
+    assert set(present) - set(kept) <= {attempt.id for attempt in ledger.books[new.name]}
+    write_note(both, f"after failover {number}")
+    assert sorted(ledger.read_ids(old.local.uri(reader=True))) == sorted(present)
+    assert count_rebuilds(old) == rebuilds + 1
+
+
+def test_old_manifests_make_no_second_writer(both: GlobalDatabase) -> None:
+    """Each region gets all requests again that it has ever had, also those of the tests before this one."""
+    if both.primary.place()["term"] == 1:
+        both.switch_over()
+    term, fields = both.primary.place()["term"], ("primary", "term", "allowDataLossInTerm")
+    with run_ledger(both) as ledger:
+        for region in both.regions:
+            requests = [tuple(map(spec.get("global", {}).get, fields)) for spec in region.applied]
+            for request in [*dict.fromkeys(requests), requests[-1]]:
+                region.declare(**dict(zip(fields, request, strict=True)))
+                both.until(lambda region=region: clusters.is_observed(region.read()), "the manifest is not observed")
+                assert (region.place()["primary"], region.place()["term"]) == (both.primary.name, term)
+        ledger.await_commit(both.primary)
+    check_ledger(both, ledger, both.primary)
+
+
+def test_a_backtrack_of_the_primary_rebuilds_the_secondary(both: GlobalDatabase) -> None:
+    primary, secondary = both.regions
+    rebuilds, snapshots = count_rebuilds(secondary), secondary.local.names("snapshots")
+    primary.apply({**primary.spec, "backtrackWindow": 1})
+    both.until(lambda: clusters.is_observed(primary.read()), "the window is not observed")
+    write_note(both, "before the mistake")
+    before = datetime.now(UTC).isoformat()
+    write_note(both, "the mistake")
+    primary.local.borealis("backtrack", NAME, "--to", before)
+    both.until(lambda: count_rebuilds(secondary) > rebuilds, "the secondary does not begin anew")
+    both.settle()
+    write_note(both, "after the backtrack")
+    notes = secondary.local.ask(NOTES, reader=True)
+    assert {"before the mistake", "the mistake"} & set(notes) == {"before the mistake"}
+    assert sorted(notes) == sorted(primary.local.ask(NOTES))
+    assert set(secondary.local.names("snapshots")) <= set(snapshots)

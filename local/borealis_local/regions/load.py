@@ -1,0 +1,105 @@
+"""A ledger whose clients try to commit in both regions at all times. So a second writer would leave its rows."""
+
+import asyncio
+import time
+import uuid
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import groupby
+from threading import Event
+from typing import Final
+
+from borealis_local.ledger import clients
+from borealis_local.ledger.audit import Audit, audit
+from borealis_local.ledger.book import Attempt, Outcome, summarise
+from borealis_local.local_cluster import RECOVERY_S, STEADY_RATE
+from borealis_local.regions.database import GlobalDatabase
+from borealis_local.regions.region import Region
+
+CLIENTS: Final = 4  # at the writer endpoint of each region
+DEADLINE_S: Final = 5.0  # of one commit
+DIRECT_S: Final = 0.25  # between two attempts at an instance. Each one at a reader costs a login
+
+
+@dataclass(kw_only=True)
+class RegionLedger:
+    """One run of the ledger, with a book for each region. No id is in both."""
+
+    database: GlobalDatabase
+    run: str = field(default_factory=lambda: uuid.uuid4().hex)
+    books: dict[str, list[Attempt]] = field(default_factory=dict)
+
+    @property
+    def attempts(self) -> list[Attempt]:
+        """The attempts in all regions."""
+        return [attempt for book in self.books.values() for attempt in book]
+
+    def list_acked(self, region: Region) -> list[Attempt]:
+        """Return the commits that a region has acknowledged."""
+        return [attempt for attempt in self.books[region.name] if attempt.outcome is Outcome.ACKED]
+
+    def await_commit(self, region: Region) -> None:
+        """Wait until a region acknowledges a commit that begins from now on."""
+        since = time.time()
+        self.database.until(
+            lambda: any(each.start > since for each in self.list_acked(region)), f"{region.name} commits nothing"
+        )
+
+    def list_writers(self) -> list[str]:
+        """Return the regions in the order in which they have committed. Two writers at once would alternate."""
+        acked = sorted(
+            (each.start, region.name) for region in self.database.regions for each in self.list_acked(region)
+        )
+        return [name for name, _ in groupby(name for _, name in acked)]
+
+    def find_longest_gap(self) -> float:
+        """Return the longest time in which no region acknowledged a commit, in seconds."""
+        return summarise(self.attempts).longest_gap
+
+    def read_ids(self, uri: str) -> list[int]:
+        """Return the ids of this run that a database has."""
+        return asyncio.run(clients.read_ids(uri, self.run, patience=RECOVERY_S))
+
+    def audit(self) -> Audit:
+        """Compare both books with the primary's rows. The load must have ended."""
+        return audit(self.attempts, self.read_ids(self.database.primary.local.uri()))
+
+
+@contextmanager
+def run_ledger(database: GlobalDatabase, *, rate: int = STEADY_RATE, direct: bool = True) -> Iterator[RegionLedger]:
+    """Write from the first commit on the primary until the block ends, at most `rate` rows a second at each endpoint.
+
+    With `direct`, one more client tries each instance, which finds a writer that no endpoint leads to.
+    """
+    asyncio.run(clients.prepare(database.primary.local.uri(), patience=RECOVERY_S))
+    ledger = RegionLedger(database=database, books={region.name: [] for region in database.regions})
+    aims = [(each.name, each.local.uri(), CLIENTS / rate) for each in database.regions] * CLIENTS
+    if direct:
+        aims += [(each.name, uri, DIRECT_S) for each in database.regions for uri in each.list_instance_uris()]
+    workers = [
+        clients.LedgerClient(
+            url=uri, run=ledger.run, first=first, step=len(aims), deadline=DEADLINE_S,
+            write=ledger.books[region].append, interval=interval,
+        )
+        for first, (region, uri, interval) in enumerate(aims)
+    ]  # fmt: skip
+    ended = Event()
+    with ThreadPoolExecutor(1) as thread:
+        working = thread.submit(asyncio.run, _work(workers, ended))
+        try:
+            ledger.await_commit(database.primary)
+            yield ledger
+        finally:
+            ended.set()
+            working.result()
+
+
+async def _work(workers: Sequence[clients.LedgerClient], ended: Event) -> None:
+    stop = asyncio.Event()
+    async with asyncio.TaskGroup() as tasks:
+        for worker in workers:
+            tasks.create_task(worker.work(stop))
+        await asyncio.to_thread(ended.wait)
+        stop.set()

@@ -1,0 +1,47 @@
+"""A global database of MySQL, whose regions encrypt under different keys."""
+
+import pytest
+from borealis_engine.contract.names import ENV_HASTY_IMAGES
+from borealis_engine.postgres.testing import place
+from borealis_local import checksums
+from borealis_local.regions.database import NAME, SMALL, run_regions
+from borealis_local.regions.load import run_ledger
+from borealis_local.regions.region import Region
+from borealis_local.soak.startup import ENCRYPTED, read_volume
+from borealis_local.statuses import StatusReader
+
+pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow]
+
+SPEC = {**SMALL, **ENCRYPTED, "engine": "mysql", "storage": {**SMALL["storage"], "replayTarget": "1s"}}
+ROWS = 1000  # of 12 kB: more log than makes an image due
+FILL = f"""create table filling (id int primary key, line text)
+    with recursive n (id) as (select 1 union all select id + 1 from n where id < {ROWS})
+    select id, repeat(sha2(id, 256), 190) line from n"""
+
+
+def list_images(region: Region) -> list[int]:
+    """Return where replay begins in each image that a storage node knows to be complete."""
+    nodes = StatusReader.of(region.client, NAME).storage()
+    return [image.redo_lsn for node in nodes for image in node.images if image.complete]
+
+
+def test_an_encrypted_secondary_begins_with_a_later_image_follows_and_takes_over(mysql_binaries) -> None:
+    with place() as scratch, run_regions(scratch, SPEC, env={ENV_HASTY_IMAGES: "true"}) as both:
+        eu, us = both.regions
+        [created] = StatusReader.of(eu.client, NAME).instances()
+        eu.local.ask(FILL)
+        both.until(lambda: max(list_images(eu), default=0) > created.durable_lsn + ROWS * 12_000, "no image is made")
+        eu.local.ask("delete from filling where id <= 10")  # only the log has this
+        both.join()
+        assert min(list_images(us)) > created.durable_lsn + ROWS * 12_000
+        assert [read_volume(each.local).encrypted for each in both.regions] == [True, True]
+        both.until(lambda: us.peek("select count(*) from filling") == [ROWS - 10], "the secondary lacks the log")
+        with run_ledger(both) as ledger:
+            both.switch_over()
+            ledger.await_commit(us)
+        found = ledger.audit()
+        assert (found.lost, found.doubled, found.risen, ledger.list_writers()) == ((), (), (), ["eu", "us"])
+        writer, reader = us.local.uri(), eu.local.uri(reader=True)
+        assert checksums.await_replay(writer, reader, seconds=90)
+        expected = checksums.read_checksums(writer)
+        assert (len(expected), checksums.list_differences(expected, checksums.read_checksums(reader))) == (2, [])
