@@ -26,6 +26,10 @@ pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 VICTIMS = ("relay", "gateway", "writer", "operator")
 STEPS = ("unasked", "asked", "holding", "granted", "adopted")
 KILLS = [("relay", "holding"), ("gateway", "granted"), ("writer", "adopted"), ("operator", "holding")]
+REMEDIES = {
+    "address": "see that its gateway runs, and the address in spec.global.peers",
+    "certificate": "copy its status.global.certificate into spec.global.peers",
+}
 NOTES = "select note from notes"
 ROWS = "select count(*) from borealis_ledger"
 
@@ -178,19 +182,17 @@ def test_readers_serve_while_the_link_is_cut_and_max_rpo_holds_commits(both: Glo
     primary.declare(maxRpo=None)
 
 
-@pytest.mark.parametrize("wrong", ["address", "certificate"])
-def test_a_wrong_peer_gives_a_message_with_field_and_remedy(both: GlobalDatabase, wrong: str) -> None:
+@pytest.mark.parametrize(("wrong", "remedy"), REMEDIES.items(), ids=list(REMEDIES))
+def test_a_wrong_peer_gives_a_message_with_field_and_remedy(both: GlobalDatabase, wrong: str, remedy: str) -> None:
     secondary, right = both.secondary, both.introduce(both.primary)
     with socket.socket() as closed:
         closed.bind((LOOPBACK, 0))  # it does not listen, so connections are refused
         values = {"address": f"{LOOPBACK}:{closed.getsockname()[1]}", "certificate": secondary.place()["certificate"]}
         try:
             secondary.declare(peers=[{**right, wrong: values[wrong]}])
-            remedy = f"status.global.{wrong}"
             both.until(lambda: remedy in secondary.condition("GlobalReplication")["message"], "no message says why")
             said = secondary.condition("GlobalReplication")
             assert (said["status"], said["reason"]) == ("False", "Disconnected")
-            assert "spec.global.peers" in said["message"]
         finally:
             secondary.declare(peers=[right])
     write_note(both, f"after a wrong {wrong}")
