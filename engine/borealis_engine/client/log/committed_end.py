@@ -6,18 +6,20 @@ is on four of the six, so one of any three has it in its log.
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Final
 
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.errors import FeedBroken
 from borealis_engine.client.log.log_source import BEGINNING, LogSource, ask_for_durable
 from borealis_engine.client.requests import expect
-from borealis_engine.contract.volume import READ_QUORUM, Epoch, Lsn, Member
+from borealis_engine.contract.volume import READ_QUORUM, Epoch, Lsn, Member, MemberId
 from borealis_engine.core.history import epoch_of
 from borealis_engine.core.messages import History, Position, PreVote, PreVoteReply
 from borealis_engine.transport.errors import NetError
 
 ANSWER_S: Final = 2.0  # seconds for a member to answer
+STRAGGLER_S: Final = 0.1  # seconds for the other members, once three have answered
 PAUSE_S: Final = 0.1
 NOBODY: Final = PreVote(epoch=Epoch(0), owner="")  # asks for the position, and for no vote
 
@@ -32,12 +34,12 @@ async def find_committed_end(
     Wait for as long as fewer than three members answer, or as the end of their log is not committed: without a writer
     that takes until there is one.
     """
-    ranks = list[tuple[int, int]]()
-    while len(ranks) < READ_QUORUM:
-        ranks = [position.rank for position in await _ask_all(connections, connections.config.members)]
-    epoch, flush = max(ranks)
+    positions = dict[MemberId, Position]()
+    while len(positions) < READ_QUORUM:
+        positions = await _ask_all(connections, connections.config.members)
+    epoch, flush = max(position.rank for position in positions.values())
     while True:
-        for member in source.order():
+        for member in [member for member in source.order() if member.id in positions]:
             try:
                 history, durable = await ask_for_durable(source, member, start)
             except FeedBroken:
@@ -49,6 +51,7 @@ async def find_committed_end(
                 return history, durable
             source.demote(member)
         await asyncio.sleep(PAUSE_S)
+        positions = await _ask_all(connections, connections.config.members)  # only to know which ones do not hang
 
 
 async def ask_pre_vote(connections: Connections, member: Member, question: PreVote = NOBODY) -> PreVoteReply | None:
@@ -68,7 +71,17 @@ async def knows_more(connections: Connections, member: Member, known: tuple[Epoc
     return reply is not None and reply.position.known > known
 
 
-async def _ask_all(connections: Connections, members: Iterable[Member]) -> list[Position]:
-    """Return the log position of each member that answers."""
-    replies = await asyncio.gather(*(ask_pre_vote(connections, member) for member in members))
-    return [reply.position for reply in replies if reply is not None]
+async def _ask_all(connections: Connections, members: Iterable[Member]) -> dict[MemberId, Position]:
+    """Return the log position of each member that answers. A member that hangs holds up no read quorum."""
+    positions = dict[MemberId, Position]()
+
+    async def ask(member: Member) -> None:
+        if (reply := await ask_pre_vote(connections, member)) is not None:
+            positions[member.id] = reply.position
+            if len(positions) == READ_QUORUM:
+                patience.reschedule(asyncio.get_running_loop().time() + STRAGGLER_S)
+
+    with suppress(TimeoutError):
+        async with asyncio.timeout(None) as patience:
+            await asyncio.gather(*map(ask, members))
+    return positions
