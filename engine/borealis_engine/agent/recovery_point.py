@@ -16,9 +16,10 @@ from borealis_engine.agent.replay.lag import Lag
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.members import Members
 from borealis_engine.contract.names import CONTROL_PORT, EVENTS, ROLE_INSTANCE
-from borealis_engine.contract.regions import GlobalConfig, RelayState
+from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState
 from borealis_engine.contract.status import InstanceStatus
 from borealis_engine.contract.volume import Lsn
+from borealis_engine.core.lineage import find_tip
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.status_stream import read_statuses
 from borealis_engine.transport.errors import PeerRejected
@@ -36,7 +37,7 @@ class RecoveryPoint:
     def __init__(self, leadership: Leadership, members: Members, on_change: Callable[[], None]) -> None:
         self.held = ""  # why commits wait; empty if they do not
         self._leadership, self._members, self._on_change = leadership, members, on_change
-        self._reached = Lsn(0)  # the end of the log that some secondary has
+        self._reached = Lsn(0)  # some secondary has every whole record up to here
 
     async def run(self) -> None:
         """Keep the bound whenever the configuration has one, until cancelled."""
@@ -92,6 +93,10 @@ class RecoveryPoint:
             async for status in read_statuses(response.content, InstanceStatus.from_json):
                 if status.gateway is None:
                     return  # another pod has got that address
-                reports = [peer.report for peer in status.gateway.peers if peer.report]
-                ends = [report.tip.end for report in reports if report.state is RelayState.FOLLOWING]
-                self._reached = Lsn(max([self._reached, *ends]))
+                self._note(status.gateway)
+
+    def _note(self, seen: GatewayStatus) -> None:
+        """Believe a gateway only if its log is this leadership's: it may know a D that the election has cut off."""
+        if find_tip(self._leadership.elected.result().history, Lsn(seen.tip.end)) == seen.tip:
+            ends = [peer.reached for peer in seen.peers if peer.report and peer.report.state is RelayState.FOLLOWING]
+            self._reached = Lsn(max([self._reached, *ends]))

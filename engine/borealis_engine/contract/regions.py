@@ -118,6 +118,7 @@ class PeerStatus(JsonValue):
     trouble: str = ""  # why it is not heard now, with field and remedy; empty while it is
     lag_bytes: int | None = None
     lag_s: float | None = None
+    reached: int = 0  # it has every whole record of the gateway's volume up to here; 0: it has other log, or none
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

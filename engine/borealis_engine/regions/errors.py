@@ -2,7 +2,8 @@
 
 VolumeError (client.errors)
 └── LinkBroken         another region's gateway gives nothing now
-    └── ImageWithdrawn     it no longer has the image that was being copied
+    ├── ImageWithdrawn     it no longer has the image that was being copied
+    └── LogDropped         it no longer has the log that was asked for
 """
 
 from borealis_engine.client.errors import VolumeError
@@ -14,3 +15,7 @@ class LinkBroken(VolumeError):
 
 class ImageWithdrawn(LinkBroken):
     """The other region no longer has the image that was being copied."""
+
+
+class LogDropped(LinkBroken):
+    """The other region no longer has the log that was asked for."""

@@ -6,13 +6,13 @@ They travel without encryption at rest. So each region has its own keys, and non
 import asyncio
 import json
 import os
-from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple, Self
 
-from borealis_engine.client.images import ImageClient, repeat
+from borealis_engine.client.errors import BlobAbsent
+from borealis_engine.client.images import ImageClient
 from borealis_engine.images.image_reader import Stretch, read_tree
 from borealis_engine.images.lazy.page_reader import PageReader
 from borealis_engine.proto.manifest import parse_manifest
@@ -20,7 +20,6 @@ from borealis_engine.proto.pages import EXTENT, PAGE
 from borealis_engine.proto.tree import count_extents
 from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.frames import FrameKind, GatewayFrame
-from borealis_engine.transport.tasks import start_task, stop_tasks
 
 FILES_AT_ONCE: Final = 256
 
@@ -41,16 +40,25 @@ class ImageListing:
     files: Mapping[str, int]
 
     @classmethod
-    def parse(cls, body: bytes) -> Self:
-        """Parse `render`. Raise LinkBroken for anything else, and for a path that leads out of the directory."""
+    def parse(cls, body: bytes, *, limit: int) -> Self:
+        """Parse `render`, for files of up to `limit` bytes together.
+
+        Raise LinkBroken for anything else, such as a path that leads out of the directory.
+        """
         try:
             raw = json.loads(body)
-            listing = cls(directories=list(raw["directories"]), files={p: int(size) for p, size in raw["files"]})
-            paths = [PurePosixPath(path) for path in (*listing.directories, *listing.files)]
-        except (KeyError, TypeError, ValueError) as error:
-            raise LinkBroken(f"its list of files cannot be read: {error}") from error
-        if outside := [path for path in paths if path.is_absolute() or ".." in path.parts]:
-            raise LinkBroken(f"its list of files has {str(outside[0])!r}, which lies in no data directory")
+            listing = cls(directories=list(raw["directories"]), files=dict(raw["files"]))
+            folders = {".", *listing.directories}
+            outside = [path for path in (*listing.directories, *listing.files) if not _lies_in(path, folders)]
+            sizes = listing.files.values()
+            if not all(type(size) is int and size >= 0 for size in sizes) or sum(sizes) > limit:
+                raise ValueError("the sizes are not those of the image")
+            if len(folders | listing.files.keys()) <= len(listing.directories) + len(raw["files"]):
+                raise ValueError("a path comes twice")
+        except (KeyError, TypeError, ValueError, RecursionError) as error:
+            raise LinkBroken(f"the primary's list of files cannot be read: {error}") from error
+        if outside:
+            raise LinkBroken(f"the primary's list of files has {outside[0][:200]!r}, which lies in no data directory")
         return listing
 
     def render(self) -> bytes:
@@ -73,21 +81,23 @@ class ImageListing:
             (data / path).touch(mode=0o600)
 
 
+def _lies_in(text: str, folders: Container[str]) -> bool:
+    path = PurePosixPath(text)
+    is_plain = str(path) == text and b"\0" not in os.fsencode(text)
+    return is_plain and path.name not in ("", "..") and str(path.parent) in folders
+
+
 def write_extent(data: Path, place: ExtentPlace, content: bytes) -> None:
     """Write one extent into its file. Raise LinkBroken if it has another size than listed."""
     if len(content) != place.size:
-        raise LinkBroken(f"it sends {len(content)} bytes for {place.size} of {place.path}")
+        raise LinkBroken(f"the primary sends {len(content)} bytes for {place.size} of {place.path}")
     with (data / place.path).open("r+b") as file:
         file.seek(place.number * EXTENT, os.SEEK_SET)
         file.write(content)
 
 
 async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGenerator[GatewayFrame, None]:
-    """Yield the listing of an image, and its extents from number `first` on. The volume keeps the image meanwhile.
-
-    Raise BlobAbsent if it has dropped it.
-    """
-    pinning = start_task(repeat(partial(images.list_images, reading=name)), "the pin of an image for another region")
+    """Yield the listing of an image, and its extents from number `first` on; or GONE once the volume has dropped it."""
     try:
         manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))
         tree = await read_tree(manifest, images.read, images.keys)
@@ -100,8 +110,8 @@ async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGener
             for content in await asyncio.to_thread(_assemble, batch, found):
                 yield GatewayFrame(FrameKind.PAGES, number, body=content)
                 number += 1
-    finally:
-        await stop_tasks(pinning)
+    except BlobAbsent as error:
+        yield GatewayFrame(FrameKind.GONE, body=f"it has dropped the image: {error}".encode())
 
 
 def _batch(places: Iterable[ExtentPlace]) -> Iterator[list[ExtentPlace]]:

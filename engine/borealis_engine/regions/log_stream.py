@@ -5,16 +5,18 @@ commit that was acknowledged before the request, so a relay never takes a node t
 """
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from dataclasses import replace
 from typing import Final
 
-from borealis_engine.client.errors import LogGone
+from borealis_engine.client.errors import FeedBroken, LogGone
 from borealis_engine.client.log.committed_end import find_committed_end
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Lsn, format_lsn
+from borealis_engine.core.lineage import find_tip
 from borealis_engine.core.messages import History
 from borealis_engine.proto.history import write_history
 from borealis_engine.regions.frames import HEARTBEAT_S, FrameKind, GatewayFrame
@@ -23,6 +25,7 @@ from borealis_engine.regions.own_volume import OwnVolume
 GATHER_S: Final = 0.01  # seconds between two small frames: one for each commit would cost the primary CPU time
 FRAME: Final = 1 << 20  # bytes of log in one frame; with as many waiting, no more are read
 LEADER_S: Final = 2.0  # seconds for the volume to show where its commits end
+DEAF_S: Final = 5.0  # seconds without word of any storage node, after which a heartbeat would show a D that is stale
 
 
 async def open_log_stream(own: OwnVolume, log: LogFormat, start: Lsn) -> "OutgoingLog":
@@ -41,9 +44,10 @@ class OutgoingLog:
         self._own, self._records = own, records
         self._at, self._waiting = start, bytearray()  # log that is read and not sent, and where it begins
         self._came, self._left = asyncio.Event(), asyncio.Event()
+        self._sent_at = 0.0  # of the last log; storage nodes are not heard while the link holds the reading up
 
     async def frames(self) -> AsyncGenerator[GatewayFrame, None]:
-        """Yield frames without end, unless the log is gone."""
+        """Yield frames without end, unless the log is gone. Raise FeedBroken if the storage nodes are silent."""
         records, told = self._records, History()
         reading = asyncio.create_task(self._read())
         reading.add_done_callback(lambda _: self._came.set())
@@ -65,7 +69,13 @@ class OutgoingLog:
             await asyncio.gather(reading, return_exceptions=True)
 
     def _take(self) -> GatewayFrame:
-        frame = GatewayFrame(FrameKind.LOG, self._at, self._records.durable, bytes(self._waiting[:FRAME]))
+        records, now = self._records, time.monotonic()
+        if self._waiting:
+            self._sent_at = now
+        elif now - max(records.heard_at, self._sent_at) > DEAF_S:
+            raise FeedBroken("the gateway hears none of its storage nodes")
+        durable = records.whole if records.whole and records.scanned == records.durable else records.durable
+        frame = GatewayFrame(FrameKind.LOG, self._at, durable, bytes(self._waiting[:FRAME]))
         del self._waiting[:FRAME]
         self._at = Lsn(self._at + len(frame.body))
         self._left.set()
@@ -90,6 +100,9 @@ class OutgoingLog:
         async with aclosing(records.pieces(start)) as pieces:
             async for piece in pieces:
                 self._own.learn(records.history, records.durable)
+                whole, scanned = max(start, records.whole), min(records.scanned, records.durable)
+                if whole < scanned:
+                    self._own.note_unfinished(find_tip(records.history, whole), find_tip(records.history, scanned))
                 self._waiting += piece.data
                 self._came.set()
                 while len(self._waiting) >= FRAME:

@@ -29,7 +29,7 @@ class GatewayCollector(Collector):
         for state in RelayState:
             states.add_metric([state.value], float(state is status.state))
         yield states
-        unknown = "absent on a primary, and before the first contact."
+        unknown = "absent on a primary, and while it is not known."
         yield _gauge("lag_seconds", f"Lag behind the primary at the last contact; {unknown}", status.lag_s)
         yield _gauge("lag_bytes", f"The same in bytes of log; {unknown}", status.lag_bytes)
         yield _gauge("at_stake_seconds", f"Commits that a failover to here may lose; {unknown}", status.at_stake_s)

@@ -29,6 +29,10 @@ class OwnVolume:
         self.history: History = ()  # with `durable`, the highest (epoch, D) so far
         self.durable = Lsn(0)
         self.description: ImageDescription | None = None  # of image 0; None while the volume is empty or unread
+        self._described = ""  # digest of that image
+        # Digest of image 0 as a member has it that knows no D. A relay may have died before its first announcement
+        self._unproven = ""
+        self._unfinished = Tip(), Tip()  # no record ends behind the first one, up to the second one
         self.known = asyncio.Event()  # the description was read, or a read quorum has shown an empty volume
         self._learned_at = float("-inf")
 
@@ -44,6 +48,23 @@ class OwnVolume:
         """Return the name of the durable log."""
         return find_tip(self.history, self.durable)
 
+    @property
+    def first_image(self) -> str:
+        """Return the digest of image 0; empty unless a member has shown log."""
+        return self.history[0].image if self.history else self._unproven
+
+    def note_unfinished(self, whole: Tip, scanned: Tip) -> None:
+        """Note that the log from `whole` to `scanned` is the beginning of one record, which no peer is sent yet."""
+        self._unfinished = whole, scanned
+
+    def find_reached(self, theirs: Tip) -> Lsn:
+        """Return up to where a region with this log has every whole record of the volume; 0 if it has other log."""
+        if find_tip(self.history, Lsn(theirs.end)) != theirs:
+            return Lsn(0)
+        whole, scanned = self._unfinished
+        is_sated = theirs == whole and find_tip(self.history, Lsn(scanned.end)) == scanned
+        return Lsn(min(self.durable, scanned.end if is_sated else theirs.end))
+
     def learn(self, history: History, durable: Lsn) -> None:
         """Take a D that a storage node or the relay reports, with the history up to its epoch."""
         self._learned_at = time.monotonic()
@@ -52,13 +73,14 @@ class OwnVolume:
 
     async def read_first_image(self) -> Image:
         """Return image 0, as the volume has it. Raise FeedBroken if no member gives it."""
-        digest = self.history[0].image
+        digest = self.first_image
         return await asyncio.to_thread(open_image, await self.log.image(digest), digest)
 
     async def describe(self) -> ImageDescription:
         """Return the description of a volume that has log. Raise FeedBroken if it cannot be read now."""
-        if self.description is None:
-            self.description = (await self.read_first_image()).head.description
+        if self.description is None or self._described != self.first_image:
+            image = await self.read_first_image()
+            self.description, self._described = image.head.description, image.digest
         self.known.set()
         return self.description
 
@@ -74,7 +96,9 @@ class OwnVolume:
                     empty.add(member.id)
                 elif reply is not None and reply.position.durable_epoch == epoch_of(reply.position.history):
                     self.learn(reply.position.history, reply.position.durable)
-            if self.history:
+                elif reply is not None:
+                    self._unproven = reply.position.history[0].image
+            if self.first_image:
                 await self.describe()
             elif len(empty) >= READ_QUORUM:
                 self.known.set()

@@ -113,10 +113,10 @@ class PeerWatch:
 
     def _describe(self, heard: _Heard, now: float) -> PeerStatus:
         report, durable = heard.report, self._own.durable
-        end = Lsn(report.tip.end if report and report.state in ON_TRACK else 0)
+        end = self._own.find_reached(report.tip) if report and report.state in ON_TRACK else Lsn(0)
         lag_s = heard.lag.observe(target=durable, replay=end, now=now)
         return PeerStatus(
             name=heard.peer.name, report=report, trouble=heard.trouble,
             silent_s=None if heard.at is None else round(now - heard.at, 3),
-            lag_bytes=max(0, durable - end) if end else None, lag_s=round(lag_s, 3) if end else None,
+            lag_bytes=durable - end if end else None, lag_s=round(lag_s, 3) if end else None, reached=end,
         )  # fmt: skip

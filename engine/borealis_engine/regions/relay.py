@@ -15,19 +15,16 @@ from functools import partial
 from typing import Any, Final
 
 from borealis_engine.agent.attachment import InstanceIdentity
-from borealis_engine.agent.replay.lag import Lag
 from borealis_engine.agent.travel.restoration import FAILURES
-from borealis_engine.client.errors import LeadershipEnded
+from borealis_engine.client.errors import FeedBroken, LeadershipEnded
 from borealis_engine.contract.regions import GatewayStatus, PeerRegion, RelayState
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.control.server import Changes
 from borealis_engine.core.lineage import Copy, Parted, is_same_origin, plan_relay
-from borealis_engine.core.messages import History
-from borealis_engine.proto.history import read_history
-from borealis_engine.regions.errors import LinkBroken
-from borealis_engine.regions.frames import FrameKind, GatewayFrame
+from borealis_engine.regions.contact import Contact
+from borealis_engine.regions.errors import LinkBroken, LogDropped
 from borealis_engine.regions.keeping import keep_position
-from borealis_engine.regions.link import FIELD, PeerLinks
+from borealis_engine.regions.link import FIELD, PeerLinks, SourceLog
 from borealis_engine.regions.own_volume import OwnVolume
 from borealis_engine.regions.peers import PeerWatch
 from borealis_engine.regions.relay_leader import RelayLeader
@@ -38,7 +35,7 @@ from borealis_engine.transport.tasks import describe_error, keep_trying
 
 log = logging.getLogger(__name__)
 AGAIN_S: Final = 0.2  # seconds after a failure
-KEEP_AGAIN_S: Final = 5.0
+LATER_S: Final = 5.0  # the same if it is no failure of the link: each attempt may cost megabytes of traffic
 LOOK_S: Final = 0.5  # seconds between two looks at the configuration, unless it is said to have changed
 
 
@@ -55,17 +52,16 @@ class Relay:
         self._engine, self._setup = engine, setup
         self._seeding = Seeding(own, links, engine, setup, self._tell)
         self._kept: dict[tuple[str, int], str] = {}  # name of the image, by Snapshot and position
-        self._lag = Lag()
-        self._contact: tuple[float, Lsn, float] | None = None  # when the primary last sent, its D, and the lag then
+        self._contact = Contact()
 
     @property
     def status(self) -> GatewayStatus:
         """Return the gateway's status without the peers."""
-        own, contact = self._own, self._contact if self._own.members.config.is_secondary else None
+        own, contact = self._own, self._contact if self._own.members.config.is_secondary else Contact()
         return GatewayStatus(
             state=self.state, tip=own.tip, elected_under=self.leader.elected_under, seeded=self._seeding.is_done,
-            lag_bytes=contact and max(0, contact[1] - own.durable), lag_s=contact and round(contact[2], 3),
-            silent_s=contact and round(time.monotonic() - contact[0], 3), message=self._message,
+            lag_bytes=contact.find_lag_bytes(own.durable), lag_s=contact.lag_s,
+            silent_s=contact.find_silence(time.monotonic()), message=self._message,
             kept={name: image for (name, lsn), image in self._kept.items() if own.config.keep.get(name) == lsn},
         )  # fmt: skip
 
@@ -101,7 +97,7 @@ class Relay:
         members = self._own.members
         if not members.config.is_secondary:
             self._become(RelayState.PRIMARY)
-            self._lag, self._contact = Lag(), None
+            self._contact = Contact()
             await self._until(lambda: members.config.is_secondary)
         try:
             await _race(self._serve(), self.leader.watch())
@@ -139,6 +135,7 @@ class Relay:
             why = f"{FIELD} lacks the primary, region {primary}" if primary else "no region has said which one writes"
             self._become(RelayState.DISCONNECTED, why)
         else:
+            self._become(RelayState.DISCONNECTED, f"it connects to region {primary}")  # the last verdict is of another
             parted = await self._relay_until_parted(peer)
             self._become(RelayState.DIVERGED if parted.diverged else RelayState.OUTDATED, parted.reason)
             await self._keep_snapshots(parted)
@@ -154,12 +151,12 @@ class Relay:
                 raise
             except FAILURES as error:
                 self._become(RelayState.DISCONNECTED, str(error))
-            await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(AGAIN_S if isinstance(error, LinkBroken | FeedBroken) else LATER_S)
 
     async def _relay(self, peer: PeerRegion) -> Parted:
         """Create the volume if it is empty, and relay over one connection, beside the copying of an image."""
         leader, seeding = self.leader, self._seeding
-        if not leader.history and not (self._own.history and await leader.elect()):
+        if not leader.history and not (self._own.first_image and await leader.elect()):
             await leader.elect(*await seeding.make_first_image(peer))
         await seeding.prepare(peer)
         copying = asyncio.create_task(self._copy_log(peer))
@@ -172,22 +169,17 @@ class Relay:
             await asyncio.gather(copying, return_exceptions=True)
 
     async def _copy_log(self, peer: PeerRegion) -> Parted:
-        leader, source = self.leader, History()
-        async with aclosing(self._links.follow_log(peer, leader.end)) as frames:
-            async for frame in frames:
-                if frame.kind == FrameKind.GONE:
-                    why = frame.body.decode(errors="replace")
-                    return Parted(reason=f"the primary has dropped log that this region lacks: {why}", diverged=False)
-                if frame.kind == FrameKind.HISTORY:
-                    source = read_history(memoryview(frame.body), 0)[0]
-                if frame.kind in (FrameKind.HISTORY, FrameKind.LOG) and (parted := await self._take(frame, source)):
-                    return parted
-        raise LinkBroken(f"region {peer.name} has ended the connection")
+        try:
+            async with aclosing(self._links.follow_log(peer, self.leader.end)) as pieces:
+                while (parted := await self._take(await anext(pieces))) is None:
+                    pass
+                return parted
+        except LogDropped as error:
+            return Parted(reason=f"the primary has dropped log that this region lacks: {error}", diverged=False)
 
-    async def _take(self, frame: GatewayFrame, source: History) -> Parted | None:
-        """Check the log against the source's history, and append the frame's log."""
-        leader, data = self.leader, frame.body if frame.kind == FrameKind.LOG else b""
-        at = Lsn(frame.at) if data else leader.end
+    async def _take(self, piece: SourceLog) -> Parted | None:
+        """Check the log against the source's history, and append the piece."""
+        leader, source, at, data = self.leader, piece.history, piece.at, piece.data
         while True:
             step = plan_relay(leader.history, leader.end, source, imaged=self._seeding.imaged)
             if isinstance(step, Parted):
@@ -203,8 +195,7 @@ class Relay:
             else:
                 await leader.await_durable(leader.end)
                 await leader.elect(step.entry)
-        now = time.monotonic()
-        self._contact = now, frame.durable, self._lag.observe(target=frame.durable, replay=self._own.durable, now=now)
+        self._contact.note(theirs=piece.durable, own=self._own.durable, now=time.monotonic())
         if (state := RelayState.FOLLOWING if self._seeding.is_done else RelayState.SEEDING) is not self.state:
             self._become(state)
         return None
@@ -227,7 +218,7 @@ class Relay:
                 self._become(self.state, parted.reason)
             except FAILURES as error:
                 self._become(self.state, f"Snapshot {name} cannot be kept, so the volume stays: {error}")
-                await asyncio.sleep(KEEP_AGAIN_S)
+                await asyncio.sleep(LATER_S)
 
 
 async def _await_task(task: asyncio.Task[Any]) -> None:

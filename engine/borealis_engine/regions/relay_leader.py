@@ -34,6 +34,7 @@ class RelayLeader:
         self.retention: RetentionKeeper | None = None
         self._own, self._identity, self._log, self._on_change = own, identity, log_format, on_change
         self._leadership: Leadership | None = None
+        self._closing: asyncio.Future[None] | None = None  # of the last leadership; it outlives a cancellation
         self._advanced, self._ended = asyncio.Event(), asyncio.Event()
 
     @property
@@ -59,7 +60,7 @@ class RelayLeader:
 
         await self.resign()
         own, identity = self._own, self._identity
-        alignment = (await own.describe()).alignment if own.history else self._log.alignment
+        alignment = (await own.describe()).alignment if own.first_image else self._log.alignment
         generation = own.members.config.generation
         leadership = self._leadership = Leadership(
             config=own.members.config, tls=identity.tls, lease=identity.lease, log=self._log.with_alignment(alignment),
@@ -124,8 +125,10 @@ class RelayLeader:
         self._ended.clear()
         if leadership is not None:
             leadership.end("the relay resigns")
-            await leadership.aclose(resign=True)
+            self._closing = asyncio.ensure_future(leadership.aclose(resign=True))
             self._on_change()
+        if (closing := self._closing) is not None and not closing.done():
+            await asyncio.shield(closing)
 
     def _require(self) -> Leadership:
         if self._leadership is None:

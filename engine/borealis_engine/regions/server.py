@@ -13,26 +13,29 @@ from typing import Final
 
 from aiohttp import web
 
-from borealis_engine.client.errors import BlobAbsent, VolumeError
+from borealis_engine.agent.travel.restoration import FAILURES
+from borealis_engine.client.images import HOLD_S
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.contract.names import GATEWAY_PORT
 from borealis_engine.contract.regions import PeerRegion, RegionReport
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.host.errors import InstanceError
+from borealis_engine.core.lineage import find_tip
 from borealis_engine.images.image_choice import ImageChoice
 from borealis_engine.images.initial_image import decrypt_image
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.regions import frames
-from borealis_engine.regions.frames import HEARTBEAT_S, GatewayFrame, ImageOffer, render_frame
+from borealis_engine.regions.frames import HEARTBEAT_S, IMAGE_NAME, FrameKind, GatewayFrame, ImageOffer, render_frame
 from borealis_engine.regions.image_stream import stream_files
 from borealis_engine.regions.log_stream import open_log_stream
 from borealis_engine.regions.own_volume import OwnVolume
 from borealis_engine.regions.trust import GatewayTrust
 from borealis_engine.service.accept_limiter import HANDSHAKE_S
 from borealis_engine.service.http import listening
+from borealis_engine.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 REPORT_S: Final = 0.05  # seconds between two looks whether the report has changed
+RESUME_S: Final = 600.0  # seconds for which the volume keeps an image whose copy has stopped, so that it can go on
 LARGE: Final = 256 << 10  # bytes of a frame that is compressed in a thread
 PLAIN: Final = (
     "it is encrypted, and so must be its secondary: make the DBCluster again with spec.storageEncrypted: true and a "
@@ -48,6 +51,7 @@ class GatewayServer:
         self.sent = 0  # bytes of all streams
         self._own, self._log, self._trust, self._report = own, log, trust, report
         self._serving: dict[tuple[str, str], asyncio.Task[object]] = {}  # by peer and path
+        self._wanted: dict[str, float] = {}  # when a peer last took a part of an image, by its name; monotonic clock
 
     @asynccontextmanager
     async def serve(self, host: str, port: int = GATEWAY_PORT) -> AsyncIterator[None]:
@@ -61,8 +65,19 @@ class GatewayServer:
             (frames.FILES, self._send_files),
         ):
             app.router.add_get(path, handler)
-        async with listening(app, host, port, self._trust, patience_s=HANDSHAKE_S):
-            yield
+        pinning = start_task(self._pin_images(), "the pin of images for other regions")
+        try:
+            async with listening(app, host, port, self._trust, patience_s=HANDSHAKE_S):
+                yield
+        finally:
+            await stop_tasks(pinning)
+
+    async def _pin_images(self) -> None:
+        while True:
+            self._wanted = {name: at for name, at in self._wanted.items() if time.monotonic() - at < RESUME_S}
+            for name in list(self._wanted):
+                await self._own.images.list_images(reading=name)
+            await asyncio.sleep(HOLD_S)
 
     def _find_peer(self, request: web.Request) -> PeerRegion | None:
         return self._trust.identify(request.transport.get_extra_info("ssl_object") if request.transport else None)
@@ -82,9 +97,7 @@ class GatewayServer:
         self._serving[key] = task
         try:
             return await handler(request)
-        except BlobAbsent as error:
-            return web.Response(status=410, text=str(error))
-        except (VolumeError, InstanceError, TimeoutError) as error:
+        except FAILURES as error:
             return web.Response(status=503, text=str(error) or "its volume has no leader now")
         finally:
             if self._serving.get(key) is task:
@@ -106,20 +119,31 @@ class GatewayServer:
         return await self._stream(request, _render(outgoing.frames()))
 
     async def _send_files(self, request: web.Request) -> web.StreamResponse:
-        files = stream_files(self._own.images, request.query.get("image", ""), _read_number(request, "first"))
-        return await self._stream(request, _render(files))
+        name, first = request.query.get("image", ""), _read_number(request, "first")
+        if not IMAGE_NAME.fullmatch(name):
+            raise web.HTTPBadRequest(text="image must be the name of one")
+
+        async def pinned() -> AsyncGenerator[GatewayFrame, None]:
+            async with aclosing(stream_files(self._own.images, name, first)) as files:
+                async for frame in files:
+                    if frame.kind != FrameKind.GONE:
+                        self._wanted[name] = time.monotonic()
+                    yield frame
+            self._wanted.pop(name, None)
+
+        return await self._stream(request, _render(pinned()))
 
     async def _offer_image(self, request: web.Request) -> web.StreamResponse:
-        own = self._own
-        if not own.history:
+        own, history = self._own, self._own.history
+        if not history:
             return web.Response(status=503, text="it has no database yet")
         choice = ImageChoice(own.images, lambda _: own.read_first_image(), lazily=True)
         try:
-            image = await choice.choose(own.history, set())
+            image = await choice.choose(history, set())
         finally:
             choice.release()  # the volume keeps image and log for some seconds more, until the peer asks for them
         point = image.manifest.point if isinstance(image, LaterImage) else None
-        offer = ImageOffer(name=image.name, log_start=image.log_start, point=point)
+        offer = ImageOffer(name=image.name, log_start=image.log_start, point=point, tip=find_tip(history, image.end))
         return web.Response(text=offer.to_json(), content_type="application/json")
 
     async def _send_first_image(self, request: web.Request) -> web.StreamResponse:
@@ -140,7 +164,7 @@ class GatewayServer:
                     await response.prepare(request)
                     await response.write(part)
                     self.sent += len(part)
-        except (VolumeError, ConnectionError) as error:
+        except FAILURES as error:
             if not response.prepared:
                 raise
             log.info("the stream of %s has ended: %s", request.path, error)

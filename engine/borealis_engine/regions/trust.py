@@ -33,7 +33,9 @@ class GatewayTrust:
         return self._context(ssl.PROTOCOL_TLS_SERVER, self._peers())
 
     def client(self, peer: PeerRegion) -> ssl.SSLContext:
-        """Return the context that accepts one peer as the server."""
+        """Return the context that accepts one peer as the server. Raise TlsInvalid if it has no certificate."""
+        if not _list_certificates(peer.certificate):
+            raise TlsInvalid("its certificate in spec.global.peers cannot be read: copy its status.global.certificate")
         return self._context(ssl.PROTOCOL_TLS_CLIENT, (peer,))
 
     def identify(self, connection: ssl.SSLObject | None) -> PeerRegion | None:
@@ -51,15 +53,19 @@ class GatewayTrust:
         context.check_hostname, context.verify_mode = False, ssl.CERT_REQUIRED
         try:
             context.load_cert_chain(self._folder / CERTIFICATE_FILE, self._folder / KEY_FILE, password="")
-            for peer in peers:
-                context.load_verify_locations(cadata=b"".join(_list_certificates(peer.certificate)))
         except (OSError, ValueError) as error:
-            raise TlsInvalid(
-                f"the certificate in {self._folder}, or that of a peer, cannot be used: {error}"
-            ) from error
+            raise TlsInvalid(f"the certificate in {self._folder} cannot be used: {error}") from error
+        if known := b"".join(each for peer in peers for each in _list_certificates(peer.certificate)):
+            context.load_verify_locations(cadata=known)
         return context
 
 
 @lru_cache(maxsize=2 * MAX_SECONDARIES)
 def _list_certificates(text: str) -> tuple[bytes, ...]:
-    return tuple(ssl.PEM_cert_to_DER_cert(each) for each in _PEM.findall(text))
+    """Return the certificates of one peer, or none if OpenSSL cannot read all: the other peers must not suffer."""
+    try:
+        found = tuple(ssl.PEM_cert_to_DER_cert(each) for each in _PEM.findall(text))
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=b"".join(found))
+    except (OSError, ValueError):
+        return ()
+    return found

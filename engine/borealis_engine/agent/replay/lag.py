@@ -6,7 +6,7 @@ from typing import Final
 from borealis_engine.contract.volume import Lsn
 
 RESOLUTION_S: Final = 0.05  # seconds between two remembered positions
-# Number of remembered positions; if older ones are needed, the lag is at least that of the oldest
+PRECISION: Final = 1 / 256  # or this share of the lag, so that the remembered positions cover a year
 REMEMBERED: Final = 4096
 
 
@@ -22,11 +22,13 @@ class Lag:
 
         `target` is the end of the log that can be replayed.
         """
-        last = self._seen[-1] if self._seen else (float("-inf"), Lsn(-1))
-        if target > last[1] and (now - last[0] >= RESOLUTION_S or not self._seen):
-            self._seen.append((now, target))
-        while self._seen and self._seen[0][1] <= replay:
-            self._seen.popleft()
+        seen = self._seen
+        while seen and seen[0][1] <= replay:
+            seen.popleft()
         if replay >= target:
             return 0.0
-        return max(0.0, now - self._seen[0][0]) if self._seen else 0.0
+        if not seen or (
+            target > seen[-1][1] and now - seen[-1][0] >= max(RESOLUTION_S, (now - seen[0][0]) * PRECISION)
+        ):
+            seen.append((now, target))
+        return max(0.0, now - seen[0][0])

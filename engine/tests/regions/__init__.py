@@ -1,0 +1,1 @@
+"""Tests of gateways, and their doubles."""

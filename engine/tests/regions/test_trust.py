@@ -1,0 +1,158 @@
+"""Who gets an answer from a gateway, and what a user reads who has joined the wrong things."""
+
+import asyncio
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from pathlib import Path
+
+import aiohttp
+import pytest
+from borealis_engine.client.log.committed_end import NOBODY
+from borealis_engine.contract import names
+from borealis_engine.contract.regions import Mandate, PeerRegion, RegionReport, RelayState
+from borealis_engine.core.messages import PreVoteReply
+from borealis_engine.regions import frames
+from borealis_engine.regions.errors import LinkBroken
+from borealis_engine.regions.link import PeerLinks
+from borealis_engine.regions.peers import find_mismatch
+from borealis_engine.testing.control_pod import ControlPod
+from borealis_engine.testing.in_process import InProcessNode
+from borealis_engine.transport.channel import Endpoint
+from borealis_engine.transport.dial import converse
+
+from .doubles import Region, join, make_gateway_certificate
+
+DATA = (f"{frames.LOG}?start=0", frames.IMAGE, frames.FIRST_IMAGE, f"{frames.FILES}?image={'0' * 64}&first=0")
+REPORT = RegionReport(
+    region="eu", mandate=Mandate(), state=RelayState.PRIMARY, engine="postgresql", major="17", encrypted=False,
+    system_identifier=1,
+)  # fmt: skip
+
+
+@pytest.fixture
+async def eu(tmp_path: Path) -> AsyncIterator[Region]:
+    region = Region(tmp_path, "eu", encrypted=True)
+    async with region.gateway.server.serve(region.host):
+        yield region
+
+
+@pytest.fixture
+async def us(tmp_path: Path, eu: Region) -> Region:
+    await join(eu, region := Region(tmp_path, "us"))
+    return region
+
+
+def showing(folder: Path | None) -> ssl.SSLContext:
+    """Return the context of a client that shows this certificate, and accepts any server."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if folder is not None:
+        context.load_cert_chain(folder / "tls.crt", folder / "tls.key")
+    return context
+
+
+async def get(url: str, context: ssl.SSLContext, *, encrypted: bool = True) -> tuple[int, bytes]:
+    headers = {frames.ENCRYPTED: "true"} if encrypted else {}
+    async with aiohttp.ClientSession() as session, session.get(url, ssl=context, headers=headers) as answer:
+        return answer.status, await answer.content.readline()
+
+
+async def hear(links: PeerLinks, peer: PeerRegion) -> RegionReport:
+    async with aclosing(links.follow_reports(peer)) as reports:
+        return await anext(reports)
+
+
+async def test_only_a_peer_gets_an_answer(eu: Region, us: Region, tmp_path: Path) -> None:
+    make_gateway_certificate(tmp_path / "stranger")
+    url = f"https://{eu.peer.address}{frames.REPORTS}"
+    assert (await get(url, showing(us.certificate)))[0] == 200
+    for folder in (None, tmp_path / "stranger", eu.certificate, *eu.nodes.certificates.values()):
+        with pytest.raises(aiohttp.ClientError):
+            await get(url, showing(folder))
+
+
+async def test_a_removed_peer_loses_its_stream_and_its_connection(eu: Region, us: Region) -> None:
+    url, context = f"https://{eu.peer.address}{frames.IMAGE}", showing(us.certificate)
+    async with (
+        aclosing(us.gateway.links.follow_reports(eu.peer)) as reports,
+        aiohttp.ClientSession(headers={frames.ENCRYPTED: "true"}) as session,
+    ):
+        assert (await anext(reports)).region == "eu"
+        async with session.get(url, ssl=context) as answer:
+            assert await answer.text() == "it has no database yet"
+        await eu.change(peers=())
+        async with session.get(url, ssl=context) as answer:
+            assert answer.status == 403
+        with pytest.raises(LinkBroken, match="has ended the connection"):
+            await anext(reports)
+    with pytest.raises(LinkBroken, match=r"its spec\.global\.peers needs this cluster's status\.global\.certificate"):
+        await hear(us.gateway.links, eu.peer)
+
+
+async def test_a_peers_certificate_opens_no_control_port(pod: ControlPod, us: Region) -> None:
+    url = f"https://{pod.host}:{names.CONTROL_PORT}{names.STATUS}"
+    assert (await get(url, showing(pod.folders[names.ROLE_OPERATOR])))[0] == 200
+    with pytest.raises(aiohttp.ClientError):
+        await get(url, showing(us.certificate))
+
+
+async def test_a_peers_certificate_opens_no_log_port(site: InProcessNode, us: Region) -> None:
+    async def ask(endpoint: Endpoint) -> object:
+        async with converse(endpoint, site.member) as conversation:
+            await conversation.send(NOBODY)
+            return await conversation.receive()
+
+    assert isinstance(await ask(site.endpoint()), PreVoteReply)
+    host, _, port = site.member.address.rpartition(":")
+    reader, writer = await asyncio.open_connection(host, int(port), ssl=showing(us.certificate))
+    with suppress(OSError):  # TLS 1.3 refuses a client after its side of the handshake
+        assert await reader.read() == b""
+    writer.transport.abort()
+
+
+async def test_a_plain_cluster_gets_reports_and_no_data(eu: Region, us: Region) -> None:
+    assert (await hear(us.gateway.links, eu.peer)).encrypted
+    for path in DATA:
+        status, text = await get(f"https://{eu.peer.address}{path}", showing(us.certificate), encrypted=False)
+        assert status == 403
+        assert b"spec.storageEncrypted: true" in text
+    with pytest.raises(LinkBroken, match="region eu: it is encrypted"):
+        await us.gateway.links.ask_for_image(eu.peer)
+
+
+@pytest.mark.parametrize("path", ["log", "log?start=-1", "log?start=" + "9" * 30, "files?image=../x&first=0"])
+async def test_a_malformed_request_is_refused(eu: Region, us: Region, path: str) -> None:
+    assert (await get(f"https://{eu.peer.address}/v1/{path}", showing(us.certificate)))[0] == 400
+
+
+async def test_a_wrong_address_or_certificate_names_field_and_remedy(eu: Region, us: Region) -> None:
+    damaged = eu.peer.certificate.replace("MI", "AA", 1)
+    for peer, words in (
+        (replace(eu.peer, address=f"{eu.host}:{names.GATEWAY_PORT + 1}"), "cannot be reached .* the address in"),
+        (replace(eu.peer, certificate=us.peer.certificate), "shows another certificate: copy its status.global"),
+        (replace(eu.peer, certificate=damaged), "cannot be read: copy its status.global"),
+    ):
+        with pytest.raises(LinkBroken, match=words) as raised:
+            await hear(us.gateway.links, peer)
+        assert "spec.global.peers" in str(raised.value)
+    await eu.change(peers=(replace(us.peer, name="ap", certificate=damaged), us.peer))
+    assert (await hear(us.gateway.links, eu.peer)).region == "eu"
+
+
+@pytest.mark.parametrize(
+    ("theirs", "words"),
+    [
+        (replace(REPORT, region="ap"), "is region ap, not eu: correct spec.global.peers"),
+        (replace(REPORT, major="16"), "again with the same spec.engineVersion"),
+        (replace(REPORT, engine="mysql"), "again with the same spec.engine and spec.engineVersion"),
+        (replace(REPORT, system_identifier=2), "another database: a secondary must be a new DBCluster"),
+    ],
+    ids=["region", "version", "engine", "database"],
+)
+def test_a_report_of_another_database_names_field_and_remedy(theirs: RegionReport, words: str) -> None:
+    own, peer = replace(REPORT, region="us"), PeerRegion(name="eu", address="eu:7403", certificate="")
+    assert words in find_mismatch(own, peer, theirs)
+    assert not find_mismatch(own, peer, REPORT)
+    assert not find_mismatch(own, peer, replace(REPORT, system_identifier=0))
