@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 from borealis_engine.contract.names import CONTROL_PORT, GATEWAY_PORT, LOG_PORT, PROBE_PORT
 
-from e2e import evidence, images, kind, scripts
+from e2e import evidence, images, kind, provisioner, scripts
 from e2e.database import API
 from e2e.images import Images
 from e2e.kind import Kind
@@ -41,7 +41,7 @@ def clusters(
     request: pytest.FixtureRequest, cluster: Kind, operator: Release, published: Images
 ) -> Iterator[list[Region]]:
     """Yield a region in the shared cluster, and one in a second cluster with an operator of its own."""
-    with kind.second() as second:
+    with kind.second() as second, provisioner.watched(second):
         for image in (published.operator, published.engine):
             images.bring(second, image)
         Release(kind=second).install(published, "operator.replicas=1")
