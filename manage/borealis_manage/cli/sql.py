@@ -174,8 +174,6 @@ def uri(
     live = clusters.select_cluster(client, client.namespace, cluster)
     authority = _choose_authority_file(live) if verify else None
     host = access.choose_proxy(live) if proxy else access.choose_endpoint(live, custom=endpoint, instance=instance)
-    if clusters.is_secondary(live) and (proxy or not (reader or host)):
-        output.note(f"{live['metadata']['name']} is a secondary here, so this leads to no writer now: see --reader")
     if multi_host:
         _print_uri(find_multi_host_uri(client, live, authority), {}, form)
     elif forward:
@@ -190,6 +188,8 @@ def _say_service(
     login = access.find_login(client, live, reader=reader, endpoint=endpoint)
     named = login if client.local else replace(login, host=endpoint or access.endpoint_name(live, reader=reader))
     say_uri(client, live, named, authority, reader=reader, endpoint=endpoint, form=form)
+    if clusters.is_secondary(live) and not reader and not endpoint:
+        output.note(f"{live['metadata']['name']} is a secondary here, so this leads to no writer now: see --reader")
     if sys.stdout.isatty() and not access.reaches_services(client):
         output.note("this host is known inside Kubernetes; for this machine, add --forward")
 
