@@ -41,14 +41,14 @@ static: setup
 	$(BIN)/lint-imports
 
 # `test` and `test-long` together run each test and each schedule once. tests/suites.py says which tests are long.
-test: setup  ## check, 300 simulated schedules, real PostgreSQL, a whole cluster with failover, backtrack and restore
+test: setup  ## check, 360 simulated schedules, real PostgreSQL, a whole cluster with failover, backtrack and restore
 	tools/prepare postgres
 	$(MAKE) --no-print-directory --jobs 2 suite background MARKS="not long" BACKGROUND="static sim SEEDS=300"
 
 # PATIENT=only runs what has no deadline: the schedules and some tests. PATIENT=no runs the rest.
 LONG_no := long and not patient
 LONG_only := long and patient
-test-long: setup programs  ## all other tests but those on kind, and 200 more schedules; needs micromamba (DEPTH=full repeats more)
+test-long: setup programs  ## all other tests but those on kind, and 240 more schedules; needs micromamba (DEPTH=full repeats more)
 	$(MAKE) --no-print-directory --jobs 2 suite $(if $(filter no,$(PATIENT)),,background) MARKS="$(or $(LONG_$(PATIENT)),long)" \
 		BACKGROUND="sim FIRST_SEED=300 SEEDS=$(if $(filter full,$(DEPTH)),1700,200)"
 
@@ -82,8 +82,8 @@ docs: setup  ## the generated parts of the manual: reference, index of the decis
 
 SEEDS ?= 2000
 FIRST_SEED ?= 0
-sim: setup  ## simulated schedules of the log protocol and their oracle (SEEDS=2000; SEED=n shows one; WITHOUT=3-5,9 UNTIL=2)
-	$(BIN)/python -m borealis_engine.simulator.sim $(if $(SEED),--seed $(SEED) \
+sim: setup  ## simulated schedules of the log protocol and their oracle (SEEDS=2000; SEED=n shows one; WITHOUT=3-5,9 UNTIL=2 REGIONS=2)
+	$(BIN)/python -m borealis_engine.simulator.sim $(if $(filter command line,$(origin REGIONS)),--regions $(REGIONS)) $(if $(SEED),--seed $(SEED) \
 		$(if $(WITHOUT),--without $(WITHOUT)) $(if $(UNTIL),--until $(UNTIL)),--first $(FIRST_SEED) --seeds $(SEEDS))
 
 mutants: setup  ## one known bug at a time in the core, and which schedules and scripts catch it (SEEDS=300)

@@ -4,6 +4,7 @@ import traceback
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
+from borealis_engine.simulator.global_world import GlobalWorld
 from borealis_engine.simulator.schedules.plan import Plan
 from borealis_engine.simulator.world import Totals, World
 
@@ -22,7 +23,7 @@ class Outcome:
 
 def attempt(plan: Plan, *, trace: bool = False) -> Outcome:
     """Run one schedule to its end or its first violation, and return the result."""
-    world = World(plan, trace=trace)
+    world = (World if plan.regions == 1 else GlobalWorld)(plan, trace=trace)
     totals, failure, rule = Totals(), "", ""
     try:
         totals = world.run()

@@ -8,7 +8,8 @@ from typing import Final
 
 from borealis_engine.simulator.attempt import attempt
 from borealis_engine.simulator.bugs.mutants import MUTANTS
-from borealis_engine.simulator.schedules.plan import Plan
+from borealis_engine.simulator.schedules.plan import Plan, list_plans
+from borealis_engine.simulator.schedules.region_scripts import REGION_SCRIPTS
 from borealis_engine.simulator.schedules.scripts import SCRIPTS
 from borealis_engine.simulator.sim import parser, spread
 
@@ -17,8 +18,9 @@ SCRIPTED: Final = 4  # seeds of each script
 
 def caught(seeds: range, number: int) -> list[Plan]:
     """Run all schedules with one mutant, and return those that catch it."""
-    plans = [Plan(seed=seed) for seed in seeds]
+    plans = list_plans(seeds)
     plans += [Plan(seed=seed, script=script) for script in SCRIPTS for seed in range(SCRIPTED)]
+    plans += [Plan(seed=seed, script=script, regions=2) for script in REGION_SCRIPTS for seed in range(SCRIPTED)]
     with MUTANTS[number].alive():
         return [plan for plan in plans if attempt(plan).failure]
 
@@ -38,9 +40,10 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _describe_seeds(plans: list[Plan]) -> str:
-    seeds = [plan.seed for plan in plans if not plan.script]
+    seeds = [plan for plan in plans if not plan.script]
     if seeds:
-        return f"caught by {len(seeds):4d} seeds, first {seeds[0]}"
+        regions = f" of {seeds[0].regions} regions" if seeds[0].regions > 1 else ""
+        return f"caught by {len(seeds):4d} seeds, first {seeds[0].seed}{regions}"
     return "caught by no seed" if plans else "NOT CAUGHT"
 
 

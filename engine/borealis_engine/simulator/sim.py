@@ -14,44 +14,48 @@ from operator import add
 from typing import TypeVar
 
 from borealis_engine.simulator.attempt import Outcome, attempt, shrink
-from borealis_engine.simulator.schedules.plan import FAULTS_S, Plan, numbers
+from borealis_engine.simulator.schedules.plan import FAULTS_S, Plan, list_plans, numbers
 from borealis_engine.simulator.world import Totals
 
 T = TypeVar("T")
 R = TypeVar("R")
 SHOWN = ("elections", "truncations", "crashes", "replaced", "dropped", "acked_bytes")
+SHOWN_GLOBAL = ("switchovers", "switched", "failovers", "diverged")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command. The exit code is 0 if every schedule kept the rules, and all together tried enough."""
     options = _parse(argv)
     if options.seed is None:
-        return _many(range(options.first, options.first + options.seeds), options.jobs)
-    plan = Plan(seed=options.seed, without=options.without, until=options.until)
+        return _many(range(options.first, options.first + options.seeds), options.regions, options.jobs)
+    plan = Plan(seed=options.seed, without=options.without, until=options.until, regions=options.regions or 1)
     outcome = attempt(plan)
-    if outcome.failure and plan == Plan(seed=plan.seed):
+    if outcome.failure and plan == Plan(seed=plan.seed, regions=plan.regions):
         outcome = shrink(outcome)
     return _show(outcome)
 
 
-def _many(seeds: range, jobs: int) -> int:
+def _many(seeds: range, regions: int | None, jobs: int) -> int:
     began = time.monotonic()
-    outcomes = list(spread(attempt, (Plan(seed=seed) for seed in seeds), jobs, 10))
+    plans = list_plans(seeds) if regions is None else [Plan(seed=seed, regions=regions) for seed in seeds]
+    several = sum(plan.regions > 1 for plan in plans)
+    outcomes = list(spread(attempt, plans, jobs, 10))
     spent = time.monotonic() - began
     totals, failures = reduce(add, (o.totals for o in outcomes), Totals()), [o for o in outcomes if o.failure]
     for failed in failures[:20]:
         print(f"{failed.plan}: {failed.failure}", file=sys.stderr)  # noqa: T201
     if failures:
         _show(shrink(failures[0]))
-    shown = " ".join(f"{name}={getattr(totals, name)}" for name in SHOWN)
+    shown = " ".join(f"{name}={getattr(totals, name)}" for name in (*SHOWN, *SHOWN_GLOBAL))
     print(  # noqa: T201
-        f"sim: {len(seeds)} seeds in {spent:.0f} s: {shown} fed_bytes={totals.fed_bytes} "
-        f"committed={totals.committed} failures={len(failures)}"
+        f"sim: {len(plans)} schedules, {several} with several regions, in {spent:.0f} s: {shown} "
+        f"fed_bytes={totals.fed_bytes} committed={totals.committed} failures={len(failures)}"
     )
-    idle = [name for name in SHOWN if not getattr(totals, name)]
+    idle = [name for name in SHOWN if not getattr(totals, name) and several < len(plans)]
+    idle += ["switchovers"] if totals.switched * 2 < several else []
     if idle:
         print(f"sim: nothing was tried: {', '.join(idle)}", file=sys.stderr)  # noqa: T201
-    return 1 if failures or idle or totals.committed * 2 < len(seeds) else 0
+    return 1 if failures or idle or totals.committed * 2 < len(plans) - several else 0
 
 
 def spread(work: Callable[[T], R], items: Iterable[T], jobs: int, chunk: int = 1) -> Iterator[R]:
@@ -87,6 +91,7 @@ def _parse(argv: Sequence[str] | None) -> argparse.Namespace:
     about = "Seeded simulation of the log protocol: elections, recovery, faults, and the oracle over them."
     options = parser("sim", about, seeds=2000)
     options.add_argument("--seed", type=int, help="run only this one, with a trace; if it fails, a smaller one")
+    options.add_argument("--regions", type=int, choices=(1, 2, 3), help="only schedules with so many volumes")
     options.add_argument("--without", type=numbers, default=frozenset(), help="faults of it to leave out, as 3-5,9")
     options.add_argument("--until", type=float, default=FAULTS_S, help="seconds of faults (default %(default)s)")
     return options.parse_args(argv)

@@ -1,8 +1,9 @@
 """One schedule: six nodes in three zones, three instances, two readers; first faults, then quiet, then the verdict."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
+from borealis_engine.contract.regions import GlobalConfig
 from borealis_engine.contract.volume import Generation, Member, MemberId, VolumeConfig
 from borealis_engine.simulator.actors.agent import SimulatedAgent
 from borealis_engine.simulator.actors.keeper import SimulatedKeeper
@@ -17,7 +18,7 @@ from borealis_engine.simulator.model.network import Network
 from borealis_engine.simulator.model.oracle import Oracle
 from borealis_engine.simulator.model.setting import LEASE, Setting
 from borealis_engine.simulator.model.violation import require
-from borealis_engine.simulator.schedules.faults import Faults
+from borealis_engine.simulator.schedules.faults import stage_faults
 from borealis_engine.simulator.schedules.plan import Plan
 from borealis_engine.simulator.schedules.retention_scripts import RETENTION
 from borealis_engine.simulator.schedules.scene import Scene
@@ -40,6 +41,10 @@ class Totals:
     dropped: int = 0  # how often a disk has dropped log or an image
     committed: int = 0  # schedules that acknowledged anything before the faults ended
     steps: int = 0
+    switchovers: int = 0  # mandates that were handed over before the faults ended
+    switched: int = 0  # schedules with one of those
+    failovers: int = 0
+    diverged: int = 0  # volumes that ended with log that their primary lacks
 
     def __add__(self, other: "Totals") -> "Totals":
         return Totals(**{name: getattr(self, name) + getattr(other, name) for name in Totals.__slots__})
@@ -51,77 +56,58 @@ class World:
     def __init__(self, plan: Plan, *, trace: bool = False) -> None:
         self.clockwork = Clockwork(plan.seed, trace=trace)
         self.oracle = Oracle(KeyOracle(encrypted=plan.encrypted))
-        scene = _make_volume(plan, self.clockwork, self.oracle)
-        self.nodes, self.agents, self.readers, self.operator = scene.nodes, scene.agents, scene.readers, scene.operator
+        self._scene = make_volume(plan, self.clockwork, self.oracle)
         self._until = plan.until
-        self.faults = Faults(scene, plan)
+        self.faults = stage_faults(self._scene, plan)
 
     def run(self) -> Totals:
         """Run the schedule and return its counts. Violation if a rule is broken."""
         self.clockwork.run(self._until)
         committed = bool(self.oracle.truth)
         self._recover()
-        return Totals(
-            elections=self.oracle.elections,
-            truncations=self.oracle.truncations,
-            crashes=sum(node.crashes for node in self.nodes),
-            acked_bytes=len(self.oracle.truth),
-            fed_bytes=self.oracle.fed,
-            replaced=self.oracle.replaced,
-            dropped=self.oracle.retention.dropped,
-            committed=committed,
-            steps=self.clockwork.steps,
-        )
+        return replace(count_totals(self._scene), committed=committed, steps=self.clockwork.steps)
 
     def _recover(self) -> None:
         """Wait until a writer commits. Then stop all clients, and wait until all nodes and readers have the log."""
-        world, before = self.clockwork, self.oracle.end
+        world, scene, before = self.clockwork, self._scene, self.oracle.end
         soon, deadline = world.now + COMMIT_S, world.now + QUIET_S
-        while not (self._leading() and self.oracle.end > before):
+        while not (scene.leading and self.oracle.end > before):
             require(world.now < soon, "a writer comes and commits once the faults ended")
-            self.operator.finish_replacements()
-            for agent in self.agents:
+            scene.operator.finish_replacements()
+            for agent in scene.agents:
                 agent.promote()
             world.run(world.now + LOOK_S)
-        for agent in self.agents:
+        for agent in scene.agents:
             agent.busy = False
-        while not self._settled():
-            require(world.now < deadline, "all nodes and readers become current", *self._ends(), self.operator.config)
-            self.operator.finish_replacements()
+        while not scene.settled:
+            require(world.now < deadline, "all nodes and readers become current", *scene.ends, scene.operator.config)
+            scene.operator.finish_replacements()
             world.run(world.now + LOOK_S)
-        self.oracle.check_final_state([node.disk for node in self._members()])
-
-    def _leading(self) -> bool:
-        return any(agent.leading for agent in self.agents)
-
-    def _members(self) -> list[SimulatedNode]:
-        """Return the members that can follow the leader.
-
-        One that has promised the same epoch to another candidate, which then crashed, is out until the next election.
-        """
-        ids = {member.id for member in self.operator.config.members}
-        nodes = [node for node in self.nodes if node.id in ids]
-        for agent in self.agents:
-            if agent.leading and agent.proposer is not None:
-                mine = (agent.proposer.epoch, agent.owner)
-                states = [(node, node.disk.state) for node in nodes]
-                return [n for n, s in states if s.promised < mine[0] or (s.promised, s.owner) == mine]
-        return nodes
-
-    def _ends(self) -> list[int]:
-        return [*(n.disk.state.flush for n in self._members()), *(reader.replayed for reader in self.readers)]
-
-    def _settled(self) -> bool:
-        epochs = {node.disk.state.epoch for node in self._members()}
-        return self.operator.settled and self._leading() and len(epochs) == 1 and set(self._ends()) == {self.oracle.end}
+        self.oracle.check_final_state([node.disk for node in scene.members])
 
 
-def _make_volume(plan: Plan, world: Clockwork, oracle: Oracle) -> Scene:
-    """Return the actors of one volume, on a network of their own."""
-    network = Network(world)
+def count_totals(scene: Scene) -> Totals:
+    """Return the counts of one volume."""
+    oracle = scene.setting.oracle
+    return Totals(
+        elections=oracle.elections,
+        truncations=oracle.truncations,
+        crashes=sum(node.crashes for node in scene.nodes),
+        acked_bytes=len(oracle.truth),
+        fed_bytes=oracle.fed,
+        replaced=oracle.replaced,
+        dropped=oracle.retention.dropped,
+    )
+
+
+def make_volume(
+    plan: Plan, world: Clockwork, oracle: Oracle, regions: GlobalConfig | None = None, stamp: int = 0
+) -> Scene:
+    """Return the actors of one volume, on a network of their own. In a region their names begin with its name."""
+    network, at = Network(world), f"{regions.region}-" if regions else ""
     setting = Setting(
-        config=_config(), lease=LEASE, world=world, network=network, oracle=oracle, lends=plan.lends,
-        images=plan.images or plan.script in RETENTION,
+        config=replace(_config(at), regions=regions), lease=LEASE, world=world, network=network, oracle=oracle,
+        lends=plan.lends, images=plan.images or plan.script in RETENTION, stamp=stamp,
     )  # fmt: skip
     nodes = [SimulatedNode(member=m, setting=setting) for m in setting.config.members]
     by_id = {node.id: node for node in nodes}
@@ -129,9 +115,9 @@ def _make_volume(plan: Plan, world: Clockwork, oracle: Oracle) -> Scene:
         node.peers = by_id
     oracle.configured(setting.config)
     oracle.disks = {node.id: node.disk for node in nodes}
-    agents = [SimulatedAgent(name=f"agent-{i}", setting=setting, nodes=by_id) for i in range(3)]
+    agents = [SimulatedAgent(name=f"{at}agent-{i}", setting=setting, nodes=by_id) for i in range(3)]
     oracle.agents = agents
-    readers = [SimulatedReader(name=f"reader-{i}", setting=setting, nodes=by_id) for i in range(2)]
+    readers = [SimulatedReader(name=f"{at}reader-{i}", setting=setting, nodes=by_id) for i in range(2)]
     keepers, makers = list[SimulatedKeeper](), list[SimulatedMaker]()
     if setting.images:
         keepers = [SimulatedKeeper(agent=agent, setting=setting, nodes=by_id) for agent in agents]
@@ -140,13 +126,15 @@ def _make_volume(plan: Plan, world: Clockwork, oracle: Oracle) -> Scene:
     return Scene(
         world=world, network=network, nodes=nodes, agents=agents, operator=operator, readers=readers, keepers=keepers,
         makers=makers, snapshots=SimulatedSnapshots(setting=setting, operator=operator, nodes=nodes, agents=agents),
-        clone=lambda: _make_volume(plan, world, Oracle(oracle.keys)),
+        clone=lambda: make_volume(plan, world, Oracle(oracle.keys)), setting=setting,
     )  # fmt: skip
 
 
-def _config() -> VolumeConfig:
+def _config(at: str = "") -> VolumeConfig:
     members = tuple(
-        Member(id=MemberId(f"{i:016x}"), name=f"node-{i}", zone="abc"[i // 2], address=f"node-{i}", disk_id=f"disk-{i}")
+        Member(
+            id=MemberId(f"{i:016x}"), name=f"{at}node-{i}", zone="abc"[i // 2], address=f"node-{i}", disk_id=f"disk-{i}"
+        )
         for i in range(6)
     )
     return VolumeConfig(cluster_uid="sim", generation=Generation(1), revision=1, sealed=True, members=members)

@@ -7,7 +7,8 @@ from borealis_engine.simulator.attempt import attempt, shrink
 from borealis_engine.simulator.bugs.key_mutants import KEYS
 from borealis_engine.simulator.bugs.mutant import Mutant
 from borealis_engine.simulator.bugs.mutants import MUTANTS
-from borealis_engine.simulator.schedules.plan import Plan, numbers, ranges
+from borealis_engine.simulator.schedules.plan import Plan, list_plans, numbers, ranges
+from borealis_engine.simulator.schedules.region_scripts import REGION_SCRIPTS
 from borealis_engine.simulator.schedules.scripts import SCRIPTS
 from borealis_engine.simulator.world import Totals
 
@@ -84,6 +85,24 @@ CAUGHT_BY = {  # after a change that gives seeds another meaning, `make mutants`
     "the generation of an append ignored": Plan(seed=3),
     "a configuration that a restart forgets": Plan(seed=1),
 }
+PREFIX, DIVERGES = (
+    "a secondary's log is a prefix of its source's",
+    "only a log that a failover has left behind diverges",
+)
+WHOLE, ALONE = "a new primary has every acknowledged commit", "only the region with the mandate commits"
+RULE_BROKEN = {  # by the mutants of two regions: the rule, and the script that shows it; without one, the seed does
+    "log relayed behind a last byte of any origin": (PREFIX, "twin timelines", 0),
+    "origins compared without their salts": (PREFIX, "twin timelines", 0),
+    "log relayed above D": (PREFIX, "", 0),
+    "log relayed under the entry of another origin": (DIVERGES, "", 0),
+    "a source's history from a member that lags": (DIVERGES, "", 0),
+    "a timeline that begins wherever the log ends": ("timelines rise", "seeded twice", 0),
+    "a relay's epoch below the timeline that it copies": ("a writer's epoch exceeds all timelines", "", 3),
+    "a grant without a fixed end": (WHOLE, "", 0),
+    "a grant without equal tips": (WHOLE, "", 0),
+    "a role change without the office check": (ALONE, "sleeper", 0),
+    "a role change without a new generation": (ALONE, "sleeper", 0),
+}
 OLD_ACKS = BY_NAME["acks from before the entry move D"]
 FAILS = 46  # a seed that catches it with many faults, of which few are needed
 EVERYWHERE = BY_NAME["D on three"]  # caught by nearly every seed
@@ -116,7 +135,7 @@ def test_the_scripts_keep_the_rules(script: str, seed: int) -> None:
 
 
 def test_every_mutant_is_in_the_table() -> None:
-    assert list(CAUGHT_BY) == [mutant.name for mutant in MUTANTS]
+    assert [*CAUGHT_BY, *RULE_BROKEN] == [mutant.name for mutant in MUTANTS]
 
 
 @pytest.mark.parametrize("name", CAUGHT_BY)
@@ -146,6 +165,38 @@ def test_a_seed_is_a_schedule(capsys: pytest.CaptureFixture[str]) -> None:
         traces.append(capsys.readouterr().out)
     assert traces[0] == traces[1] != traces[2]
     assert "elected" in traces[0]
+
+
+# --- several regions --------------------------------------------------------------------------------------------------
+
+
+def test_schedules_of_several_regions_keep_the_rules_and_most_switch_over() -> None:
+    plans = [plan for plan in list_plans(range(10_000, 10_070)) if plan.regions > 1]
+    assert {plan.regions for plan in plans} == {2, 3}
+    outcomes = [attempt(plan) for plan in plans]
+    assert [o for o in outcomes if o.failure] == []
+    totals = sum((o.totals for o in outcomes), Totals())
+    assert totals.switched > len(plans) / 2
+    assert min(totals.failovers, totals.diverged) > 0
+
+
+@pytest.mark.parametrize("script", REGION_SCRIPTS)
+@pytest.mark.parametrize("seed", range(mutation.SCRIPTED))
+def test_the_scripts_of_two_regions_keep_the_rules(script: str, seed: int) -> None:
+    assert not attempt(Plan(seed=seed, script=script, regions=2)).failure
+
+
+@pytest.mark.parametrize("name", RULE_BROKEN)
+def test_a_mutant_of_two_regions_breaks_its_rule(name: str) -> None:
+    rule, script, seed = RULE_BROKEN[name]
+    with BY_NAME[name].alive():
+        assert attempt(Plan(seed=seed, script=script, regions=2)).rule == f"Violation: {rule}"
+
+
+def test_the_command_repeats_a_schedule_of_two_regions(capsys: pytest.CaptureFixture[str]) -> None:
+    with BY_NAME["log relayed under the entry of another origin"].alive():
+        assert sim.main(["--seed", "0", "--regions", "2", "--until", "1"]) == 1
+    assert "again with: make sim SEED=0 REGIONS=2 UNTIL=1" in capsys.readouterr().out
 
 
 # --- smaller schedules ------------------------------------------------------------------------------------------------
@@ -180,7 +231,7 @@ def test_numbers_are_written_as_ranges(text: str) -> None:
 def test_the_command_reports_and_judges(capsys: pytest.CaptureFixture[str]) -> None:
     assert sim.main(["--seeds", "20", "--jobs", "1"]) == 0
     line = capsys.readouterr().out
-    assert all(f"{name}=" in line for name in (*sim.SHOWN, "failures"))
+    assert all(f"{name}=" in line for name in (*sim.SHOWN, *sim.SHOWN_GLOBAL, "failures"))
 
 
 def test_the_command_shows_the_first_failure(capsys: pytest.CaptureFixture[str]) -> None:
@@ -189,7 +240,7 @@ def test_the_command_shows_the_first_failure(capsys: pytest.CaptureFixture[str])
     output = capsys.readouterr()
     assert "SEED=0: Violation: D is on four disks" in output.err
     assert "again with: make sim SEED=0" in output.out
-    assert "failures=2" in output.out
+    assert "failures=3" in output.out
 
 
 @pytest.mark.slow
@@ -207,9 +258,10 @@ def test_the_command_finds_a_smaller_one_and_repeats_it(capsys: pytest.CaptureFi
 def test_mutants_are_counted(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     harmless = Mutant(name="none at all", patches=())
     monkeypatch.setattr(mutation, "SCRIPTS", ["old generation"])
+    monkeypatch.setattr(mutation, "REGION_SCRIPTS", [])
     monkeypatch.setattr(mutation, "MUTANTS", (EVERYWHERE,))
     assert mutation.main(["--seeds", "3", "--jobs", "1"]) == 0
-    assert "caught by    3 seeds, first 0     D on three; by script: old generation" in capsys.readouterr().out
+    assert "caught by    4 seeds, first 0     D on three; by script: old generation" in capsys.readouterr().out
     monkeypatch.setattr(mutation, "MUTANTS", (EVERYWHERE, harmless))
     assert mutation.main(["--seeds", "3", "--jobs", "1"]) == 1
     output = capsys.readouterr().out

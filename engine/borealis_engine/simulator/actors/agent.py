@@ -12,6 +12,7 @@ from borealis_engine.core import effects as fx
 from borealis_engine.core import messages as m
 from borealis_engine.core.drain import Drain
 from borealis_engine.core.leading.proposer import Proposer
+from borealis_engine.core.lineage import WRITER
 from borealis_engine.core.retention import Retention
 from borealis_engine.simulator.actors.library import Library
 from borealis_engine.simulator.actors.storage import SimulatedNode
@@ -42,7 +43,8 @@ class SimulatedAgent:
         self.busy = True  # whether its clients write
         self.history: m.History = ()  # of its latest leadership
         self.config = setting.config  # as far as it knows
-        self._lease, self._lends = setting.lease, setting.lends
+        self.office = WRITER  # for which it campaigns next
+        self._lease, self._lends, self._stamp = setting.lease, setting.lends, setting.stamp
         self._world, self._network, self._oracle = setting.world, setting.network, setting.oracle
         self._nodes = nodes
         self._links: dict[MemberId, Link] = {}
@@ -51,6 +53,7 @@ class SimulatedAgent:
         self._unsent = b""  # WAL that PostgreSQL has written and the log writer has not taken
         self._written = 0  # end of PostgreSQL's WAL
         self._image: tuple[str, bytes] | None = None  # image 0, if this life made it
+        self._copied_image = b""  # the log of another region's image 0, with which a relay creates its volume
         self._life = 0  # grows with each start and end: what an older life has scheduled does nothing
         self._announce_at = 0.0  # when to announce D next, by the clock of this life
         self._library: Library | None = None  # the native library's part, while the leader is lent to it
@@ -72,6 +75,7 @@ class SimulatedAgent:
             self.owner = f"{self.name}.{self._life}"
             self._world.note(self.name, "campaigns as", self.owner)
             self.clock, keys = Clock(self._world), self._oracle.keys
+            backtracks = self._life % 3 == 0 and self.config.regions is None  # no simulated secondary rebuilds
             self.proposer = Proposer(
                 config=self.config,
                 owner=self.owner,
@@ -79,9 +83,10 @@ class SimulatedAgent:
                 scan=partial(wal.scan, may_pad=not keys.key_id),
                 now=self.clock.now,
                 window=WINDOW,
-                backtrack=m.BacktrackMark(name=self.owner, at=0.0) if self._life % 3 == 0 else None,
+                backtrack=m.BacktrackMark(name=self.owner, at=0.0) if backtracks else None,
                 salt=keys.draw_salt(),
                 cipher=keys,
+                office=self.office,
             )
             self._effects = Drain(self.proposer.effects, partial(_each, partial(self._do, self.proposer)))
             self._match_config()
@@ -284,7 +289,7 @@ class SimulatedAgent:
         if self.proposer is None or life != self._life:
             return
         image = f"{self.owner}/{self.proposer.epoch}"
-        log = wal.write(self._world.random, -1 % 2**32, wal.BASE, 5)
+        log = self._copied_image or wal.write(self._world.random, -1 % 2**32, wal.BASE, 5)
         extent = fx.ImageExtent(start=wal.BASE, end=Lsn(wal.BASE + len(log)))
         self._oracle.image_made(image, log)
         keys = self._oracle.keys
@@ -305,7 +310,7 @@ class SimulatedAgent:
             return
         random, proposer = self._world.random, self.proposer
         if self.busy and len(self._unsent) < 4096:
-            data = wal.write(random, proposer.epoch, self._written, random.randint(1, 4))
+            data = wal.write(random, proposer.epoch + self._stamp, self._written, random.randint(1, 4))
             self._oracle.wrote(proposer.epoch, self._written, data)
             self._written += len(data)
             self._unsent += data

@@ -144,7 +144,7 @@ class SimulatedDisk:
     def _enter(self, before: DurableState, end: Lsn, *, anew: bool) -> None:
         same = bool(before.history) and before.history[0] == self.state.history[0]
         keep = max(0, end - before.start) if same else 0
-        self.oracle.truncating(self.name, before.start, bytes(self.log), keep)
+        self.oracle.truncating(self.name, before, bytes(self.log), keep)
         keep = 0 if anew else keep
         del self.log[keep:]
         self._earlier.clear()

@@ -11,6 +11,7 @@ from functools import partial
 from random import Random
 from typing import Final
 
+from borealis_engine.contract.regions import GlobalConfig
 from borealis_engine.contract.volume import WRITE_QUORUM, Generation, Joining, Member, MemberId, Pin, VolumeConfig
 from borealis_engine.simulator.actors.agent import SimulatedAgent
 from borealis_engine.simulator.actors.reader import SimulatedReader
@@ -54,7 +55,7 @@ class SimulatedOperator:
 
         If `lost`, its node and disk are lost for good.
         """
-        if self.config.joining is not None or self._world.now < self._away_until:
+        if self.config.joining is not None or self.away:
             return
         gone = [member.id for member in self.config.members if self._by_id[member.id].dead]
         old = old or (gone[0] if gone else self._random.choice(self.config.members).id)
@@ -76,7 +77,7 @@ class SimulatedOperator:
 
     def give_up(self) -> None:
         """Go back to the old six, if a member is joining."""
-        if self.config.joining is not None and self._world.now >= self._away_until:
+        if self.config.joining is not None and not self.away:
             self._swap(replace(self._next(), joining=None))
 
     def finish_replacements(self) -> None:
@@ -104,6 +105,25 @@ class SimulatedOperator:
         self.config = replace(self.config, revision=self.config.revision + 1, pins=pins)
         self._world.note("operator", "revision", self.config.revision, pins)
         self._push(self._random.choice(self.reach))
+
+    def assign(self, regions: GlobalConfig) -> None:
+        """Change the volume's place in its global database. The generation rises if the role changes."""
+        config = replace(self.config, revision=self.config.revision + 1, regions=regions)
+        if self.changes_role(self.config, config):
+            self._swap(replace(config, generation=Generation(config.generation + 1)))
+        else:
+            self.config = config
+            self._push(self._random.choice(self.reach))
+
+    @staticmethod
+    def changes_role(before: VolumeConfig, after: VolumeConfig) -> bool:
+        """Return whether a writer may lead under only one of two configurations."""
+        return before.is_secondary != after.is_secondary
+
+    @property
+    def away(self) -> bool:
+        """Whether it does nothing now, after a crash."""
+        return self._world.now < self._away_until
 
     def announce(self) -> None:
         """Push the configuration to all actors."""
@@ -148,7 +168,7 @@ class SimulatedOperator:
 
     def _remind(self, node: SimulatedNode) -> None:
         """Push the configuration to a member that reports none."""
-        if self._world.now < self._away_until:
+        if self.away:
             self._later(self._remind, node)
         elif node.up:
             node.hear_operator(self.config)
@@ -158,7 +178,7 @@ class SimulatedOperator:
         joining = self.config.joining
         if joining is None or self.config.generation != generation:
             return
-        if self._world.now >= self._away_until and self.sees_current(self._by_id[joining.member.id], generation):
+        if not self.away and self.sees_current(self._by_id[joining.member.id], generation):
             self._later(self._finish, generation)
         else:
             self._later(self._watch, generation)

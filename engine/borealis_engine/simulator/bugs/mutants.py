@@ -47,6 +47,7 @@ from borealis_engine.simulator.actors.storage import SimulatedNode
 from borealis_engine.simulator.bugs.damage_mutants import DAMAGE
 from borealis_engine.simulator.bugs.key_mutants import KEYS
 from borealis_engine.simulator.bugs.mutant import Mutant
+from borealis_engine.simulator.bugs.region_mutants import REGIONS
 from borealis_engine.simulator.bugs.retention_mutants import DROPPED
 
 
@@ -381,4 +382,5 @@ MUTANTS: Final = (
     Mutant(name="effects carried out in the middle of older ones", patches=((Drain, "run", _overtake),)),
     Mutant(name="the generation of an append ignored", patches=((Node, "receive", _append_of_any_generation),)),
     Mutant(name="a configuration that a restart forgets", patches=((SimulatedNode, "configure", _forget),)),
+    *REGIONS,
 )

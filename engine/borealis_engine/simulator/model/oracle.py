@@ -217,11 +217,11 @@ class Oracle:
         truth = bytes(self.truth[start - wal.BASE : upto - wal.BASE])
         require(mine == truth, "acknowledged bytes never change", start, upto)
 
-    def truncating(self, name: str, start: int, log: bytes, keep: int) -> None:
-        """Judge a disk that cuts its log from `start` on after `keep` bytes: none of the rest may be acknowledged."""
+    def truncating(self, name: str, before: DurableState, log: bytes, keep: int) -> None:
+        """Judge a disk that cuts its log after `keep` bytes: none of the rest may be acknowledged."""
         if keep < len(log):
             self.truncations += 1
-            truth = self.truth[start - wal.BASE :]
+            truth = self.truth[before.start - wal.BASE :]
             cut = log[keep : min(len(truth), keep + wal.TELLING)]
             if len(cut) == wal.TELLING and log[:keep] == truth[:keep]:
                 require(cut != truth[keep : keep + len(cut)], "acknowledged bytes are never cut", name, keep)

@@ -22,3 +22,4 @@ class Setting:
     oracle: Oracle
     lends: bool  # whether leaders are lent, as to the native library
     images: bool  # whether images are made, so that log is dropped
+    stamp: int = 0  # added to the epoch in each record, so that no two regions write the same bytes

@@ -16,8 +16,9 @@ class Plan:
 
     seed: int = 0
     without: frozenset[int] = frozenset()  # numbers of the faults to leave out
-    until: float = FAULTS_S  # seconds after which the faults end
-    script: str = ""  # name in `scripts`, instead of random faults
+    until: float = FAULTS_S  # seconds after which the faults end; with several regions, three times as many
+    script: str = ""  # name in `scripts` or `region_scripts`, instead of random faults
+    regions: int = 1  # volumes; more than one make a global database
 
     @property
     def lends(self) -> bool:
@@ -26,8 +27,8 @@ class Plan:
 
     @property
     def images(self) -> bool:
-        """Whether images are made and log is dropped: in two of five schedules of random faults."""
-        return not self.script and self.seed % 10 in (2, 4, 5, 9)
+        """Whether images are made and log is dropped: in two of five schedules of random faults in one region."""
+        return not self.script and self.regions == 1 and self.seed % 10 in (2, 4, 5, 9)
 
     @property
     def encrypted(self) -> bool:
@@ -36,11 +37,22 @@ class Plan:
 
     def __str__(self) -> str:
         words = [f"SEED={self.seed}"]
+        if self.regions > 1:
+            words.append(f"REGIONS={self.regions}")
         if self.without:
             words.append(f"WITHOUT={ranges(self.without)}")
         if self.until != FAULTS_S:
             words.append(f"UNTIL={self.until:g}")
         return " ".join(words)
+
+
+def list_plans(seeds: range) -> list[Plan]:
+    """Return the schedules of a run: one for each seed, and one with several regions for each fifth one.
+
+    Those have consecutive seeds of their own, so that they vary as others do. Every seventh of them has three regions.
+    """
+    fifths = [seed // 5 for seed in seeds if seed % 5 == 0]
+    return [Plan(seed=seed) for seed in seeds] + [Plan(seed=seed, regions=3 if seed % 7 == 6 else 2) for seed in fifths]
 
 
 def ranges(numbers: frozenset[int]) -> str:
