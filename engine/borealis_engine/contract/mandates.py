@@ -112,7 +112,7 @@ def find_obstacle(known: GlobalConfig, target: str, seen: GatewayStatus | None) 
 
 
 def _decide_grant(known: GlobalConfig, handover: Handover, seen: GatewayStatus | None, now: float) -> Move | Stay:
-    """Give the mandate away once the end of the log is fixed here, and the target has all up to there."""
+    """Hand the mandate over once the end of the log is fixed here, and the target has all up to there."""
     peer = seen.find_peer(handover.to) if seen else None
     is_fixed = seen is not None and seen.elected_under >= handover.generation
     report = peer.report if peer and is_fixed and not peer.trouble else None  # a lost region would never write

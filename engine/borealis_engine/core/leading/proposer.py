@@ -340,11 +340,6 @@ class Proposer(ProposerState):
         reason = leader.deposed.reason
         self._effects.append(fx.Fenced(reason=reason) if leader.deposed.fenced else fx.LeaseLost(reason=reason))
 
-    @property
-    def _void(self) -> bool:
-        """Whether no BeginEpoch of the epoch was ever sent."""
-        return self._leader is None or not self._leader.history
-
     def _abandon(self, reason: str, now: float) -> None:
         void, recovery = self._void, self._recovery
         self._leader, self._recovery, self._image = None, None, ""

@@ -84,3 +84,8 @@ class ProposerState:
         if self._leader is None or self._over or self._effects:
             return None
         return find_rest(self._leader, lease=self._lease)
+
+    @property
+    def _void(self) -> bool:
+        """Whether no BeginEpoch of the epoch was ever sent."""
+        return self._leader is None or not self._leader.history

@@ -20,7 +20,7 @@ class Mishaps:
         self._operator.replace(lost=False)
 
     def give_up(self) -> None:
-        """Give up the replacement that is under way."""
+        """Abandon the replacement that is under way."""
         self._operator.give_up()
 
     def operator_away(self) -> None:
