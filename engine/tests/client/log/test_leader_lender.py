@@ -357,3 +357,18 @@ async def test_the_end_of_postgresql_ends_the_log_writer(leading: Leading) -> No
     leading.postgres.sock.close()
     await leading.until(leading.writer.ended.done)
     assert leading.owner.durable == leading.postgres.end
+
+
+async def test_log_that_is_held_waits_and_then_passes(leading: Leading) -> None:
+    owner, postgres = leading.owner, leading.postgres
+    await leading.lent()
+    postgres.commit(100)
+    owner.hold_log(held=True)
+    postgres.sock.sendall(postgres.wal(300))
+    await leading.until(lambda: len(leading.writer._waiting) == 300)
+    assert owner.durable == postgres.end - 300
+    owner.hold_log(held=False)
+    await leading.until(lambda: owner.durable == postgres.end)
+    await leading.lent()
+    postgres.commit(100)
+    assert await leading.held(0) == postgres.log

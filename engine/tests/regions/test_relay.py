@@ -1,0 +1,245 @@
+"""Two volumes of real storage nodes with a gateway each: what a secondary gets, and what it never gets."""
+
+import asyncio
+import errno
+import os
+from collections.abc import AsyncIterator
+from contextlib import aclosing, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from borealis_engine.agent import recovery_point
+from borealis_engine.agent.recovery_point import RecoveryPoint
+from borealis_engine.client.log import leadership
+from borealis_engine.contract.names import ROLE_INSTANCE
+from borealis_engine.contract.regions import Mandate, RelayState
+from borealis_engine.control.server import Surface, serve_control
+from borealis_engine.core.lineage import find_tip
+from borealis_engine.images.capture import compare
+from borealis_engine.images.image_choice import newest_usable
+from borealis_engine.images.testing import TOY
+from borealis_engine.proto.manifest import Manifest, parse_manifest
+from borealis_engine.proto.pages import EXTENT, PAGE
+from borealis_engine.regions import log_stream, relay, seeding
+from borealis_engine.regions.errors import LinkBroken
+from borealis_engine.regions.relay_leader import RelayLeader
+from borealis_engine.transport.tasks import start_task, stop_tasks
+
+from .doubles import DEADLINE_S, LOG, START, Link, Region, join, until
+
+pytestmark = pytest.mark.slow  # six or twelve storage nodes for each test
+
+
+@pytest.fixture
+async def eu(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Region]:
+    """The parameter says whether it is encrypted."""
+    region = Region(tmp_path, "eu", encrypted=getattr(request, "param", False))
+    async with region.nodes:
+        yield region
+
+
+@pytest.fixture
+async def us(tmp_path: Path, eu: Region) -> AsyncIterator[Region]:
+    region = Region(tmp_path, "us", encrypted=eu.nodes.config.encrypted)
+    async with region.nodes:
+        await join(eu, region)
+        yield region
+
+
+async def read_newest(region: Region) -> Manifest:
+    own = region.gateway.own
+    held = newest_usable((await own.images.list_images()).values(), own.history)
+    assert held is not None
+    return parse_manifest(await own.images.read_blob(held.manifest))
+
+
+async def find_differences(region: Region, data: Path) -> tuple[str, ...]:
+    images = region.gateway.own.images
+    return await compare(await read_newest(region), data, TOY, images.read, keys=images.keys)
+
+
+@pytest.mark.parametrize("eu", [True], ids=["encrypted"], indirect=True)
+async def test_the_log_is_the_same_over_new_writers_and_new_gateways(eu: Region, us: Region) -> None:
+    async with eu.running():
+        async with eu.writing() as writer, us.running():
+            status = await us.follows(await writer.commit())
+            assert status.seeded
+            await us.follows(await writer.commit(6 << 20))  # longer than a frame, and than what a cutter holds
+            whole = writer.end
+            await writer.commit(5000, unsent=1000)  # the next election cuts it off
+        async with us.running():
+            await us.shows(lambda seen: seen.tip.end == whole)
+            for _ in range(2):
+                async with eu.writing() as writer:
+                    status = await us.follows(await writer.commit(3000))
+            assert await us.read_log(START, writer.end) == await eu.read_log(START, writer.end)
+    history = writer.leadership.elected.result().history
+    assert status.tip == find_tip(history, writer.end)
+    relayed = us.gateway.own.history
+    for entry in history:
+        first = next(each for each in relayed if each.timeline == entry.timeline)
+        assert (first.start, first.salt) == (entry.start, entry.salt)
+        assert first.key_id not in ("", entry.key_id)
+
+
+@pytest.mark.parametrize("eu", [True], ids=["encrypted"], indirect=True)
+async def test_the_copy_of_an_image_goes_on_after_a_break_and_a_full_disk(
+    eu: Region, us: Region, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = {"empty": b"", "odd": os.urandom(PAGE + 5), "tables/a": os.urandom(EXTENT + 3 * PAGE)}
+    files |= {"tables/b": os.urandom(2 << 20), "tables/deep/zeros": bytes(4 * PAGE)}
+    link, written, write = Link(eu, break_after=EXTENT + (1 << 20)), list[Any](), seeding.write_extent
+    full = True
+
+    def write_extent(data: Path, place: Any, content: bytes) -> None:
+        if full and place.path.endswith("zeros"):
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write(data, place, content)
+        written.append(place)
+
+    monkeypatch.setattr(seeding, "write_extent", write_extent)
+    monkeypatch.setattr(relay, "LATER_S", 0.2)
+    await us.change(peers=(link.peer,))
+    async with link.open(), eu.running(), eu.writing() as writer:
+        redo = await writer.commit(LOG.alignment + 5000)  # so the image's log begins inside a record
+        await writer.commit()
+        data = await writer.publish(files, redo=redo)
+        async with us.running():
+            await us.shows(lambda seen: "enlarge spec.instance.scratch" in seen.message)
+            full = False
+            assert (await us.follows(await writer.commit())).seeded
+            assert link.broken
+            assert len(written) == len(set(written)) == 5
+            assert await find_differences(us, data) == ()
+            ours, theirs = await read_newest(us), await read_newest(eu)
+            assert ours.encryption is not None
+            assert not ours.blobs.keys() & theirs.blobs.keys()
+            await until(lambda: not list(us.scratch.iterdir()))
+            first = theirs.point.log_start
+            assert us.gateway.own.history[0].start == first > START
+            assert await us.read_log(first, writer.end) == await eu.read_log(first, writer.end)
+
+
+async def test_an_image_of_a_lost_primary_is_not_published_with_the_log_of_another(
+    eu: Region, us: Region, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ask, offers = type(us.gateway.links).ask_for_image, list[Any]()
+
+    async def ask_for_image(links: Any, peer: Any) -> Any:
+        """Return an image of another history first."""
+        offers.append(offer := await ask(links, peer))
+        return replace(offer, tip=replace(offer.tip, salt="ab" * 16)) if len(offers) == 1 else offer
+
+    monkeypatch.setattr(type(us.gateway.links), "ask_for_image", ask_for_image)
+    async with eu.running(), eu.writing() as writer:
+        data = await writer.publish({"tables/a": os.urandom(PAGE)}, redo=await writer.commit())
+        async with us.running():
+            await us.follows(writer.end)
+            assert len(offers) == 2
+            assert await find_differences(us, data) == ()
+
+
+async def test_a_log_that_is_no_prefix_gets_no_byte(eu: Region, us: Region) -> None:
+    taken = Mandate(failovers=1, term=2, primary="us")
+    async with eu.running(), eu.writing() as writer:
+        async with us.running():
+            await us.follows(await writer.commit())
+        lonely = await writer.commit(500)
+    await us.change(mandate=taken, seeded=True)
+    await eu.change(mandate=taken)
+    async with us.running(), us.writing() as writer, eu.running():
+        await writer.commit(5000)
+        status = await eu.shows(lambda seen: seen.state is RelayState.DIVERGED)
+        seen = await us.shows(lambda seen: seen.peers[0].report and seen.peers[0].report.state is RelayState.DIVERGED)
+        assert us.gateway.own.find_reached(status.tip) == seen.peers[0].reached == 0
+        assert [(await eu.nodes.status(number)).flush_lsn for number in range(6)] == [lonely] * 6
+
+
+async def test_commits_wait_for_a_secondary_and_pass_again_within_a_record(
+    eu: Region, us: Region, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A hold that begins within a record must end although no secondary can get that record's beginning."""
+    monkeypatch.setattr(recovery_point, "IDLE_S", 0.05)
+    async with eu.running() as gateway, eu.writing() as writer:
+        members = gateway.own.members
+        surface = Surface(
+            status=lambda: gateway.status, configure=gateway.configure, configuration=lambda: members.config,
+            ready=lambda: True,
+        )  # fmt: skip
+        await writer.commit()
+        await writer.commit(5000, unsent=1000)
+        bound = RecoveryPoint(writer.leadership, members, lambda: None)
+        keeping = start_task(bound.run(), "the bound")
+        async with serve_control(surface, eu.changes, eu.nodes.tls(ROLE_INSTANCE), host=eu.host):
+            await eu.change(max_rpo=0.3, gateway=eu.host)
+            await until(lambda: "spec.global.maxRpo" in bound.held)
+            assert writer.leadership.room == 0
+            async with us.running():
+                await until(lambda: not bound.held, lambda: gateway.gateway_status)
+                await us.shows(lambda seen: (seen.lag_s, seen.lag_bytes) == (0, 0))
+                await us.follows(await writer.commit())
+            await writer.commit()
+            await until(lambda: bound.held)
+            await eu.change(max_rpo=0.0)
+            await until(lambda: not bound.held)
+            await writer.commit()
+        await stop_tasks(keeping)
+
+
+async def test_log_is_served_beside_a_zone_that_hangs_and_not_without_any_node(
+    eu: Region, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await join(eu, us := Region(tmp_path, "us"))
+    async with eu.running() as gateway, eu.writing() as writer, asyncio.timeout(DEADLINE_S):
+        await writer.commit()
+        await until(lambda: gateway.ready)
+        async with eu.nodes.frozen(1, 4):
+            while True:  # a busy machine may miss the gateway's time limit
+                pieces = us.gateway.links.follow_log(eu.peer, START)
+                with suppress(LinkBroken):
+                    await anext(pieces)
+                    break
+            await eu.nodes.kill(0, 2, 3, 5)
+            monkeypatch.setattr(log_stream, "DEAF_S", 0.1)
+            with pytest.raises(LinkBroken, match="has ended the connection"):
+                async for _ in pieces:
+                    pass
+
+
+async def test_a_relay_leads_again_after_one_that_has_announced_no_durable_log(
+    eu: Region, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with eu.writing() as writer:
+        end = await writer.commit()
+    send = leadership.Members.send
+
+    def begin_only(members: Any, member: Any, message: Any) -> bool:
+        return type(message).__name__ == "Append" or send(members, member, message)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(leadership.Members, "send", begin_only)
+        patch.setattr(leadership.Members, "send_appends", lambda *_: None)
+        await eu.change(mandate=Mandate(term=2, primary="us"))
+        async with eu.running():
+            for number in range(6):
+                await eu.nodes.shows(number, lambda status: status.epoch > writer.leadership.epoch)
+    async with eu.running():
+        assert (await eu.shows(lambda seen: seen.elected_under)).tip.end == end
+
+
+async def test_a_resignation_that_is_cancelled_leaves_no_connection(eu: Region) -> None:
+    async with eu.writing() as writer:
+        await writer.commit()
+    await eu.change(mandate=Mandate(term=2, primary="us"))
+    async with aclosing(eu.gateway.own.images):
+        leader: RelayLeader = eu.gateway._relay.leader
+        assert await leader.elect()
+        last = leader.leadership
+        assert last is not None
+        resigning = asyncio.create_task(leader.resign())
+        await until(last.ended.done)
+        await stop_tasks(resigning)
+        await leader.resign()
+    assert not last._members.connected
