@@ -17,7 +17,7 @@ from borealis_engine.images.image_reader import Stretch, read_tree
 from borealis_engine.images.lazy.page_reader import PageReader
 from borealis_engine.proto.manifest import parse_manifest
 from borealis_engine.proto.pages import EXTENT, PAGE
-from borealis_engine.proto.tree import count_extents
+from borealis_engine.proto.tree import FileTree, count_extents
 from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.frames import FrameKind, GatewayFrame
 
@@ -101,17 +101,22 @@ async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGener
     try:
         manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))
         tree = await read_tree(manifest, images.read, images.keys)
-        sizes = {path: tree.files[path].size for path in sorted(tree.files)}
-        listing, reader = ImageListing(directories=sorted(tree.directories), files=sizes), PageReader(tree, images.read)
-        yield GatewayFrame(FrameKind.LISTING, body=listing.render())
-        number = first
-        for batch in _batch(listing.list_extents()[first:]):
+        listing, places = await asyncio.to_thread(_list_files, tree)  # a million files would hold up the heartbeats
+        yield GatewayFrame(FrameKind.LISTING, body=listing)
+        number, reader = first, PageReader(tree, images.read)
+        for batch in _batch(places[first:]):
             found = await reader.read({(each.path, each.number): (1 << -(-each.size // PAGE)) - 1 for each in batch})
             for content in await asyncio.to_thread(_assemble, batch, found):
                 yield GatewayFrame(FrameKind.PAGES, number, body=content)
                 number += 1
     except BlobAbsent as error:
         yield GatewayFrame(FrameKind.GONE, body=f"it has dropped the image: {error}".encode())
+
+
+def _list_files(tree: FileTree) -> tuple[bytes, list[ExtentPlace]]:
+    sizes = {path: tree.files[path].size for path in sorted(tree.files)}
+    listing = ImageListing(directories=sorted(tree.directories), files=sizes)
+    return listing.render(), listing.list_extents()
 
 
 def _batch(places: Iterable[ExtentPlace]) -> Iterator[list[ExtentPlace]]:

@@ -86,7 +86,7 @@ class OwnVolume:
 
     async def watch(self) -> None:
         """Ask one member after the other for D, unless it is known anyway, until cancelled."""
-        empty = set[str]()
+        empty, self._unproven = set[str](), ""
         for turn in itertools.count():
             members = self.members.config.members
             if time.monotonic() - self._learned_at >= LOOK_S:

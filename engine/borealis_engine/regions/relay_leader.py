@@ -60,7 +60,7 @@ class RelayLeader:
 
         await self.resign()
         own, identity = self._own, self._identity
-        alignment = (await own.describe()).alignment if own.first_image else self._log.alignment
+        alignment = own.description.alignment if own.description else self._log.alignment
         generation = own.members.config.generation
         leadership = self._leadership = Leadership(
             config=own.members.config, tls=identity.tls, lease=identity.lease, log=self._log.with_alignment(alignment),

@@ -42,7 +42,7 @@ async def eu(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Re
 
 @pytest.fixture
 async def us(tmp_path: Path, eu: Region) -> AsyncIterator[Region]:
-    region = Region(tmp_path, "us", encrypted=eu.nodes.config.encrypted)
+    region = Region(tmp_path, "us", encrypted=True)
     async with region.nodes:
         await join(eu, region)
         yield region
@@ -138,9 +138,11 @@ async def test_an_image_of_a_lost_primary_is_not_published_with_the_log_of_anoth
         async with us.running():
             await us.follows(writer.end)
             assert len(offers) == 2
+            assert await us.read_log(START, writer.end) == await eu.read_log(START, writer.end)
             assert await find_differences(us, data) == ()
 
 
+@pytest.mark.parametrize("eu", [True], ids=["encrypted"], indirect=True)
 async def test_a_log_that_is_no_prefix_gets_no_byte(eu: Region, us: Region) -> None:
     taken = Mandate(failovers=1, term=2, primary="us")
     async with eu.running(), eu.writing() as writer:

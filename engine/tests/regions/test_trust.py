@@ -9,12 +9,14 @@ from pathlib import Path
 
 import aiohttp
 import pytest
+from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.client.log.committed_end import NOBODY
 from borealis_engine.contract import names
 from borealis_engine.contract.regions import Mandate, PeerRegion, RegionReport, RelayState
 from borealis_engine.core.messages import PreVoteReply
-from borealis_engine.regions import frames
+from borealis_engine.regions import frames, server
 from borealis_engine.regions.errors import LinkBroken
+from borealis_engine.regions.frames import FrameKind, GatewayFrame
 from borealis_engine.regions.link import PeerLinks
 from borealis_engine.regions.peers import find_mismatch
 from borealis_engine.testing.control_pod import ControlPod
@@ -22,7 +24,7 @@ from borealis_engine.testing.in_process import InProcessNode
 from borealis_engine.transport.channel import Endpoint
 from borealis_engine.transport.dial import converse
 
-from .doubles import Region, join, make_gateway_certificate
+from .doubles import DEADLINE_S, Region, join, make_gateway_certificate
 
 DATA = (f"{frames.LOG}?start=0", frames.IMAGE, frames.FIRST_IMAGE, f"{frames.FILES}?image={'0' * 64}&first=0")
 REPORT = RegionReport(
@@ -125,6 +127,25 @@ async def test_a_plain_cluster_gets_reports_and_no_data(eu: Region, us: Region) 
 @pytest.mark.parametrize("path", ["log", "log?start=-1", "log?start=" + "9" * 30, "files?image=../x&first=0"])
 async def test_a_malformed_request_is_refused(eu: Region, us: Region, path: str) -> None:
     assert (await get(f"https://{eu.peer.address}/v1/{path}", showing(us.certificate)))[0] == 400
+
+
+async def test_an_image_stays_pinned_after_its_stream_has_broken(
+    eu: Region, us: Region, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pins = asyncio.Queue[str]()
+
+    async def stream_files(*_: object) -> AsyncIterator[GatewayFrame]:
+        yield GatewayFrame(FrameKind.LISTING)
+        raise BlobUnavailable("no node answers")
+
+    async def list_images(*, reading: str) -> None:
+        pins.put_nowait(reading)
+
+    monkeypatch.setattr(server, "stream_files", stream_files)
+    monkeypatch.setattr(eu.gateway.own.images, "list_images", list_images)
+    await get(f"https://{eu.peer.address}{DATA[-1]}", showing(us.certificate))
+    async with asyncio.timeout(DEADLINE_S):
+        assert await pins.get() == "0" * 64
 
 
 async def test_a_wrong_address_or_certificate_names_field_and_remedy(eu: Region, us: Region) -> None:
