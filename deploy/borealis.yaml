@@ -1524,6 +1524,81 @@ spec:
                   type: string
                   maxLength: 24
                   x-kubernetes-validations: *span
+                global:
+                  description: >-
+                    The cluster's place in a global database: one region writes, and up to five others follow its log.
+                    `borealis global` writes these fields.
+                  type: object
+                  required: [region]
+                  x-kubernetes-validations:
+                    - rule: self.region == oldSelf.region
+                      message: spec.global.region cannot change
+                  properties:
+                    region:
+                      description: Name of this cluster among the regions, such as eu.
+                      type: string
+                      maxLength: 63
+                      x-kubernetes-validations: &region
+                        - rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                          message: use lower case letters, digits and '-', such as eu-west
+                    primary:
+                      description: >-
+                        The region that is to write; this one if left out. A change counts only with a higher term.
+                        The present primary hands over when its own manifest asks for that.
+                      type: string
+                      maxLength: 63
+                      x-kubernetes-validations: *region
+                    term:
+                      description: >-
+                        Number of the request for that primary; 1 if left out. Give one above status.global.term with
+                        each change. A cluster acts on a term once, so an old manifest moves nothing.
+                      type: integer
+                      minimum: 1
+                      maximum: 1000000000
+                    allowDataLossInTerm:
+                      description: >-
+                        If it equals term, and primary is this region, this cluster takes over without waiting for the
+                        primary. Commits that have not arrived are lost, and nothing stops a primary that is cut off.
+                      type: integer
+                      minimum: 1
+                      maximum: 1000000000
+                    peers:
+                      description: >-
+                        The other regions. Only their gateways may read this cluster's log. A new cluster with peers
+                        never creates a database: it copies that of the primary.
+                      type: array
+                      maxItems: 5
+                      x-kubernetes-list-type: map
+                      x-kubernetes-list-map-keys: [region]
+                      items:
+                        description: One other region.
+                        type: object
+                        required: [region, address, certificate]
+                        properties:
+                          region:
+                            description: Its spec.global.region.
+                            type: string
+                            maxLength: 63
+                            x-kubernetes-validations: *region
+                          address:
+                            description: Where its gateway is reached from here, as host:port. See its status.global.address.
+                            type: string
+                            maxLength: 260
+                          certificate:
+                            description: Its status.global.certificate, which is public. Several may follow each other.
+                            type: string
+                            maxLength: 4096
+                    gateway:
+                      description: The Service by which other regions reach this one, on port 7403 with mutual TLS.
+                      type: object
+                      properties: *service
+                    maxRpo:
+                      description: >-
+                        Commits wait while all secondaries lag more than this, such as 20s, also while none is reached.
+                        Left out, they never wait.
+                      type: string
+                      maxLength: 24
+                      x-kubernetes-validations: *span
                 proxy:
                   description: >-
                     A pool of connections before the writer, for PostgreSQL. Its clients stay connected while the writer
@@ -1745,6 +1820,95 @@ spec:
                 writer:
                   description: Name of the pod that writes; empty while there is none.
                   type: string
+                global:
+                  description: The cluster's place in a global database. Absent if it has none.
+                  type: object
+                  properties:
+                    region:
+                      description: Name of this cluster among the regions.
+                      type: string
+                    role:
+                      description: primary or secondary. A primary is a secondary from the start of its switchover on.
+                      type: string
+                    primary:
+                      description: The region that has the right to write, as far as this one has heard.
+                      type: string
+                    term:
+                      description: The highest term that this cluster has acted on or heard of. A new request needs a higher one.
+                      type: integer
+                      format: int64
+                    switchingTo:
+                      description: The region to which this one hands over now. Absent otherwise.
+                      type: string
+                    state:
+                      description: primary, holding (in a switchover), seeding, following, disconnected, outdated or diverged.
+                      type: string
+                    address:
+                      description: Address of the gateway's Service, as host:port. Absent while it has none.
+                      type: string
+                    certificate:
+                      description: What the gateway shows its peers, in PEM. It is public.
+                      type: string
+                    gateway:
+                      description: Name of the gateway's pod.
+                      type: string
+                    rebuilds:
+                      description: How often the volume has begun anew with an image of the primary.
+                      type: integer
+                      format: int64
+                    backupUid:
+                      description: The uid of the present volume's backup. Each rebuild begins another one.
+                      type: string
+                    peers:
+                      description: The other regions.
+                      type: array
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: One other region.
+                        type: object
+                        properties:
+                          region:
+                            description: Its name.
+                            type: string
+                          state:
+                            description: Its status.global.state, or unreachable.
+                            type: string
+                          message:
+                            description: Why it is not heard.
+                            type: string
+                replication:
+                  description: The lag between regions; refreshed once a minute, and when a state changes.
+                  type: object
+                  properties:
+                    lagSeconds:
+                      description: Of a secondary, how far it was behind the primary at lastContact.
+                      type: number
+                    lagBytes:
+                      description: The same in bytes of log.
+                      type: integer
+                      format: int64
+                    lastContact:
+                      description: When the primary last sent anything. A failover may lose all commits since, and those of the lag.
+                      type: string
+                      format: date-time
+                    peers:
+                      description: Of a primary, how far each other region is behind.
+                      type: array
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: One other region.
+                        type: object
+                        properties:
+                          region:
+                            description: Its name.
+                            type: string
+                          lagSeconds:
+                            description: Age of the oldest commit that it lacks.
+                            type: number
+                          lagBytes:
+                            description: Bytes of log that it lacks.
+                            type: integer
+                            format: int64
                 materializer:
                   description: Name of the pod that makes images of the pages and the backup; empty while there is nothing to do.
                   type: string
@@ -2335,6 +2499,13 @@ spec:
                       type: string
                 clusterUid:
                   description: The uid of its DBCluster. A later cluster of that name has nothing to do with it.
+                  type: string
+                rebuilds:
+                  description: The cluster's status.global.rebuilds when it was taken. Absent for 0.
+                  type: integer
+                  format: int64
+                image:
+                  description: Name of an image of its own, by which it outlives a rebuild of the volume. It then holds no log.
                   type: string
                 backup:
                   description: Where an object store keeps it. Absent while none does.

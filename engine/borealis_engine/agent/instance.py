@@ -17,10 +17,9 @@ from typing import Final
 
 from borealis_engine.agent import takeover
 from borealis_engine.agent.attachment import OBSERVE_S, Attachment, InstanceIdentity
-from borealis_engine.agent.free_space import SpaceKeeper
+from borealis_engine.agent.keepers import Keepers
 from borealis_engine.agent.load.sampler import sample_sessions
 from borealis_engine.agent.provision import Provision
-from borealis_engine.agent.recovery_point import RecoveryPoint
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.succession import Succession
 from borealis_engine.agent.supervisor import Supervisor
@@ -32,7 +31,6 @@ from borealis_engine.client.borrowing import Borrower
 from borealis_engine.client.creation import ImageMaker
 from borealis_engine.client.errors import Cause, ImageNotMade, LeadershipEnded
 from borealis_engine.client.log.leadership import Leadership
-from borealis_engine.client.log.retention import RetentionKeeper
 from borealis_engine.client.members import Members
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import (
@@ -96,13 +94,11 @@ class Instance:
         self._succeeds = NOBODY  # the epoch that is about to be resigned for the next candidacy, which resets it
         self._promoted: PromotionTimes | None = None  # of the last promotion
         self._departing = False  # see `InstanceStatus.departing`; nothing resets it
-        # `end` resets these six
+        # `end` resets these four
         self._wanted = asyncio.Event()  # this instance is to become the writer; cleared once it has, or has failed to
         self._leadership: Leadership | None = None  # the present candidacy or leadership
         self._writer: Writer | None = None  # None unless the role is WRITER
-        self._retention: RetentionKeeper | None = None  # likewise
-        self._recovery_point: RecoveryPoint | None = None  # likewise
-        self._full = ""  # why the database is read-only, or empty
+        self._keepers: Keepers | None = None  # likewise
         self._copies = open_origin is not None  # a new volume begins with the content of another one
         self._again = ""  # ends the message of a further attempt to copy it: why the last one has failed
         first = partial(make_first_image, open_origin, engine, setup, members, images, zone=identity.zone)
@@ -120,7 +116,8 @@ class Instance:
     @property
     def status(self) -> InstanceStatus:
         """Return the status for the operator."""
-        (epoch, durable), status, keeper = self.where, self.attachment.status, self._retention
+        (epoch, durable), status = self.where, self.attachment.status
+        status = self._keepers.describe(status) if self._keepers else status
         if status.role is Role.WRITER:
             status = replace(status, receive_lsn=durable, replay_lsn=durable, lag_seconds=None)
             status = replace(status, promoted=self._promoted, departing=self._departing)
@@ -130,15 +127,11 @@ class Instance:
             status,
             epoch=epoch,
             durable_lsn=durable,
-            image_lsn=keeper.newest.redo if keeper and keeper.newest else 0,
-            retained=keeper.plan.held_by if keeper else "",
             database=self._provision.digest,
             access=self._provision.fault,
             extensions=self._provision.extensions,
             collations=self._provision.collations,
             slow=slow_members(self.member_health),
-            full=self._full,
-            held=self._recovery_point.held if self._recovery_point else "",
             faults={**status.faults, **({WRITING: unable} if unable else {})},
             fetch_error=status.fetch_error or self._borrower.trouble,
             backtrack=self._backtracker.status,
@@ -247,8 +240,7 @@ class Instance:
         await attachment.detach()
         if cause is not Cause.BACKTRACK:
             await self._backtracker.abandon()
-        self._leadership, self._writer, self._retention, self._full = None, None, None, ""
-        self._recovery_point = None
+        self._leadership, self._writer, self._keepers = None, None, None
         self._provision.end()
         self._wanted.clear()
         attachment.counters.latency.forget()
@@ -368,7 +360,9 @@ class Instance:
             election_s=won - began, replay_s=replayed - won, promotion_s=done - replayed, vacancy=vacancy
         )
         self._wanted.clear()
-        self._start_keepers(replica, leadership, writer)
+        self._keepers = Keepers(self.attachment, replica, leadership, self._members, self._on_change)
+        self._keepers.start(writer)
+        self.attachment.accompany(self._borrower.run())
         counters.promotions += 1
         record_takeover(self._setup.logs, elected.history, copied=self._copies)
         self._state.become(Role.WRITER, "", ready=True)
@@ -415,28 +409,6 @@ class Instance:
         shared.extend(leadership.lease_until)
         leadership.ticker.on_tick = lambda: shared.extend(leadership.lease_until)
         return True
-
-    def _start_keepers(self, replica: Replica, leadership: Leadership, writer: Writer) -> None:
-        """Start all that a writer does beside its commits."""
-        attachment, members, elected = self.attachment, self._members, leadership.elected.result()
-
-        async def hold_writing(full: str) -> None:
-            """Make the database read-only for the reason `full`, or writable if that is empty."""
-            if attachment.tuning.in_force is not None:
-                await attachment.tuning.restrict(replica.server, bool(full))
-                self._full = full
-                self._on_change()
-
-        space = SpaceKeeper(writer, leadership, elected.end, hold_writing)
-        attachment.accompany(space.run(), *writer.chores(members), self._borrower.run())
-        retention = self._retention = RetentionKeeper(
-            leadership, attachment.images, lambda: members.config, history=elected.history,
-            alignment=replica.image.alignment, on_change=self._on_change,
-        )  # fmt: skip
-        leadership.tasks.spawn(retention.run(lambda: leadership.ticker.is_still))
-        self._recovery_point = RecoveryPoint(leadership, members, self._on_change)
-        leadership.tasks.spawn(self._recovery_point.run())
-        leadership.tasks.spawn(writer.keep_checkpoints(members, lambda: retention.newest))
 
     async def _stand_back(self, leadership: Leadership, error: LeadershipEnded | PromotionFailed) -> None:
         log.info("not promoted: %s", error)

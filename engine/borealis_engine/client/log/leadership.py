@@ -87,18 +87,10 @@ class Leadership(LeadershipState):
         self._members = Members(tls=tls, identity=identity, config=config, listener=self, keys=keys)
         self._cipher = LogCipher(keys)
         self._core = Proposer(
-            config=config,
-            owner=identity,
-            lease=lease,
-            scan=partial(log.find_end, may_pad=keys is None),
-            now=self._loop.time(),
-            known=known,
-            backtrack=backtrack,
-            salt=draw_salt(),
-            cipher=self._cipher,
-            eager=eager,
+            config=config, owner=identity, lease=lease, scan=partial(log.find_end, may_pad=keys is None),
+            now=self._loop.time(), known=known, backtrack=backtrack, salt=draw_salt(), cipher=self._cipher, eager=eager,
             office=office,
-        )
+        )  # fmt: skip
         self._drain = Drain(self._core.effects, self._carry_out)
         self.elected: asyncio.Future[fx.Elected] = self._loop.create_future()
         self.ended: asyncio.Future[None] = self._loop.create_future()
