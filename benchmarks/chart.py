@@ -34,6 +34,7 @@ SECTIONS: Final[Mapping[str, Mapping[str, str]]] = {  # the title of each ratio 
         "audit.tps_ratio": "audit log",
         "insights.tps_ratio": "sampling of sessions",
         "proxy.tps_ratio": "proxy",
+        "global.tps_ratio": "a secondary region",
     },
 }
 WIDTH, LEFT, RIGHT, TOP, ROW = 760, 270, 730, 58, 21  # pixels

@@ -46,6 +46,11 @@ POSTGRESQL: Final = {
     "clone_s.8gb": Limit(title="a clone of 8 GB, s", most=5, aim=2),
     "clones.count": Limit(title="clones that are asked for at once", least=15),
     "clones.all_s": Limit(title="until all of them answer, s", most=120),
+    "global.lag.p99_ms": Limit(title="lag of a region 80 ms away at 500 commits a second, p99, ms", most=150),
+    "global.tps_ratio": Limit(title="commits with that secondary / without it", least=0.97),
+    "global.switchover_s": Limit(title="a switchover to it: longest time without a commit, s", most=5),
+    "global.switchover.lost": Limit(title="acknowledged commits that these switchovers lost", most=0),
+    "global.large.relay_mib": Limit(title="its relay in a transaction of 1 GB, MiB", most=300),
 }
 
 

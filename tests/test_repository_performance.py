@@ -26,6 +26,7 @@ from benchmarks import (
     pgbench,
     picture,
     reading,
+    regions,
     repair,
     results,
     settings,
@@ -419,3 +420,8 @@ def test_a_commit_is_followed_to_its_fourth_member() -> None:
     assert path is not None
     assert (path["synced"], path["acked"], path["heard"]) == (203, 303, 800)
     assert stages.trace_piece(own, copies[:3]) is None
+
+
+def test_the_lag_of_a_region_is_that_of_each_row_from_its_commit() -> None:
+    figures = regions.summarise_lag([1.0, 2.0, 3.0], [1.05, 2.2, 3.1])
+    assert [figures[f"global.lag.{what}"] for what in ("p50_ms", "p99_ms", "probes")] == [100, 200, 3]

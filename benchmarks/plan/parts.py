@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
+from benchmarks import regions
 from benchmarks.mysql import plan as mysql
 from benchmarks.peer import cloud, standbys
 from benchmarks.plan import commits, growing, images, instances
@@ -30,6 +31,7 @@ _PLAN: Final[Sequence[Entry]] = (
     _alone("clones", images.measure_clones, 100),
     _alone("cluster", instances.measure_cluster, 45),
     (("insights", "proxy", "logins"), commits.measure_features, 70),
+    _alone("global", regions.measure, 150),
     _alone("fleet", instances.measure_fleet, 55),
     (mysql.SHARING, mysql.measure_sharing, 220),
     _alone("mysql-large", mysql.measure_large, 185),

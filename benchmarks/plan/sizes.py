@@ -73,6 +73,10 @@ class Size:
     standbys_s: float  # of one turn
     cloud_scale: int
     cloud_s: float  # of one turn; each side has four, after a shorter one to warm up
+    global_lag_s: float
+    global_pairs: int  # of turns with and without a secondary
+    global_turn_s: float
+    global_transaction_gb: float
     mysql: MysqlSize
     clients: tuple[int, ...] = (1, 4, 16, 64)
 
@@ -86,6 +90,7 @@ FULL: Final = Size(
     capture_scale=160, capture_mb=(10, 100, 1000), capture_s=3, clones=15,
     pairs=5, pair_s=1, idle_s=3, encrypted_gb=0.1, encrypted_readers=1, fleet=500,
     standbys_scale=60, standbys_rounds=5, standbys_s=5, cloud_scale=86, cloud_s=20,
+    global_lag_s=12, global_pairs=7, global_turn_s=2, global_transaction_gb=1,
     mysql=MysqlSize(
         rounds=3, seconds=2, pairs=2, lag_s=8, kills=3, switchovers=3, transaction_gb=0.4, database_gb=4, readers=3,
         backtracks=1,
@@ -98,6 +103,7 @@ LONG: Final = replace(
     pages_rounds=3, pages_without_s=100, backup_rounds=5, backup_s=20, restore_gb=(0.1, 1), disasters=20,
     database_gb=(0.1, 1, 4, 8, 16), attach_history_gb=10, base_backups=3, history_gb=20, history_readers=10,
     capture_scale=530, capture_s=60, pairs=20, pair_s=2, idle_s=30, encrypted_gb=1, encrypted_readers=5,
+    global_lag_s=60, global_pairs=20, global_turn_s=4,
     mysql=replace(
         FULL.mysql, rounds=5, seconds=3, pairs=20, lag_s=20, kills=20, switchovers=5, transaction_gb=1, backtracks=2
     ),
@@ -111,6 +117,7 @@ QUICK: Final = Size(
     capture_scale=10, capture_mb=(1, 10), capture_s=2, clones=2,
     pairs=2, pair_s=1, idle_s=2, encrypted_gb=0.1, encrypted_readers=1, fleet=20,
     standbys_scale=10, standbys_rounds=2, standbys_s=2, cloud_scale=10, cloud_s=2,
+    global_lag_s=3, global_pairs=2, global_turn_s=1, global_transaction_gb=0.1,
     mysql=MysqlSize(
         rounds=1, seconds=1, pairs=2, lag_s=2, kills=2, switchovers=1, transaction_gb=0.03, database_gb=0.1, readers=1,
         backtracks=1,
@@ -137,6 +144,7 @@ _DESCRIPTIONS: Final = {  # what the page says below a part's table, if the tabl
     "logins": "pairs of turns: {rounds} of {pair_s} s",
     "insights": f"{_PAIRS}; idle for {{idle_s}} s",
     "proxy": _PAIRS,
+    "global": "lag for {global_lag_s} s; pairs: {global_pairs} of {global_turn_s} s; switchovers: {switchovers}",
     "pages": "scale {pages_scale}; turns with an image: {pages_rounds} of {pages_s} s; the others {pages_without_s} s",
     "history": "new readers: {history_readers}",
     "gray": "rounds: {rounds} of {gray_s} s",

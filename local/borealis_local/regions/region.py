@@ -140,12 +140,12 @@ class Region:
         """Return what explains a failure: the state, and the end of the logs of operator and gateway."""
         status = self.status()
         shown = {key: status.get(key) for key in ("status", "writer", "readers", "storage", "epoch", "replication")}
-        shown["global"] = {**status.get("global", {}), "certificate": "..."}
+        shown["global"] = place = {**status.get("global", {}), "certificate": "..."}
         lines = [f"--- region {self.name}", json.dumps(shown), f"pods: {self.local.names('pods')}"]
         for each in status.get("conditions", ()):
             if each["type"].startswith("Global") or each["status"] != "True":
                 lines.append(f"{each['type']}={each['status']} {each.get('reason')}: {each.get('message')}")
-        for log in (self.logs / "operator.log", self.logs / f"default_{shown['global'].get('gateway')}/gateway.log"):
+        for log in (self.logs / "operator.log", self.logs / f"default_{place.get('gateway')}/gateway.log"):
             if log.exists():
                 lines += [f"{log.name}:", log.read_text(errors="replace")[-TAIL:]]
         return "\n".join(lines)
