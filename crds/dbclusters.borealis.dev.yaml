@@ -1382,7 +1382,7 @@ spec:
                   required: [region]
                   x-kubernetes-validations:
                     - rule: self.region == oldSelf.region
-                      message: spec.global.region cannot change
+                      message: "spec.global.region: cannot change; make a new DBCluster for another name"
                   properties:
                     region:
                       description: Name of this cluster among the regions, such as eu.

@@ -161,6 +161,11 @@ class ClusterStatus:
     raw: Mapping[str, Any]
 
     @property
+    def is_secondary(self) -> bool:
+        """Whether the cluster was a secondary of a global database in the last pass."""
+        return section(self.raw, "global").get("role") == "secondary"
+
+    @property
     def conditions(self) -> Sequence[Raw]:
         """The conditions as they were written last."""
         return self.raw.get("conditions") or ()

@@ -117,6 +117,7 @@ async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Fa
         objects=objects,
         user_secrets=user_secrets,
         snapshots=own_snapshots,
+        snapshot_names=frozenset(each["metadata"]["name"] for each in snapshots),
         needed_snapshots=await _find_needed_snapshots(kube, cluster.key, clusters, own_snapshots, volume),
         backtracks=tuple(each for each in map(parse_backtrack, backtracks) if each.cluster == cluster.name),
         clones=read_clones(clusters),

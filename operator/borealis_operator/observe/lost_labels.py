@@ -16,6 +16,7 @@ from borealis_operator.api.names import (
     TLS_ROLES,
     ca_name,
     custom_service,
+    gateway_name,
     instance_service,
     master_name,
     proxy_service,
@@ -85,3 +86,6 @@ def _expected(cluster: Cluster) -> Iterator[tuple[str, str]]:
         yield "PersistentVolumeClaim", entry.get("name", "")
     if materializer := status.get("materializer"):
         yield "Pod", str(materializer)
+    if place := status.get("global"):
+        yield from ((kind, gateway_name(name)) for kind in ("Service", "Secret"))
+        yield from [("Pod", str(place["gateway"]))] if place.get("gateway") else ()

@@ -216,6 +216,7 @@ class Facts:
     user_secrets: Mapping[str, Manifest] = field(default_factory=dict)  # by name: those of the spec that exist
     token_issuer: KubernetesIssuer | str = ""  # or why it cannot be read; empty if no mapping needs it
     snapshots: tuple[Snapshot, ...] = ()
+    snapshot_names: frozenset[str] = frozenset()  # of all Snapshots of the namespace, also of other clusters
     backtracks: tuple[Backtrack, ...] = ()
     clones: tuple[Clone, ...] = ()  # of the whole namespace
     guest_pods: tuple[tuple[Pod, Manifest], ...] = ()  # of clones, which mount this cluster's guest certificate
@@ -282,7 +283,7 @@ class Facts:
     @property
     def is_secondary(self) -> bool:
         """Whether no instance may write: another region is the primary, or is about to be."""
-        return self.volume is not None and self.volume.config.is_secondary
+        return self.volume.config.is_secondary if self.volume else self.cluster.status.is_secondary
 
     @property
     def awaits_seed(self) -> bool:

@@ -38,5 +38,5 @@ class WriterWatch:
         HASTE.set(self._writers[key][1] if key in self._writers else None)
 
     def forget_writer(self, key: ClusterKey) -> None:
-        """Forget a cluster that is gone."""
+        """Forget a cluster that is gone, or is to have no writer."""
         self._writers.pop(key, None)

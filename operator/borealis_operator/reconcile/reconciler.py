@@ -171,6 +171,8 @@ class Reconciler:
         refusal = await self._execute(cluster, report(assessment, refusal=refusal), facts.now) or refusal
         if facts.writer and facts.writer.serves(Role.WRITER):
             self.writers.keep_writer(key, facts.writer.uid)
+        elif facts.is_secondary:
+            self.writers.forget_writer(key)
         expiry = first_expiry(facts.objects)
         metrics.CLUSTERS.count(key, measure_cluster(assessment), expiry=expiry, now=self.wall())
         delay = max(plan.delay, FAILED_S) if refusal else plan.delay

@@ -120,6 +120,9 @@ def _find_snapshot(name: str, facts: Facts) -> str:
 
 def _apply(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
     writer, known = facts.writer, backtrack.status
+    if facts.is_secondary:  # one that waited would take the database back when this region writes again
+        yield from _fail(backtrack, "another region has become the primary", facts, reason="Interrupted")
+        return
     if writer is None or writer.instance_status is None or not writer.serves(Role.WRITER):
         yield from _write(backtrack, APPLYING, "the instances start anew", now=facts.now)
         return

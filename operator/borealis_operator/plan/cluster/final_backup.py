@@ -103,6 +103,8 @@ def _judge(a: Assessment) -> Condition:
     """Say whether the store may lack a commit, why, and how to delete the cluster all the same."""
     cluster, reached = a.facts.cluster, a.instances.backup
     url = cluster.spec.backup.url if cluster.spec.backup else "the backup"
+    if a.facts.awaits_seed:
+        return condition(INCOMPLETE, False, "BackupComplete", "this secondary has no database to back up")
     if reached and reached.final:
         return condition(INCOMPLETE, False, "BackupComplete", f"{url} has every commit")
     reason, cause = explain_backup_wait(a)

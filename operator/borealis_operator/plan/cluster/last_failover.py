@@ -48,7 +48,9 @@ def last_failover_steps(a: Assessment) -> Iterator[Patch]:
     may_begin = before.phase in (AVAILABLE, FAILING_OVER, DELETING) and name_outage(facts) == FAILING_OVER
     if last.status != IN_PROGRESS and not (may_begin and before.epoch):
         return
-    if writer is None:
+    if facts.is_secondary:
+        record = {"status": CANCELLED, "completionTime": _render_time(facts.now)} if last.status == IN_PROGRESS else {}
+    elif writer is None:
         record = _render_vacancy(facts, last, a.instances.succession)
     else:
         record = _render_end(facts, last, writer)
@@ -71,7 +73,9 @@ def _render_vacancy(facts: Facts, last: LastFailover, succession: Promote | Hold
 def _render_loss(facts: Facts) -> dict[str, Any]:
     name = facts.cluster.status.writer
     pod = next((p for p in facts.instance_pods if p.name == name), None)
-    record = _render_start(facts, FailoverReason.WRITER_LOST, f"{name or 'the writer'} {_describe_loss(pod)}")
+    loss = f"{name or 'the writer'} {_describe_loss(pod)}"
+    cause = "this region has become the primary" if facts.cluster.status.is_secondary else loss
+    record = _render_start(facts, FailoverReason.WRITER_LOST, cause)
     if pod and pod.agent.suspect and pod.agent.status:
         record["seconds"]["detection"] = round(pod.agent.silent_for, 3)
     return record

@@ -128,10 +128,10 @@ def _restore_labels(facts: Facts) -> Iterator[Action]:
 def _decide_delay(a: Assessment, *, acted: bool) -> float:
     facts = a.facts
     regions = a.storage.configuration.regions
-    if regions.waits_for or regions.rebuild or facts.awaits_seed:
-        return BUSY_S
     if facts.leader is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
         return URGENT_S
+    if regions.waits_for or regions.rebuild or facts.awaits_seed:
+        return BUSY_S
     if any(backtrack.is_open for backtrack in facts.backtracks):
         return BUSY_S
     if isinstance(a.instances.switchover, Postponement) and a.instances.switchover.brief:

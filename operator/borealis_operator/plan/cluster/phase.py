@@ -62,7 +62,8 @@ def begin_failover(a: Assessment) -> Iterator[Action]:
     if before.phase != AVAILABLE or (isinstance(succession, Hold) and not succession.lost):
         return
     lost = f"{before.writer or 'the writer'} of epoch {before.epoch} is gone"
-    if (outage := name_outage(a.facts)) != INACCESSIBLE:  # the key's condition has an event of its own
+    # The key's condition has an event of its own, and so has a region that becomes the primary
+    if (outage := name_outage(a.facts)) != INACCESSIBLE and not before.is_secondary:
         yield Announce(reason="FailoverStarted", message=f"{lost}; {a.instances.vacancy}", warning=True)
     yield Patch(kind="DBCluster", name=a.facts.cluster.name, body={"status": {"status": outage}}, status=True)
 

@@ -19,16 +19,16 @@ def choose_architecture(facts: Facts) -> str:
     known = (
         spec.instance_placement.node_selector.get(LABEL_ARCHITECTURE),
         _recorded(facts),
-        find_architecture(facts, facts.writer),
+        find_architecture(facts, facts.leader),
         spec.origin.architecture if spec.origin else "",
     )
     return next(filter(None, known), "") or _choose_first(facts)
 
 
 def render_architecture(facts: Facts) -> str | None:
-    """Return `status.architecture`. It changes only once a writer runs on the chosen one; None until then."""
+    """Return `status.architecture`. It changes only once the leader runs on the chosen one; None until then."""
     chosen = choose_architecture(facts)
-    return (chosen if chosen == find_architecture(facts, facts.writer) else _recorded(facts)) or None
+    return (chosen if chosen == find_architecture(facts, facts.leader) else _recorded(facts)) or None
 
 
 def find_strays(facts: Facts) -> frozenset[str]:

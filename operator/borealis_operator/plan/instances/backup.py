@@ -35,6 +35,8 @@ def judge_backup(facts: Facts) -> BackupStatus | None:
     asked = facts.cluster.spec.backup
     if asked is None:
         return None
+    if facts.awaits_seed:
+        return BackupStatus()  # what the status says is of the backup from before a rebuild
     made = [(read_backup(facts.live("Pod", pod.name) or {}), pod.instance_status) for pod in facts.materializer_pods]
     told = [status.backup for backup, status in made if _is_at(backup, asked) and status and status.backup]
     reached = max(told, key=lambda each: each.latest, default=BackupStatus())

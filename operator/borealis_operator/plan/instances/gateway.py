@@ -1,13 +1,14 @@
 """Keep the gateway of a cluster in a global database: its certificate, its Service and one pod.
 
-The pod owns nothing, and an election keeps two of them apart. So a lost or outdated one is replaced at once.
+The pod owns nothing, and an election keeps two of them apart. So a lost or outdated one is replaced at once. It takes a
+new engine image when the materializer does.
 """
 
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from borealis_engine.contract.volume import VolumeConfig
+from borealis_engine.contract.volume import WRITE_QUORUM, VolumeConfig
 
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.api.names import gateway_name
@@ -15,7 +16,7 @@ from borealis_operator.api.pods.pod_request import PodRequest
 from borealis_operator.plan.actions import Action, Announce, Create, Delete, MakeGatewayCertificate
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
-from borealis_operator.plan.instances.materializer import place_beside_instances, request_beside_instances
+from borealis_operator.plan.instances.materializer import defer_image, place_beside_instances, request_beside_instances
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
 from borealis_operator.plan.instances.quota import find_wrong_fields
 from borealis_operator.plan.storage.regions import is_unread
@@ -44,7 +45,7 @@ def gateway_steps(a: InstancesAssessment) -> Iterator[Action]:
         yield MakeGatewayCertificate(cluster=facts.cluster)
         return
     issued = timestamp(section(secret, "metadata").get("creationTimestamp"))
-    judged = {pod.name: _judge(facts, pod, issued) if pod is present[-1] else "there is another one" for pod in present}
+    judged = {pod.name: _judge(a, pod, issued) if pod is present[-1] else "there is another one" for pod in present}
     for pod in present:
         if reason := judged[pod.name]:
             yield Delete(kind="Pod", name=pod.name, uid=pod.uid)
@@ -57,15 +58,17 @@ def gateway_steps(a: InstancesAssessment) -> Iterator[Action]:
         )
 
 
-def _judge(facts: Facts, pod: Pod, issued: float) -> str:
+def _judge(a: InstancesAssessment, pod: Pod, issued: float) -> str:
     """Say why a pod must be made anew; empty if it need not be."""
+    facts, hears = a.facts, a.storage.heard >= WRITE_QUORUM  # otherwise silence says more about the operator
     if reason := find_certain_loss(pod, {node.name for node in facts.nodes if not node.ready}, now=facts.now):
         return reason
-    if pod.agent.suspect and not pod.agent.refused and pod.agent.silent_for > SILENT_S:
+    if hears and pod.agent.suspect and not pod.agent.refused and pod.agent.silent_for > SILENT_S:
         return f"it has not answered for {SILENT_S:.0f} s"
     if pod.created < issued:
         return "the gateway has a new certificate"
-    is_current = find_wrong_fields(facts) or _request(facts).is_met_by(facts.live("Pod", pod.name) or {})
+    request = defer_image(a, pod, _request(facts))
+    is_current = find_wrong_fields(facts) or request.is_met_by(facts.live("Pod", pod.name) or {})
     return "" if is_current else "the engine's image or spec.instance has changed"
 
 

@@ -75,14 +75,18 @@ def _judge(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
     if find_wrong_fields(facts):
         return ""
     live = facts.live("Pod", pod.name) or {}
-    request, behind = request_beside_instances(facts), allow_storage_evictions(a.storage).waits_for
-    if describe_upgrade(facts, pod) and (describe_hold(facts) or await_storage(facts, behind=behind)):
-        request = replace(request, image=image_of(facts, pod))
-    if not request.is_met_by(live):
+    if not defer_image(a, pod, request_beside_instances(facts)).is_met_by(live):
         return "the engine's image, spec.instance or the settings of the backup have changed"
     wanted, has = _choose_scratch(facts, [pod]), read_scratch(live)
     larger = wanted.size and has.size and parse_bytes(wanted.size) > parse_bytes(has.size)
     return f"its data directory is to be on {wanted}" if larger else ""
+
+
+def defer_image(a: InstancesAssessment, pod: Pod, request: PodRequest) -> PodRequest:
+    """Return the request with the pod's own image, while an upgrade waits for the window or for the storage nodes."""
+    facts, behind = a.facts, allow_storage_evictions(a.storage).waits_for
+    waits = describe_upgrade(facts, pod) and (describe_hold(facts) or await_storage(facts, behind=behind))
+    return replace(request, image=image_of(facts, pod)) if waits else request
 
 
 def _choose_scratch(facts: Facts, present: Iterable[Pod]) -> Scratch:

@@ -4,6 +4,7 @@ Invariant: a rebuild loses nothing. It waits until what only this region has is 
 of its own or lies in the backup, and no clone reads the volume. It begins only while the primary is heard.
 """
 
+import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
@@ -12,6 +13,7 @@ from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayS
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.pods.containers import read_variable
+from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Action, Announce, Create, Delete, Patch
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.pins import pinned_position
@@ -34,9 +36,9 @@ def plan_rebuild(facts: Facts, config: VolumeConfig, known: GlobalConfig) -> Reb
         return RebuildPlan(config=known)
     if seen.state not in (RelayState.DIVERGED, RelayState.OUTDATED):
         return RebuildPlan(config=replace(known, keep={}))
-    name = f"{facts.cluster.name}-diverged-{known.rebuilds + 1}"
+    name = _name_snapshot(facts, known, seen)
     diverged = seen.state is RelayState.DIVERGED and known.seeded
-    if diverged and not any(each.name == name and each.status.get("status") != "failed" for each in facts.snapshots):
+    if diverged and name not in facts.snapshot_names:
         create = Create(manifest=render_diverged_snapshot(facts.cluster, name))
         return RebuildPlan(config=known, steps=(create,), waits_for=f"Snapshot {name} is taken")
     if known.seeded and (keeping := _keep_snapshots(facts, known, seen)):
@@ -54,11 +56,34 @@ def plan_rebuild(facts: Facts, config: VolumeConfig, known: GlobalConfig) -> Reb
     )
 
 
+def _name_snapshot(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> str:
+    """Return the name of the Snapshot that has the volume's last state, or will have it, or else a free one.
+
+    The first name may be that of a user's Snapshot, of an earlier cluster's, or of an earlier divergence.
+    """
+    first = f"{facts.cluster.name}-diverged-{known.rebuilds + 1}"
+    unfit = facts.snapshot_names - {each.name for each in facts.snapshots if _has_all(each, known, seen)}
+    names = itertools.chain([first], (f"{first}-{number}" for number in itertools.count(2)))
+    return next(name for name in names if name not in unfit)
+
+
+def _has_all(snapshot: Snapshot, known: GlobalConfig, seen: GatewayStatus) -> bool:
+    if _is_void(snapshot):
+        return False
+    if (lsn := pinned_position(snapshot)) is None:
+        return not snapshot.restorable
+    return snapshot.rebuilds == known.rebuilds and lsn >= seen.tip.end
+
+
+def _is_void(snapshot: Snapshot) -> bool:
+    return snapshot.deleting or snapshot.status.get("status") == "failed"
+
+
 def _keep_snapshots(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> RebuildPlan | None:
     """Ask for an image of each Snapshot that rests on the log, and note those that have come. None: all have one."""
-    resting = [
-        each for each in facts.snapshots if not (each.image or each.released or each.status.get("status") == "failed")
-    ]
+    resting = [each for each in facts.snapshots if not (each.image or each.released or _is_void(each))]
+    if not resting:
+        return None
     taken = {each.name: lsn for each in resting if each.restorable and (lsn := pinned_position(each)) is not None}
     steps = tuple(
         Patch(kind="Snapshot", name=each.name, status=True, body={
@@ -66,12 +91,16 @@ def _keep_snapshots(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> R
             "status": {"image": seen.kept[each.name], "logStart": None, "logBytes": None},
         })
         for each in resting
-        if each.name in seen.kept and known.keep.get(each.name) == taken.get(each.name)
+        if each.name in seen.kept and known.keep == taken and _is_gateway_current(facts)
     )  # fmt: skip
-    if not resting:
-        return None
     waits_for = f"Snapshot {resting[0].name} has an image of its own"
     return RebuildPlan(config=replace(known, keep=dict(taken)), steps=steps, waits_for=waits_for)
+
+
+def _is_gateway_current(facts: Facts) -> bool:
+    """Return whether the gateway knows the present `keep`. Otherwise a name may mean an earlier Snapshot to it."""
+    status = facts.gateway.instance_status if facts.gateway else None
+    return status is not None and facts.volume is not None and status.revision == facts.volume.config.revision
 
 
 def _find_obstacle(facts: Facts, config: VolumeConfig, known: GlobalConfig, seen: GatewayStatus) -> str:

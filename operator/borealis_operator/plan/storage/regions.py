@@ -1,13 +1,14 @@
 """Keep the cluster's place in a global database in the volume's configuration (decision 100).
 
 Invariant: a configuration never loses that place, so no omission in a manifest makes a writer of a secondary.
-A change of the role raises the generation, and so does a rebuild.
+A change of the role raises the generation, and so does a rebuild. So does the end of a handover: a ConfigMap that is
+put back from before the grant must not give the switchover up, and write again.
 """
 
 from dataclasses import dataclass, replace
 from typing import Final
 
-from borealis_engine.contract.mandates import Move, MoveKind, decide_move
+from borealis_engine.contract.mandates import Move, MoveKind, MoveRequest, Stay, decide_move
 from borealis_engine.contract.regions import GlobalConfig, Mandate, RelayState
 from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import Generation, Lsn, Pin, VolumeConfig
@@ -16,6 +17,7 @@ from borealis_operator.api.pods.gateway import FIELD, GlobalSpec
 from borealis_operator.plan.actions import Action, Announce
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.restarts import find_outdated
 from borealis_operator.plan.storage.configuration import later_generations
 from borealis_operator.plan.storage.pages import judge_pages
 from borealis_operator.plan.storage.rebuild import plan_rebuild
@@ -61,13 +63,20 @@ def plan_regions(facts: Facts, config: VolumeConfig) -> RegionsPlan:
     asked, known = read_global(facts), config.regions
     if known is None:
         return RegionsPlan(config=None) if asked is None else _admit(facts, asked)
-    if asked is not None and asked.region != known.region:
-        return RegionsPlan(config=known, refusal=f"{FIELD}.region cannot change: set it back to {known.region}")
-    known, seen = _follow_spec(facts, known, asked), facts.gateway_status
+    if asked is not None and asked.region != known.region:  # it asks for nothing, and other regions are still heard
+        plan = _plan_move(facts, config, _follow_gateway(facts, known), None)
+        return replace(plan, refusal=f"{FIELD}.region cannot change: set it back to {known.region}")
+    known = _follow_gateway(facts, _follow_spec(facts, known, asked))
+    return _plan_move(facts, config, known, asked.request if asked else None)
+
+
+def _plan_move(facts: Facts, config: VolumeConfig, known: GlobalConfig, request: MoveRequest | None) -> RegionsPlan:
     if later_generations(config, facts.storage_pods):
         return RegionsPlan(config=known, waits_for="storage nodes know a later configuration: see StorageHealthy")
-    request = asked.request if asked else None
-    move = decide_move(known, request, seen, generation=config.generation, now=facts.now)
+    move = decide_move(known, request, facts.gateway_status, generation=config.generation, now=facts.now)
+    backtracks = [each.name for each in facts.backtracks if each.is_open]
+    if isinstance(move, Move) and move.kind is MoveKind.BEGUN and backtracks:
+        move = Stay(waits_for=f"Backtrack {backtracks[0]} is not done")
     if isinstance(move, Move):
         event = Announce(reason=move.kind.value, message=move.message, warning=move.kind in WARNINGS)
         return RegionsPlan(config=replace(move.config, keep={}), steps=(event,))
@@ -85,17 +94,20 @@ def _admit(facts: Facts, asked: GlobalSpec) -> RegionsPlan:
         return RegionsPlan(config=None, refusal=refusal)
     if older := find_older(facts.pods, Level.REGIONS):
         return RegionsPlan(config=None, waits_for=f"{older[0]} is of an older release: restart the cluster's pods")
-    if unheard := [pod.name for pod in facts.pods if pod.phase == "Running" and pod.agent.unheard]:
+    doubtful = [pod for pod in facts.pods if pod.phase == "Running" and pod.agent.unheard]
+    if unheard := [pod.name for pod in (*doubtful, *find_outdated(facts, facts.pods)) if pod.agent.status is None]:
         return RegionsPlan(config=None, waits_for=f"{unheard[0]} has not been heard yet")
     return RegionsPlan(config=begin_regions(asked, joins=False))
 
 
 def _follow_spec(facts: Facts, known: GlobalConfig, asked: GlobalSpec | None) -> GlobalConfig:
-    """Take peers and bound from the spec, and what the gateway has found. A secondary without a spec keeps its own."""
+    """Take peers and bound from the spec. A secondary without a spec keeps its own."""
     if asked is not None:
-        known = replace(known, peers=asked.peers, max_rpo=asked.max_rpo_s)
-    elif known.writes and not is_unread(facts):
-        known = replace(known, peers=(), max_rpo=0.0)
+        return replace(known, peers=asked.peers, max_rpo=asked.max_rpo_s)
+    return replace(known, peers=(), max_rpo=0.0) if known.writes and not is_unread(facts) else known
+
+
+def _follow_gateway(facts: Facts, known: GlobalConfig) -> GlobalConfig:
     pod, seen = facts.gateway, facts.gateway_status
     return replace(known, gateway=pod.ip if pod else "", seeded=known.seeded or (seen is not None and seen.seeded))
 
@@ -107,9 +119,14 @@ def apply_regions(config: VolumeConfig, regions: GlobalConfig | None, *, before:
     after = replace(config, regions=regions, revision=max(config.revision, before.revision + 1))
     if after.rebuilds != config.rebuilds:
         after = replace(after, pins=(), backup_pins=config.backup_pins and ())
-    if (after.is_secondary, after.rebuilds) != (config.is_secondary, config.rebuilds):
+    if _describe_role(after) != _describe_role(config):
         after = replace(after, generation=Generation(config.generation + 1))
     return after
+
+
+def _describe_role(config: VolumeConfig) -> tuple[bool, bool, int]:
+    """Return all that stays the same within one generation."""
+    return config.is_secondary, config.regions is not None and config.regions.handover is not None, config.rebuilds
 
 
 def peer_pins(facts: Facts, config: VolumeConfig) -> tuple[Pin, ...]:

@@ -59,5 +59,6 @@ def _is_done(a: Assessment) -> bool:
     instances, storage = a.instances.rollout, plan_storage_rollout(a.storage)
     busy = instances.due or instances.obstacle or storage.due or storage.obstacle
     proxies = list_lasting(facts)
-    outdated = find_outdated(facts, (*facts.materializer_pods, *proxies)) or find_changed_proxies(facts, proxies)
+    others = (*facts.materializer_pods, *facts.gateway_pods, *proxies)
+    outdated = find_outdated(facts, others) or find_changed_proxies(facts, proxies)
     return told and not (busy or find_freeze(facts) or outdated)

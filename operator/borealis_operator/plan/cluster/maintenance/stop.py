@@ -134,6 +134,8 @@ def _judge(a: Assessment) -> Condition:
 def _describe_lack(a: Assessment) -> str:
     """Say what the backup may lack; empty if it is complete, or none is asked for. A wrong field does ask for one."""
     cluster, reached = a.facts.cluster, a.instances.backup
+    if a.facts.awaits_seed:
+        return ""
     if reached is None and not any(f"{field}.".startswith("spec.backup.") for field in cluster.wrong_fields):
         return ""
     if reached is None or not reached.final:

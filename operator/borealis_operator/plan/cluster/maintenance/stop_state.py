@@ -40,13 +40,14 @@ def is_stopping(facts: Facts) -> bool:
 
 
 def _find_delay(facts: Facts) -> str:
-    """Say what must be done before a stop begins; empty if nothing. Without a writer, no Snapshot is waited for."""
+    """Say what must be done before a stop begins; empty if nothing. Without a leader, no Snapshot is waited for."""
     if not facts.cluster.status.epoch or facts.cluster.status.phase == CREATING:
         return "the cluster is created"
     writes = facts.writer is not None and facts.writer.serves(Role.WRITER)
     if backtracks := [each for each in facts.backtracks if each.is_open and (writes or each.phase == APPLYING)]:
         return f"Backtrack {backtracks[0].name} is done"
-    snapshots = due_snapshots(facts.snapshots) if writes else ()
+    relays = facts.leader is not None and facts.leader.serves(Role.GATEWAY)
+    snapshots = due_snapshots(facts.snapshots) if writes or relays else ()
     return f"Snapshot {snapshots[0].name} is taken" if snapshots else ""
 
 
