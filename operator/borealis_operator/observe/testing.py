@@ -32,6 +32,7 @@ from borealis_operator.api.errors import AgentDown, AgentOutdated, AgentRefused
 from borealis_operator.api.fields import Object
 from borealis_operator.api.names import (
     ANNOTATION_NODE,
+    GATEWAY,
     LABEL_COMPONENT,
     LABEL_HOSTNAME,
     LABEL_ZONE,
@@ -44,10 +45,12 @@ from borealis_operator.api.pods.containers import own_container
 from borealis_operator.api.tls.leaf import Leaf, read_leaf
 from borealis_operator.kube.testing import FakeKube
 from borealis_operator.observe.port import Credentials, PodAddress
+from borealis_operator.observe.testing_gateways import FakeGateway
 from borealis_operator.observe.testing_proxies import FakeProxies
 from borealis_operator.plan.facts import Agent
 
 PROMOTION = PromotionTimes(election_s=0.1, replay_s=0.02, promotion_s=0.2)
+SERVERLESS = {MATERIALIZER: Role.MATERIALIZER, GATEWAY: Role.GATEWAY}  # roles by component
 
 
 @dataclass(slots=True, kw_only=True)
@@ -58,6 +61,7 @@ class FakeWorld:
     statuses: dict[str, InstanceStatus | StorageStatus] = field(default_factory=dict)  # by pod uid
     unplugged: dict[str, float] = field(default_factory=dict)  # pod uid to seconds of silence
     proxies: FakeProxies = field(default_factory=FakeProxies)
+    gateway: FakeGateway = field(default_factory=FakeGateway)
     epoch: int = 1
     lsn: int = 0x1000000
     asked: list[str] = field(default_factory=list)  # pods that were asked to promote
@@ -160,6 +164,8 @@ class FakeWorld:
     async def push_volume(self, uid: str, config: VolumeConfig) -> None:
         """Send the volume configuration to a pod."""
         status = self._hear(uid)
+        if self.configs.get(uid, config).rebuilds != config.rebuilds:
+            return
         self.configs[uid] = max(config, self.configs.get(uid, config), key=lambda c: c.version)
         status = replace(status, generation=config.generation, revision=config.revision)
         if isinstance(status, StorageStatus):
@@ -179,6 +185,8 @@ class FakeWorld:
         status = self._hear(uid)
         assert isinstance(status, InstanceStatus)
         self.asked.append(status.name)
+        if uid in self.configs and self.configs[uid].is_secondary:
+            raise AgentRefused("no instance of a secondary writes")
         if succeeds:
             self._successors.add(uid)
         else:
@@ -257,12 +265,12 @@ class FakeWorld:
         pod["status"] = {"phase": "Running", "podIP": f"10.0.0.{next(self._addresses)}"}
         pod["spec"]["nodeName"] = place
         if not storage:
-            makes_images = pod["metadata"]["labels"][LABEL_COMPONENT] == MATERIALIZER
+            role = SERVERLESS.get(pod["metadata"]["labels"][LABEL_COMPONENT])
             fresh = InstanceStatus(
                 name=name,
-                role=Role.MATERIALIZER if makes_images else Role.STARTING,
-                ready=makes_images,
-                turn=None if makes_images else Turn(),
+                role=role or Role.STARTING,
+                ready=role is not None,
+                turn=None if role else Turn(),
                 generation=generation,
                 revision=revision,
                 protocol=names.PROTOCOL,
@@ -314,6 +322,7 @@ class FakeWorld:
     def _step(self) -> None:
         """Let the pod with the highest epoch become the writer, and all others follow it."""
         _end_campaigns(self, self._successors)
+        _run_gateways(self)
         epoch = max((s.epoch for s in self.statuses.values() if isinstance(s, InstanceStatus)), default=0)
         for uid, status in self.statuses.items():
             if isinstance(status, StorageStatus) and status.pages_leaving and status.name not in self.slow:
@@ -344,6 +353,14 @@ def _run_proxy(world: FakeWorld, pod: Object, place: str, addresses: Iterator[in
         pod["spec"]["nodeName"] = place
     if pod["status"]["phase"] == "Running":
         world.proxies.run_pod(world.kube, pod, remount=pod["metadata"]["uid"] not in world.unmounting)
+
+
+def _run_gateways(world: FakeWorld) -> None:
+    """Let each gateway move on. The election of a relay takes the next epoch, and so ends a writer's leadership."""
+    for uid, status in world.statuses.items():
+        if isinstance(status, InstanceStatus) and status.role is Role.GATEWAY and uid in world.configs:
+            world.statuses[uid] = after = world.gateway.step(status, world.configs[uid], epoch=world.epoch + 1)
+            world.epoch = max(world.epoch, after.epoch)
 
 
 def _mount(world: FakeWorld, pod: Object, member: str, *, may_format: bool) -> StorageState:

@@ -1,22 +1,15 @@
 """A cluster in a little world: one API server in memory, nodes in three zones, agents that obey."""
 
 import pytest
-from borealis_operator.kube.testing import FakeKube
-from borealis_operator.observe.testing import FakeWorld
 from borealis_operator.reconcile import metrics
 
-from .stage import KEY, Stage
+from .stage import KEY, Stage, make_stage
 
 
 @pytest.fixture
 def stage() -> Stage:
-    kube = FakeKube()
-    world = FakeWorld(kube=kube)
-    world.add_nodes({"a": 2, "b": 2, "c": 2})
-    stage = Stage(kube=kube, world=world, reconciler=None)  # type: ignore[arg-type]
-    stage.restart_operator()
     metrics.CLUSTERS.forget(KEY)  # what another test of this process left
-    return stage
+    return make_stage()
 
 
 @pytest.fixture

@@ -65,6 +65,15 @@ class Stage:
         return self.pod(self.status["writer"])
 
 
+def make_stage() -> Stage:
+    kube = FakeKube()
+    world = FakeWorld(kube=kube)
+    world.add_nodes({"a": 2, "b": 2, "c": 2})
+    stage = Stage(kube=kube, world=world, reconciler=None)  # type: ignore[arg-type]
+    stage.restart_operator()
+    return stage
+
+
 def make_reconciler(stage: Stage) -> Reconciler:
     return Reconciler(
         kube=stage.kube,

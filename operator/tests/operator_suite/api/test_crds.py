@@ -15,6 +15,7 @@ from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.instance import parse_instance
 from borealis_operator.api.pods.classes import DEFAULT_CLASSES, parse_classes
 from borealis_operator.api.pods.resources import Resources
+from borealis_operator.execute.certificates import make_gateway_pair
 from borealis_operator.execute.executor import Executor
 from borealis_operator.kube.testing import FakeKube
 from borealis_operator.observe.testing import FakeWorld
@@ -49,6 +50,7 @@ PLACEMENT: dict[str, Any] = {
     "annotations": {"linkerd.io/inject": "disabled"},
 }
 SERVICE = {"type": "LoadBalancer", "annotations": {"example.com/internal": "true"}}
+US = {"region": "us", "address": "us.example.com:7403", "certificate": make_gateway_pair("us", 1e9).certificate.pem}
 FULL: dict[str, Any] = {
     "availabilityZones": ["a", "b", "c"],
     "services": {"writer": SERVICE, "reader": SERVICE},
@@ -117,6 +119,14 @@ FULL: dict[str, Any] = {
         "sts": {"region": "eu-west-1", "endpoint": "https://sts.example.com"},
     },
     "deletionProtection": True,
+    "global": {
+        "region": "eu",
+        "primary": "eu",
+        "term": 3,
+        "allowDataLossInTerm": 2,
+        "gateway": SERVICE,
+        "maxRpo": "20s",
+    },
     "failover": {"epoch": 1, "to": "orders-instance-2"},
     "autoMinorVersionUpgrade": True,
     "preferredMaintenanceWindow": "Sun:23:45-mon:00:15",
@@ -134,6 +144,7 @@ RESTORED = {
         "kmsSecret": {"name": "kms"},
     }
 }
+SECONDARY = {"global": {"region": "eu", "primary": "us", "peers": [US]}}
 MEMBER = {"clusterName": "orders", "promotionTier": 3, "dbInstanceClass": "db.small"}
 
 
@@ -174,7 +185,7 @@ class Recorder(Mapping[str, Any]):
 
 @pytest.mark.parametrize(
     ("kind", "specs"),
-    [("DBCluster", [FULL, OF_A_CLASS, *COPIES, RESTORED]), ("DBInstance", [MEMBER])],
+    [("DBCluster", [FULL, OF_A_CLASS, *COPIES, RESTORED, SECONDARY]), ("DBInstance", [MEMBER])],
     ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_the_crd_has_the_fields_that_the_parser_reads(kind: str, specs: list[dict[str, Any]]) -> None:
@@ -335,6 +346,18 @@ REFUSED = {
         f"window-{window}": {"preferredMaintenanceWindow": window}
         for window in ("", "03:00-04:00", "sun:24:00-mon:01:00", "sun:03:00-sun:03:00", "sun:23:45-mon:00:14")
     },
+    "no-region": {"global": {"primary": "eu"}},
+    "region-name": {"global": {"region": "EU West"}},
+    "primary-name": {"global": {"region": "eu", "primary": "us-"}},
+    "no-term": {"global": {"region": "eu", "term": 0}},
+    "loss-for-good": {"global": {"region": "eu", "allowDataLossInTerm": True}},
+    "rpo-without-a-unit": {"global": {"region": "eu", "maxRpo": 20}},
+    "no-rpo": {"global": {"region": "eu", "maxRpo": "0s"}},
+    "gateway-type": {"global": {"region": "eu", "gateway": {"type": "ExternalName"}}},
+    "peer-by-its-name-alone": {"global": {"region": "eu", "peers": ["us"]}},
+    "peer-without-a-certificate": {"global": {"region": "eu", "peers": [{"region": "us", "address": "us:7403"}]}},
+    "peer-twice": {"global": {"region": "eu", "peers": [US, US]}},
+    "six-peers": {"global": {"region": "eu", "peers": [US | {"region": name} for name in "abcdef"]}},
     "stopped-in-words": {"stopped": "yes"},
     "restored-from-nowhere": {"source": {"backup": {"cluster": "orders"}}},
 }
@@ -396,6 +419,7 @@ CHANGES = {
     "late-zones": ({}, {"availabilityZones": ["a", "b", "c"]}, "spec.availabilityZones"),
     "user": ({}, {"masterUsername": "boss"}, "spec.masterUsername"),
     "version": ({"engineVersion": "15"}, {"engineVersion": "17"}, "spec.engineVersion"),
+    "region": ({"global": {"region": "eu"}}, {"global": {"region": "us"}}, "spec.global.region"),
     "namespace": (
         {"source": {"snapshot": "s"}},
         {"source": {"snapshot": "s", "snapshotNamespace": "n"}},
@@ -415,6 +439,7 @@ def test_what_cannot_change_says_so(old: dict[str, Any], new: dict[str, Any], fi
     [
         {"readers": 5},
         {"failover": {"epoch": 7}},
+        {"global": FULL["global"] | {"peers": [US]}},
         {"stopped": True, "autoMinorVersionUpgrade": True, "preferredMaintenanceWindow": "Sun:23:45-mon:00:15"},
         {"preferredMaintenanceWindow": "tue:08:09-tue:08:08"},
         {"customEndpoints": [{"name": "x" * 49, "staticMembers": ["a"], "excludedMembers": []}], "maxReaderLag": "1m"},

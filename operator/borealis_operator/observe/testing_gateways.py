@@ -1,0 +1,69 @@
+"""The test double of a cluster's gateway and of what it hears. `observe.testing.FakeWorld` starts its pods.
+
+It keeps the guarantees on which the operator builds: a relay is elected whenever no writer may lead, and anew for a
+handover. It takes log only from the region that the configuration names as the primary.
+"""
+
+from dataclasses import dataclass, field, replace
+
+from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, PeerStatus, RegionReport, RelayState, Tip
+from borealis_engine.contract.status import InstanceStatus
+from borealis_engine.contract.volume import VolumeConfig
+
+LOG_BEGINS = 0x1000000
+
+
+@dataclass(slots=True, kw_only=True)
+class FakeGateway:
+    """What any gateway pod of the cluster would find."""
+
+    reports: dict[str, RegionReport] = field(default_factory=dict)  # of the regions that it hears, by name
+    end: int = LOG_BEGINS  # of the volume's log
+    parted: RelayState | None = None  # why the primary's log does not lead on from the volume's; a rebuild clears it
+    elects: bool = True  # False: the relay's election does not end
+    relays: bool = True  # False: no further log arrives
+    seeds: bool = True  # False: the copying of the first image does not end
+    keeps: bool = True  # False: no Snapshot gets an image of its own
+    told: RegionReport | None = None  # to the other regions, last
+    _rebuilds: int = 0
+
+    def step(self, status: InstanceStatus, config: VolumeConfig, *, epoch: int) -> InstanceStatus:
+        """Return the next status of a gateway pod that knows `config`. `epoch` is the one that an election gives."""
+        known, before = config.regions, status.gateway or GatewayStatus()
+        assert known is not None
+        if known.rebuilds > self._rebuilds:
+            self._rebuilds, self.parted = known.rebuilds, None
+        elected, first = before.elected_under, known.handover.generation if known.handover else 1
+        if known.writes:
+            elected, status = 0, replace(status, epoch=0)
+        elif elected < first and self.elects:
+            elected, status = config.generation, replace(status, epoch=epoch)
+        state = self._relay(known)
+        seen = GatewayStatus(
+            state=state, tip=Tip(end=self.end), elected_under=elected,
+            seeded=known.seeded or state is RelayState.FOLLOWING,
+            peers=tuple(self._describe(peer.name) for peer in known.peers),
+            kept={name: f"image-at-{lsn:x}" for name, lsn in known.keep.items() if self.keeps},
+            message="the logs have parted" if state is self.parted else "",
+        )  # fmt: skip
+        self.told = RegionReport(
+            region=known.region, mandate=known.mandate, state=state, tip=seen.tip, engine="postgresql", major="17",
+            encrypted=config.encrypted,
+        )  # fmt: skip
+        return replace(status, gateway=seen, durable_lsn=self.end)
+
+    def _relay(self, known: GlobalConfig) -> RelayState:
+        if known.mandate.primary == known.region and known.seeded:
+            return RelayState.HOLDING if known.handover else RelayState.PRIMARY
+        if self.parted:
+            return self.parted
+        source = self.reports.get(known.mandate.primary) if known.find_peer(known.mandate.primary) else None
+        if source is None:
+            return RelayState.DISCONNECTED
+        self.end = source.tip.end if self.relays else self.end
+        return RelayState.FOLLOWING if known.seeded or self.seeds else RelayState.SEEDING
+
+    def _describe(self, name: str) -> PeerStatus:
+        if (report := self.reports.get(name)) is None:
+            return PeerStatus(name=name, trouble=f"region {name} does not answer")
+        return PeerStatus(name=name, report=report, lag_bytes=max(0, self.end - report.tip.end), lag_s=0.0)
