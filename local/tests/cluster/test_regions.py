@@ -67,6 +67,11 @@ def count_events(region: Region, kind: MoveKind) -> int:
     return sum(each.get("count") or 1 for each in region.client.items(f"{CORE}/events") if each["reason"] == kind)
 
 
+def name_operator(region: Region) -> str:
+    lease = region.client.request("GET", "/apis/coordination.k8s.io/v1/namespaces/default/leases/borealis-operator")
+    return lease["spec"]["holderIdentity"]
+
+
 def check_ledger(both: GlobalDatabase, ledger: RegionLedger, *writers: Region) -> None:
     """Assert that these regions wrote one after another, and that both have every acknowledged row."""
     found = ledger.audit()
@@ -122,7 +127,7 @@ def test_a_switchover_with_a_kill_loses_nothing_and_has_one_writer(
     both: GlobalDatabase, victim: str, step: str
 ) -> None:
     (old, new), (region, pod) = both.regions, choose_victim(both, victim, step)
-    rebuilds = [count_rebuilds(old), count_rebuilds(new)]
+    rebuilds, operator = [count_rebuilds(old), count_rebuilds(new)], name_operator(region)
     with run_ledger(both) as ledger:
         [earlier] = old.local.ask(f"{ROWS} where run <> '{ledger.run}'")
         term = 0 if step == "unasked" else reach_step(both, step)
@@ -133,16 +138,33 @@ def test_a_switchover_with_a_kill_loses_nothing_and_has_one_writer(
     check_ledger(both, ledger, old, new)
     assert new.local.ask(f"{ROWS} where run <> '{ledger.run}'") == [earlier]
     assert [count_rebuilds(old), count_rebuilds(new)] == rebuilds
+    if pod == OPERATOR:  # the switchover may have ended without it
+        both.until(lambda: name_operator(region) != operator, "no operator comes back")
+
+
+def hold_switchover(both: GlobalDatabase, ledger: RegionLedger) -> int:
+    """Return the term of a switchover that waits behind a cut. It begins only if the cut is not noticed first."""
+    old = both.primary
+    for _ in range(3):
+        both.order(Order.CUT)
+        ledger.await_commit(old)
+        term = both.begin_switchover()
+        both.until(lambda: old.condition("GlobalRole")["status"] == "False", "the request is not noticed")
+        if old.place().get("switchingTo"):
+            both.until(lambda: old.place()["state"] == "holding", "the writer does not stop")
+            return term
+        old.declare(primary=old.name, term=term + 1)
+        both.until(lambda: old.condition("GlobalRole")["status"] == "True", "the request is not withdrawn")
+        both.order(Order.MEND)
+        both.until(lambda: old.condition("GlobalReplication")["status"] == "True", "the secondary does not follow")
+    raise AssertionError(both.explain("the switchover does not begin"))
 
 
 def test_a_switchover_is_taken_back(both: GlobalDatabase) -> None:
     old, new = both.regions
     cancelled = count_events(old, MoveKind.TAKEN_BACK)
     with run_ledger(both) as ledger:
-        both.order(Order.CUT)  # the target still counts as heard, but cannot get the end of the log
-        ledger.await_commit(old)
-        term = both.begin_switchover()
-        both.until(lambda: old.place().get("state") == "holding", "the switchover does not begin")
+        term = hold_switchover(both, ledger)
         assert (old.place()["switchingTo"], old.condition("GlobalRole")["reason"]) == (new.name, "SwitchingOver")
         old.declare(primary=old.name, term=term + 1)
         ledger.await_commit(old)
