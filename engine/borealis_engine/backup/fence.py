@@ -19,7 +19,7 @@ from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.members import Members
 from borealis_engine.contract.volume import Lsn, format_lsn
-from borealis_engine.core.lineage import Duty, Office
+from borealis_engine.core.lineage import LeaderKind, Office
 from borealis_engine.core.messages import History
 from borealis_engine.proto.image import Image
 
@@ -45,7 +45,7 @@ async def hold_log_end(
     """
     leadership = Leadership(
         config=members.config, tls=identity.tls, lease=identity.lease, log=log_format,
-        make_image=_refuse_creation, keys=members.keys, office=Office(duty=Duty.FENCE),
+        make_image=_refuse_creation, keys=members.keys, office=Office(kind=LeaderKind.FENCE),
     )  # fmt: skip
     try:
         elected = await campaign(leadership, lease=identity.lease)

@@ -108,6 +108,8 @@ def find_obstacle(known: GlobalConfig, target: str, seen: GatewayStatus | None) 
         return f"region {target} is not heard" + (f": {peer.trouble}" if peer and peer.trouble else "")
     if peer.report.state is not RelayState.FOLLOWING or peer.report.mandate.rank != known.mandate.rank:
         return f"region {target} does not follow yet: it is {peer.report.state.value}"
+    if seen is not None and peer.report.tip.end > seen.tip.end:  # after a failover, until the new writer has begun
+        return f"region {target} has log that this one lacks"
     return "" if peer.lag_s is not None and peer.lag_s < NEAR_S else f"region {target} lags {NEAR_S:g} s or more"
 
 
@@ -116,7 +118,7 @@ def _decide_grant(known: GlobalConfig, handover: Handover, seen: GatewayStatus |
     peer = seen.find_peer(handover.to) if seen else None
     is_fixed = seen is not None and seen.elected_under >= handover.generation
     report = peer.report if peer and is_fixed and not peer.trouble else None  # a lost region would never write
-    if seen and report and report.tip == seen.tip and report.state is RelayState.FOLLOWING:
+    if seen and report and report.tip.matches(seen.tip) and report.state is RelayState.FOLLOWING:
         mandate = replace(known.mandate, term=known.heeded, primary=handover.to)
         message = f"region {handover.to} has all of the log, and is the primary in term {mandate.term}"
         return Move(kind=MoveKind.GRANTED, config=replace(known, mandate=mandate, handover=None), message=message)

@@ -81,6 +81,15 @@ class Tip(JsonValue):
     salt: str = ""
     end: int = 0  # 0: there is no log
 
+    def matches(self, other: "Tip") -> bool:
+        """Return whether both name one log.
+
+        A storage node of release 0.1.0 has dropped salts. That was before there was a second region, so no two such
+        leaderships have the same timeline.
+        """
+        same_salt = self.salt == other.salt or not (self.salt and other.salt)
+        return (self.timeline, self.end) == (other.timeline, other.end) and same_salt
+
 
 class RelayState(StrEnum):
     """What a gateway does for its own volume."""

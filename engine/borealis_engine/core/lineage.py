@@ -18,7 +18,7 @@ from borealis_engine.core.messages import EpochStart, History
 _START: Final = attrgetter("start")
 
 
-class Duty(Enum):
+class LeaderKind(Enum):
     """What a leader appends."""
 
     WRITE = auto()  # log of its own server
@@ -30,14 +30,14 @@ class Duty(Enum):
 class Office:
     """The leadership that a candidate stands for."""
 
-    duty: Duty = Duty.WRITE
+    kind: LeaderKind = LeaderKind.WRITE
     copies: EpochStart | None = None  # of a relay: the source's entry whose bytes come next; None: no other one
 
     def find_objection(self, config: VolumeConfig) -> str:
         """Say why nobody may lead so under a configuration; empty if one may."""
-        if self.duty is Duty.WRITE and config.is_secondary:
+        if self.kind is LeaderKind.WRITE and config.is_secondary:
             return "another region is the primary, or is about to be"
-        return "this region is the primary" if self.duty is Duty.RELAY and not config.is_secondary else ""
+        return "this region is the primary" if self.kind is LeaderKind.RELAY and not config.is_secondary else ""
 
     def find_floor(self, config: VolumeConfig) -> Epoch:
         """Return the epoch that a candidate must exceed: a later writer's timeline has to be the highest of all."""
@@ -50,7 +50,7 @@ class Office:
         That is `copies` only if the log ends where that begins: an election may find more or less log than the
         candidate knew of, and a timeline has one beginning in all regions. Otherwise it is the origin of the last byte.
         """
-        if self.duty is not Duty.RELAY:
+        if self.kind is not LeaderKind.RELAY:
             return entry
         # Key and counter meet one content only: the salt comes with the bytes that were written under it
         if (given := self.copies) is not None and given.start == entry.start:
@@ -97,7 +97,7 @@ def find_tip(history: History, end: Lsn) -> Tip:
 
 def is_same_origin(one: EpochStart, other: EpochStart) -> bool:
     """Return whether two entries, of any volumes, hold bytes that one writer's leadership has written."""
-    return (one.timeline, one.salt) == (other.timeline, other.salt)
+    return Tip(timeline=one.timeline, salt=one.salt).matches(Tip(timeline=other.timeline, salt=other.salt))
 
 
 def find_next(source: History, lsn: Lsn) -> Copy:
@@ -113,7 +113,7 @@ def plan_relay(own: History, end: Lsn, source: History, *, imaged: Lsn) -> Copy 
     backtrack, so only those below `imaged`, the end of the image that the relay is copying, are relayed.
     """
     tip = find_tip(source, end)
-    if tip != find_tip(own, end):
+    if not tip.matches(find_tip(own, end)):
         what = "another history" if tip.end else "begun anew with a later image, so nothing shows what it has"
         return Parted(reason=f"the primary has {what} up to {format_lsn(end)}", diverged=True)
     reach = max(end, imaged)

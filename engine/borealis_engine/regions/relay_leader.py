@@ -12,7 +12,7 @@ from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.retention import RetentionKeeper
 from borealis_engine.contract.volume import Lsn, VolumeConfig, format_lsn
-from borealis_engine.core.lineage import Duty, Office
+from borealis_engine.core.lineage import LeaderKind, Office
 from borealis_engine.core.messages import EpochStart, History
 from borealis_engine.proto.image import Image
 from borealis_engine.regions.own_volume import OwnVolume
@@ -64,7 +64,7 @@ class RelayLeader:
         generation = own.members.config.generation
         leadership = self._leadership = Leadership(
             config=own.members.config, tls=identity.tls, lease=identity.lease, log=self._log.with_alignment(alignment),
-            make_image=make_image, keys=own.members.keys, eager=True, office=Office(duty=Duty.RELAY, copies=copies),
+            make_image=make_image, keys=own.members.keys, eager=True, office=Office(kind=LeaderKind.RELAY, copies=copies),
         )  # fmt: skip
         try:
             elected = await campaign(leadership, lease=identity.lease)
@@ -119,7 +119,7 @@ class RelayLeader:
         self._require()
 
     async def resign(self) -> None:
-        """Give the leadership up, if there is one."""
+        """End the leadership, if there is one."""
         leadership, self._leadership = self._leadership, None
         self.history, self.end, self.elected_under, self.retention = (), Lsn(0), 0, None
         self._ended.clear()

@@ -124,6 +124,9 @@ STAYS = {  # configuration, request, status; what it waits for
         EU, ask("us"), seen(peer(mandate=term(3, "eu"))), "region us does not follow yet: it is following",
     ),
     "a target that lags": (EU, ask("us"), seen(peer(lag_s=NEAR_S)), "region us lags 5 s or more"),
+    "a target that is ahead": (
+        EU, ask("us"), seen(peer(tip=replace(TIP, end=501))), "region us has log that this one lacks",
+    ),
     "an unknown lag": (EU, ask("us"), seen(peer(lag_s=None)), "region us lags 5 s or more"),
     "no grant without a gateway": (LEAVING, None, None, OPEN),
     "nor without a relay": (LEAVING, None, seen(peer(), elected_under=0), OPEN),

@@ -8,7 +8,7 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.lineage import (
     WRITER,
     Copy,
-    Duty,
+    LeaderKind,
     Office,
     Parted,
     Undecided,
@@ -101,20 +101,20 @@ def test_a_log_from_which_the_source_does_not_lead_on_gets_nothing(case: str) ->
 
 
 PRIMARY = GlobalConfig(region="eu", mandate=Mandate(term=1, primary="eu"), seeded=True)
-ROLES: dict[str, tuple[GlobalConfig | None, Duty]] = {
-    "no global database": (None, Duty.WRITE),
-    "primary": (PRIMARY, Duty.WRITE),
-    "secondary": (replace(PRIMARY, region="us"), Duty.RELAY),
-    "handing over": (replace(PRIMARY, handover=Handover(to="us", generation=4, since=0.0)), Duty.RELAY),
-    "not seeded": (replace(PRIMARY, seeded=False), Duty.RELAY),
+ROLES: dict[str, tuple[GlobalConfig | None, LeaderKind]] = {
+    "no global database": (None, LeaderKind.WRITE),
+    "primary": (PRIMARY, LeaderKind.WRITE),
+    "secondary": (replace(PRIMARY, region="us"), LeaderKind.RELAY),
+    "handing over": (replace(PRIMARY, handover=Handover(to="us", generation=4, since=0.0)), LeaderKind.RELAY),
+    "not seeded": (replace(PRIMARY, seeded=False), LeaderKind.RELAY),
 }
 
 
 @pytest.mark.parametrize("role", ROLES)
 def test_either_a_writer_or_a_relay_may_lead_and_a_fence_always(role: str) -> None:
-    regions, duty = ROLES[role]
+    regions, kind = ROLES[role]
     config = replace(CONFIG, regions=regions)
-    assert {each for each in Duty if not Office(duty=each).find_objection(config)} == {duty, Duty.FENCE}
+    assert {each for each in LeaderKind if not Office(kind=each).find_objection(config)} == {kind, LeaderKind.FENCE}
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_an_epoch_exceeds_the_copied_timeline_and_those_before_a_rebuild(
     copies: EpochStart | None, rebuilt_after: int, floor: int
 ) -> None:
     config = replace(CONFIG, regions=replace(PRIMARY, rebuilt_after=rebuilt_after))
-    assert Office(duty=Duty.RELAY, copies=copies).find_floor(config) == floor
+    assert Office(kind=LeaderKind.RELAY, copies=copies).find_floor(config) == floor
     assert WRITER.find_floor(CONFIG) == 0
 
 
@@ -135,12 +135,19 @@ def test_an_epoch_exceeds_the_copied_timeline_and_those_before_a_rebuild(
 def test_a_relay_names_another_origin_only_where_that_begins(
     copies: EpochStart | None, start: int, origin: EpochStart
 ) -> None:
-    named = Office(duty=Duty.RELAY, copies=copies).name_origin(entry(9, start, "new"), OWN)
+    named = Office(kind=LeaderKind.RELAY, copies=copies).name_origin(entry(9, start, "new"), OWN)
     assert named == entry(9, start, "", origin.timeline, origin.backtrack)
     assert named.salt == origin.salt
 
 
-@pytest.mark.parametrize("duty", [Duty.WRITE, Duty.FENCE])
-def test_other_leaders_begin_a_timeline(duty: Duty) -> None:
+@pytest.mark.parametrize("kind", [LeaderKind.WRITE, LeaderKind.FENCE])
+def test_other_leaders_begin_a_timeline(kind: LeaderKind) -> None:
     mine = entry(9, 300, "new")
-    assert Office(duty=duty).name_origin(mine, OWN) is mine
+    assert Office(kind=kind).name_origin(mine, OWN) is mine
+
+
+def test_a_salt_that_an_old_storage_node_has_dropped_parts_no_logs() -> None:
+    unsalted = (IMAGE, replace(A, salt=""), B)
+    assert plan_relay(OWN, Lsn(280), unsalted, imaged=Lsn(0)) == Copy(entry=unsalted[1], upto=B.start)
+    assert is_same_origin(OWN[-1], unsalted[1])
+    assert not is_same_origin(OWN[-1], replace(B, salt=""))

@@ -8,11 +8,11 @@ from borealis_engine.contract.volume import Epoch, Generation, Lsn, VolumeConfig
 from borealis_engine.core import messages as m
 from borealis_engine.core.config_gossip import notice
 from borealis_engine.core.effects import DurableAdvanced, Fenced, ImageExtent
-from borealis_engine.core.lineage import WRITER, Duty, Office
+from borealis_engine.core.lineage import WRITER, LeaderKind, Office
 
 from .test_proposer import BASE, CONFIG, END, IDS, OLD, Harness, of
 
-RELAY = Office(duty=Duty.RELAY)
+RELAY = Office(kind=LeaderKind.RELAY)
 
 
 def configured(primary: str, generation: int = 1, revision: int = 1) -> VolumeConfig:
@@ -58,7 +58,7 @@ def test_a_candidate_learns_its_new_role_from_the_members() -> None:
 
 
 def test_a_fence_outlives_a_change_of_role() -> None:
-    harness = Harness(office=Office(duty=Duty.FENCE), config=configured("eu"))
+    harness = Harness(office=Office(kind=LeaderKind.FENCE), config=configured("eu"))
     harness.lead()
     harness.writer.configure(configured("us", generation=2))
     assert not harness.writer.over

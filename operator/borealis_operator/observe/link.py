@@ -217,7 +217,7 @@ def _of_gateway(seen: GatewayStatus) -> tuple[object, ...]:
     """Return the essence of a gateway's status. A switchover waits for the moment at which a peer has the same log."""
     awaited = seen.tip if seen.state is RelayState.HOLDING else None
     peers = [
-        (p.name, p.trouble, p.report and (p.report.mandate, p.report.state, p.report.tip == awaited))
+        (p.name, p.trouble, p.report and (p.report.mandate, p.report.state, awaited and p.report.tip.matches(awaited)))
         for p in seen.peers
     ]
     message = "" if seen.state is RelayState.SEEDING else seen.message

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from borealis_engine.contract.volume import Lsn, MemberId
 from borealis_engine.core import lineage
 from borealis_engine.core.leading.proposer import Proposer
-from borealis_engine.core.lineage import Copy, Duty, Office, Parted, Undecided
+from borealis_engine.core.lineage import Copy, LeaderKind, Office, Parted, Undecided
 from borealis_engine.core.messages import EpochStart, History
 from borealis_engine.simulator.actors.agent import SimulatedAgent
 from borealis_engine.simulator.actors.storage import SimulatedNode
@@ -62,7 +62,7 @@ class SimulatedRelay(SimulatedAgent):
             self._stand(shipment.history[0])
 
     def _stand(self, copies: EpochStart | None) -> None:
-        self.office = Office(duty=Duty.RELAY, copies=copies)
+        self.office = Office(kind=LeaderKind.RELAY, copies=copies)
         super().promote()
 
     def take_shipment(self, shipment: Shipment | None) -> None:
