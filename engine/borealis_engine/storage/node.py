@@ -148,10 +148,8 @@ class StorageNode:
         if self._forgetful is None:
             return self.shell.configure(config)
         given = self._settings.config
-        if (config.cluster_uid, config.rebuilds) != (
-            given.cluster_uid,
-            given.rebuilds,
-        ) or config.version < given.version:
+        same = (config.cluster_uid, config.rebuilds) == (given.cluster_uid, given.rebuilds)
+        if not same or config.version < given.version:
             return given
         self._forgetful.remember_volume(config.to_json())
         log.info("keeping the configuration that the operator told, and beginning anew with it")
