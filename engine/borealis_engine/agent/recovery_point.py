@@ -97,6 +97,6 @@ class RecoveryPoint:
 
     def _note(self, seen: GatewayStatus) -> None:
         """Believe a gateway only if its log is this leadership's: it may know a D that the election has cut off."""
-        if find_tip(self._leadership.elected.result().history, Lsn(seen.tip.end)) == seen.tip:
+        if find_tip(self._leadership.elected.result().history, Lsn(seen.tip.end)).matches(seen.tip):
             ends = [peer.reached for peer in seen.peers if peer.report and peer.report.state is RelayState.FOLLOWING]
             self._reached = Lsn(max([self._reached, *ends]))

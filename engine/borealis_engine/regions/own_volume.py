@@ -59,10 +59,10 @@ class OwnVolume:
 
     def find_reached(self, theirs: Tip) -> Lsn:
         """Return up to where a region with this log has every whole record of the volume; 0 if it has other log."""
-        if find_tip(self.history, Lsn(theirs.end)) != theirs:
+        if not find_tip(self.history, Lsn(theirs.end)).matches(theirs):
             return Lsn(0)
         whole, scanned = self._unfinished
-        is_sated = theirs == whole and find_tip(self.history, Lsn(scanned.end)) == scanned
+        is_sated = theirs.matches(whole) and find_tip(self.history, Lsn(scanned.end)).matches(scanned)
         return Lsn(min(self.durable, scanned.end if is_sated else theirs.end))
 
     def learn(self, history: History, durable: Lsn) -> None:

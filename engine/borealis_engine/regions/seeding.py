@@ -113,7 +113,7 @@ class Seeding:
             await self._copy(peer, download)
             self._tell("waiting for the log up to the end of the image")
             await leader.await_durable(download.point.end)
-            if find_tip(self._own.history, download.point.end) != download.tip:
+            if not find_tip(self._own.history, download.point.end).matches(download.tip):
                 raise ImageWithdrawn(f"the log of region {peer.name} does not lead to the image; a newer one is chosen")
             await self._publish(download)
         except (ImageWithdrawn, ImageVoid, CaptureFailed):

@@ -14,7 +14,7 @@ from borealis_engine.agent import recovery_point
 from borealis_engine.agent.recovery_point import RecoveryPoint
 from borealis_engine.client.log import leadership
 from borealis_engine.contract.names import ROLE_INSTANCE
-from borealis_engine.contract.regions import Mandate, RelayState
+from borealis_engine.contract.regions import GatewayStatus, Mandate, PeerStatus, RelayState, Tip
 from borealis_engine.control.server import Surface, serve_control
 from borealis_engine.core.lineage import find_tip
 from borealis_engine.images.capture import compare
@@ -178,6 +178,10 @@ async def test_commits_wait_for_a_secondary_and_pass_again_within_a_record(
             await eu.change(max_rpo=0.3, gateway=eu.host)
             await until(lambda: "spec.global.maxRpo" in bound.held)
             assert writer.leadership.room == 0
+            report = replace(gateway._report(), state=RelayState.FOLLOWING)
+            ahead = PeerStatus(name="us", report=report, reached=2 * writer.end)
+            bound._note(GatewayStatus(tip=Tip(timeline=1, end=ahead.reached), peers=(ahead,)))
+            assert not bound._reached, "the election has cut off what that gateway knows"
             async with us.running():
                 await until(lambda: not bound.held, lambda: gateway.gateway_status)
                 await us.shows(lambda seen: (seen.lag_s, seen.lag_bytes) == (0, 0))

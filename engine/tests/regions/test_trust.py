@@ -1,9 +1,10 @@
 """Who gets an answer from a gateway, and what a user reads who has joined the wrong things."""
 
 import asyncio
+import shutil
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
 
@@ -20,9 +21,11 @@ from borealis_engine.regions.frames import FrameKind, GatewayFrame
 from borealis_engine.regions.link import PeerLinks
 from borealis_engine.regions.peers import find_mismatch
 from borealis_engine.testing.control_pod import ControlPod
-from borealis_engine.testing.in_process import InProcessNode
+from borealis_engine.testing.in_process import CLUSTER, InProcessNode
 from borealis_engine.transport.channel import Endpoint
 from borealis_engine.transport.dial import converse
+from borealis_engine.transport.errors import NetError
+from borealis_engine.transport.tls import load_tls
 
 from .doubles import DEADLINE_S, Region, join, make_gateway_certificate
 
@@ -107,11 +110,9 @@ async def test_a_peers_certificate_opens_no_log_port(site: InProcessNode, us: Re
             return await conversation.receive()
 
     assert isinstance(await ask(site.endpoint()), PreVoteReply)
-    host, _, port = site.member.address.rpartition(":")
-    reader, writer = await asyncio.open_connection(host, int(port), ssl=showing(us.certificate))
-    with suppress(OSError):  # TLS 1.3 refuses a client after its side of the handshake
-        assert await reader.read() == b""
-    writer.transport.abort()
+    shutil.copy(site.folders[names.ROLE_INSTANCE] / "ca.crt", us.certificate)
+    with pytest.raises(NetError):
+        await ask(replace(site.endpoint(), tls=load_tls(us.certificate, cluster_uid=CLUSTER)))
 
 
 async def test_a_plain_cluster_gets_reports_and_no_data(eu: Region, us: Region) -> None:
