@@ -273,11 +273,11 @@ def test_a_switchover_that_was_given_up_fails_and_gets_a_new_term_the_next_time(
 
 def test_with_the_place_of_the_successor_it_compares_passwords_and_waits_for_the_writer(run, eu, us, meanwhile):
     words = ("global", "switchover", "shop", "--to-namespace", us.name, "--timeout", "20")
-    us.set_password("another password")
+    us.set_password("another password", "shop-global-password")
     assert "another master password" in run(*words, code=1).stderr
     assert "is region us, not ap" in run(*words, "--to", "ap", code=1).stderr
     assert request_of(eu) == (None, None)
-    us.set_password("the first password")
+    us.set_password("the first password", "shop-global-password")
     us.report("eu", 6)
     meanwhile(eu.obey, us.obey)
     run(*words)

@@ -19,7 +19,7 @@ def name_copy(cluster: str) -> str:
 
 def copy_password(primary: Member, client: ApiClient, spec: Object) -> None:
     """Put the primary's password into the Secret of a secondary with that `spec`. A user's Secret is only compared."""
-    password = access.read_master(primary.client, primary.cluster)["password"]
+    password = _read_password(primary)
     own = (spec.get("masterUserSecret") or {}).get("name")
     name, data = own or f"{primary.name}-master", {"password": base64.b64encode(password.encode()).decode()}
     live = client.find(_path(client, name))
@@ -46,12 +46,18 @@ def adopt_copy(secondary: Member) -> None:
 
 def require_same_password(primary: Member, successor: Member) -> None:
     """Raise CommandError if the successor's writer would change the master user's password."""
-    first, second = (access.read_master(each.client, each.cluster)["password"] for each in (primary, successor))
-    if first != second:
+    if _read_password(primary) != _read_password(successor):
         raise CommandError(
             f"region {successor.region} has another master password, which its writer would put into force: "
             "run `borealis global add` for it again, which copies the primary's"
         )
+
+
+def _read_password(member: Member) -> str:
+    """Return the password that a writer there puts into force. `<cluster>-master` follows a user's Secret later."""
+    own = (member.cluster["spec"].get("masterUserSecret") or {}).get("name")
+    given = (access.read_secret(member.client, member.client.namespace, own) or {}) if own else {}
+    return given.get("password", b"").decode() or access.read_master(member.client, member.cluster)["password"]
 
 
 def _is_copy(secret: Object) -> bool:
