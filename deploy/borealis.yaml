@@ -1821,7 +1821,7 @@ spec:
                   description: Name of the pod that writes; empty while there is none.
                   type: string
                 global:
-                  description: The cluster's place in a global database. Absent if it has none.
+                  description: The cluster's place in a global database. Absent if it has none, but for rebuilds and backupUid after a rebuild.
                   type: object
                   properties:
                     region:

@@ -173,6 +173,9 @@ def _say_how_to_connect(client: ApiClient, state: State) -> None:
             output.say(str(error))
             continue
         output.say(f"{cluster['metadata']['name']} is {(cluster.get('status') or {}).get('status', 'new')}")
+        if clusters.is_secondary(cluster):
+            output.say(f"  readers  {reader.host}:{reader.port}   it is a secondary, and has no writer")
+            continue
         output.say(f"  writer  {writer.host}:{writer.port}   readers  {reader.host}:{reader.port}")
         word = "psql" if writer.engine is DEFAULT_ENGINE else "sql"
         output.say(f"  borealis local {word + hint:{len(hint) + 16}}SQL as {writer.user}; --reader for a reader")

@@ -250,6 +250,12 @@ def test_a_gateway_that_is_exposed_is_not_reached_at_its_cluster_ip(run, add, eu
     assert "--address: name a node" in add(us, "us", "--service-type", "NodePort", code=1).stderr
 
 
+def test_a_cluster_that_has_left_joins_again_only_under_its_name(run, eu, new_region, meanwhile):
+    meanwhile(lambda: eu.report("old", 4, region="old"))
+    said = run("global", "add", "shop", "--to-namespace", new_region().name, "--timeout", "20", code=1).stderr
+    assert ("give --region old" in said, eu.asked()) == (True, None)
+
+
 def request_of(region):
     return region.asked().get("primary"), region.asked().get("term")
 
@@ -360,6 +366,8 @@ def test_the_status_prefers_the_figures_of_the_gateway(run, eu, us):
         False,
     ]
     assert "us       secondary   following   2.0 s   70 B" in run("global", "status").stdout
+    eu.report("eu", 1, peers=[{"region": "us", "state": "unreachable"}])
+    assert "it is not known how many" in run("global", "status").stdout
     about = {"engine": "postgresql", "major": "17", "encrypted": False}
     report = RegionReport(region="eu", mandate=Mandate(), state=RelayState.PRIMARY, **about)
     cut = PeerStatus(name="eu", report=report, trouble="no route")

@@ -74,9 +74,7 @@ def plan_join(primary: Member, client: ApiClient, others: Sequence[Member], requ
         raise CommandError(f"{earlier.place} exists, and is no secondary: delete it, or choose another --to-namespace")
     for each in (*others, *([earlier] if earlier else [])):
         members.require_related(primary, each)
-    own = _name_region(
-        request.primary, primary.region or primary.known.get("region", ""), "--region", taken=[request.secondary.region]
-    )
+    own = _name_region(request.primary, primary.region, "--region", taken=[request.secondary.region])
     new = _name_region(request.secondary, earlier.region if earlier else "", "--to-region", taken=[own.region])
     if not earlier and not request.secondary.region and new.region not in request.secondary.hints:
         new = _name_region(request.secondary, "", "--to-region", taken=[own.region, *primary.peers])
@@ -204,8 +202,8 @@ def _open_gateway(plan: JoinPlan, member: Member, side: Side, wait: Wait) -> Mem
     while True:
         member = member.reread(wait)
         observed, certificate = clusters.is_observed(member.cluster), member.known.get("certificate")
-        if observed and conditions_of(member.cluster).get("GlobalRole", {}).get("reason") == "Refused":
-            raise CommandError(f"{member.place}: {member.explain('GlobalRole')}")
+        if observed:
+            _require_admission(member)
         if observed and certificate and _has_address(member):
             return member
         if observed and side is plan.sides[1]:
@@ -213,6 +211,15 @@ def _open_gateway(plan: JoinPlan, member: Member, side: Side, wait: Wait) -> Mem
         lack = f"an address of Service {member.name}-gateway ({option} names one)" if certificate else "its gateway"
         why = member.explain("Reconciled") or member.explain("GlobalRole") or f"waiting for {lack}"
         wait.pause(f"{side.region}: {why}", noticed=bool(member.known) or observed)
+
+
+def _require_admission(member: Member) -> None:
+    """A volume keeps the name of its region after it has left, which shows only once it has spec.global again."""
+    if not member.peers and (former := member.known.get("region", member.region)) != member.region:
+        members.amend(member, lambda _: None)
+        raise CommandError(f"{member.place} was region {former} before, and keeps that name: give --region {former}")
+    if conditions_of(member.cluster).get("GlobalRole", {}).get("reason") == "Refused":
+        raise CommandError(f"{member.place}: {member.explain('GlobalRole')}")
 
 
 def _has_address(member: Member) -> bool:

@@ -119,7 +119,7 @@ def _summarize_peers(member: Member, gateway: GatewayStatus | None) -> Iterator[
     for region in member.peers:
         last = {**said.get(region, {}), **lags.get(region, {})}
         state, message = last.get("state", ""), last.get("message", "")
-        seconds, size = last.get("lagSeconds"), last.get("lagBytes")
+        seconds, size = (None, None) if state == UNREACHABLE else (last.get("lagSeconds"), last.get("lagBytes"))
         if peer := gateway and gateway.find_peer(region):
             state = peer.report.state.value if peer.report and not peer.trouble else UNREACHABLE
             message, seconds, size = peer.trouble, peer.lag_s, peer.lag_bytes

@@ -29,7 +29,7 @@ def is_usable(client: ApiClient, cluster: Mapping[str, Any]) -> bool:
     """Return whether a cluster is available, its pods are ready now, and its writer's Service leads to a writer.
 
     Pods and connection are checked too because the status can be older than the last start: the old writer comes back
-    at its address as a reader. Pods that are not scheduled are not waited for, and a secondary needs no writer.
+    at its address as a reader. Pods that are not scheduled are not waited for, and a secondary needs a reader.
     """
     if not clusters.is_available(cluster):
         return False
@@ -38,10 +38,9 @@ def is_usable(client: ApiClient, cluster: Mapping[str, Any]) -> bool:
     pods = client.items(f"/api/v1/namespaces/{metadata['namespace']}/pods?{query}")
     if not pods or not all(clusters.is_ready(pod) for pod in pods if pod["spec"].get("nodeName")):
         return False
-    if clusters.is_secondary(cluster):
-        return True
+    writer = not clusters.is_secondary(cluster)
     try:
-        login = access.find_login(client, cluster, reader=False)
+        login = access.find_login(client, cluster, reader=not writer)
     except CommandError:
         return False
-    return mysql.is_writer(login) if login.engine is MYSQL else postgres.is_writer(login)
+    return (mysql if login.engine is MYSQL else postgres).has_role(login, writer=writer)

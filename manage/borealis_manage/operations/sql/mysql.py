@@ -137,11 +137,11 @@ def open_session(login: Login, trust: Trust | None) -> Iterator[MysqlSession]:
         raise CommandError(f"cannot connect ({describe_error(error)}): see `borealis status`") from None
 
 
-def is_writer(login: Login) -> bool:
-    """Return whether a server answers the login, and is a writer."""
+def has_role(login: Login, *, writer: bool) -> bool:
+    """Return whether a server answers the login, and is a writer, or else a reader."""
     try:
         with parse_mysql_uri(login.uri).connect(seconds=3, answer_s=3) as connection, connection.cursor() as cursor:
             cursor.execute("SELECT @@super_read_only")
-            return cursor.fetchone() == (0,)
+            return cursor.fetchone() == (int(not writer),)
     except pymysql.Error:
         return False

@@ -109,10 +109,10 @@ def _scan(script: str) -> Iterator[tuple[str, int]]:
             yield found[0], position
 
 
-def is_writer(login: Login) -> bool:
-    """Return whether a server answers the login, and is a writer."""
+def has_role(login: Login, *, writer: bool) -> bool:
+    """Return whether a server answers the login, and is a writer, or else a reader."""
     try:
         with psycopg.connect(login.uri, connect_timeout=3) as connection:
-            return connection.execute("SELECT pg_is_in_recovery()").fetchone() == (False,)
+            return connection.execute("SELECT pg_is_in_recovery()").fetchone() == (not writer,)
     except psycopg.Error:
         return False

@@ -32,7 +32,7 @@ def render_global(facts: Facts) -> dict[str, Any] | None:
     """Return `status.global`. A key with None is one that the merge patch removes."""
     config, seen = _find_config(facts), facts.gateway_status
     if config is None or (known := config.regions) is None:
-        return None if facts.volume else facts.cluster.status.raw.get("global")
+        return _render_remains(facts, facts.volume.config) if facts.volume else facts.cluster.status.raw.get("global")
     secret = facts.live("Secret", gateway_name(facts.cluster.name))
     unheard = RelayState.PRIMARY if known.writes else RelayState.DISCONNECTED
     peers = ((seen and seen.find_peer(peer.name)) or PeerStatus(name=peer.name) for peer in known.peers)
@@ -51,6 +51,13 @@ def render_global(facts: Facts) -> dict[str, Any] | None:
         "peers": [_render_peer(peer) for peer in peers],
     }
     return _as_patch(fields, section(facts.cluster.status.raw, "global"))
+
+
+def _render_remains(facts: Facts, config: VolumeConfig) -> dict[str, Any] | None:
+    """Name the backup of a rebuilt volume also after it has left. The one under the cluster's uid has older data."""
+    before = section(facts.cluster.status.raw, "global")
+    fields = dict.fromkeys(before) | {"rebuilds": config.rebuilds, "backupUid": config.backup_uid}
+    return _as_patch(fields, before) if config.rebuilds else None
 
 
 def _render_peer(peer: PeerStatus) -> dict[str, str]:

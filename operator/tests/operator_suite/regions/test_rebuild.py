@@ -11,7 +11,7 @@ from ..cluster.test_final_backup import backup
 from ..cluster.test_snapshots import declare, said
 from ..schemas import admit
 from ..stage import KEY, Stage, change, told, volume_of
-from .linked import BACKUP, ask, gateway_uid, hears, is_idle, judged, place
+from .linked import BACKUP, ask, gateway_uid, hears, is_idle, judged, place, spec_of
 
 DIVERGED = "orders-diverged-1"
 END = 0x5000000
@@ -92,6 +92,11 @@ async def test_an_outdated_volume_begins_anew_with_another_backup(us: Stage) -> 
     await us.settle()
     assert_rebuilt(us)
     assert (us.named("Snapshot"), us.status["global"]["backupUid"]) == ([], f"{uid}-1")
+    ask(us, primary="us", term=9, allowDataLossInTerm=9, peers=[])
+    await us.settle()
+    del spec_of(us)["global"]
+    await us.settle()
+    assert us.status["global"] == {"rebuilds": 1, "backupUid": f"{uid}-1"}
 
 
 NAMESAKES = {
