@@ -27,7 +27,7 @@ def spec_of(stage: Stage) -> dict[str, Any]:
 
 
 def ask(stage: Stage, **fields: Any) -> None:
-    """Patch `spec.global`."""
+    """Change some fields of `spec.global`."""
     spec_of(stage)["global"] = spec_of(stage).get("global", {}) | fields
 
 
