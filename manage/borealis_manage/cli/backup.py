@@ -55,7 +55,7 @@ def ls(
     """
     store = backups.find_store(target.connect, cluster, url, secret)
     if store.uid:
-        output.note(f"the live DBCluster {cluster} has uid {store.uid}")
+        output.note(f"the live DBCluster {cluster} is backed up under uid {store.uid}")
     with output.errors_to_stderr(StoreUnreadable, status=UNREADABLE):
         found = backups.list_backups(store, cluster)
     if form:

@@ -8,7 +8,8 @@ from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 
 import pytest
-from borealis_engine.contract.regions import GatewayStatus, Mandate, PeerStatus, RegionReport, RelayState
+from borealis_engine.contract.regions import GatewayStatus, Mandate, PeerStatus, RegionReport, RelayState, Tip
+from borealis_manage.cli.regions import view
 from borealis_manage.errors import CommandError
 from borealis_manage.operations import backups, clusters, waiting
 from borealis_manage.operations.inheritance import inherit
@@ -374,6 +375,23 @@ def test_the_status_prefers_the_figures_of_the_gateway(run, eu, us):
     gateway = GatewayStatus(lag_s=0.5, lag_bytes=9, silent_s=40.0, peers=(cut,))
     seen = standing.assess(members.read_member(us.client, "shop"), gateway, datetime.now(UTC))
     assert (seen.state, seen.at_stake_seconds, seen.lag_bytes, seen.hears_primary) == ("disconnected", 40.5, 9, False)
+
+
+def test_a_secondary_names_another_one_that_has_more_of_a_lost_primarys_log(us):
+    def hear(region, end, state=RelayState.DISCONNECTED, trouble=""):
+        about = {"engine": "postgresql", "major": "17", "encrypted": False, "tip": Tip(end=end)}
+        report = RegionReport(region=region, mandate=Mandate(primary="eu"), state=state, **about)
+        return PeerStatus(name=region, report=report, trouble=trouble)
+
+    def assess(*peers):
+        gateway = GatewayStatus(tip=Tip(end=50), peers=peers)
+        return standing.assess(members.read_member(us.client, "shop"), gateway, datetime.now(UTC))
+
+    others = hear("same", 50), hear("more", 60), hear("most", 70), hear("parted", 80, RelayState.DIVERGED)
+    seen = assess(hear("eu", 90, RelayState.PRIMARY, "no route"), *others)
+    assert seen.ahead == ("most", "more")
+    assert "region most has more of the log" in view.describe_stake(seen)
+    assert assess(hear("eu", 90, RelayState.PRIMARY), *others).ahead == ()
 
 
 def test_the_other_commands_know_a_secondary(run_in, us):

@@ -32,10 +32,11 @@ def describe_stake(standing: Standing) -> str:
     if leads and len(standing.regions) == 1:
         return "everything, for no other region has a copy"
     failover = f"a failover to {'the nearest secondary' if leads else standing.region}"
+    better = f"; region {standing.ahead[0]} has more of the log, and would lose less" if standing.ahead else ""
     if seconds is None:
-        return f"it is not known how many commits {failover} would lose"
+        return f"it is not known how many commits {failover} would lose{better}"
     size = f" ({_render_bytes(standing.lag_bytes)} of log are known to be missing)" if standing.lag_bytes else ""
-    return f"{failover} may lose the commits of the last {render_lag(seconds)}{size}"
+    return f"{failover} may lose the commits of the last {render_lag(seconds)}{size}{better}"
 
 
 def _render_row(region: RegionSummary) -> tuple[str, ...]:

@@ -8,13 +8,14 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final
 
-from borealis_engine.contract.regions import GatewayStatus
+from borealis_engine.contract.regions import GatewayStatus, RelayState
 
 from borealis_manage.errors import CommandError
 from borealis_manage.operations import pods, problems
 from borealis_manage.operations.regions.members import Member
 
 UNREACHABLE: Final = "unreachable"
+UNPARTED: Final = (RelayState.FOLLOWING, RelayState.DISCONNECTED)  # its log may be a prefix of the primary's
 CONDITIONS: Final = ("GlobalRole", "GlobalReplication")
 
 
@@ -48,6 +49,7 @@ class Standing:
     max_rpo: str
     fresh: bool  # the figures are the gateway's. Otherwise they are from the status, and up to a minute old
     regions: tuple[RegionSummary, ...]  # this one first
+    ahead: tuple[str, ...]  # other secondaries that have more of a lost primary's log than this one, the fullest first
     findings: tuple[str, ...]
 
     @property
@@ -84,11 +86,21 @@ def assess(member: Member, gateway: GatewayStatus | None, now: datetime) -> Stan
         switching_to=member.known.get("switchingTo", ""), state=state,
         lag_seconds=nearest.lag_seconds, lag_bytes=nearest.lag_bytes, at_stake_seconds=at_stake,
         max_rpo=member.asked.get("maxRpo", ""), fresh=gateway is not None,
-        regions=(own, *peers),
+        regions=(own, *peers), ahead=_list_ahead(member, gateway) if gateway and not leads else (),
         findings=tuple(
             each.get("message", "") for each in problems.list_abnormal(member.cluster) if each["type"] in CONDITIONS
         ),
     )  # fmt: skip
+
+
+def _list_ahead(member: Member, gateway: GatewayStatus) -> tuple[str, ...]:
+    """While the primary is heard, the secondaries overtake each other all the time. So none counts as ahead then."""
+    heard = [peer.report for peer in gateway.peers if peer.report and not peer.trouble]
+    if any(each.region == member.primary for each in heard):
+        return ()
+    copies = (each for each in heard if each.mandate.primary == member.primary and each.state in UNPARTED)
+    fullest = sorted(copies, key=lambda each: each.tip.end, reverse=True)
+    return tuple(each.region for each in fullest if each.tip.end > gateway.tip.end)
 
 
 def _lag_of(region: RegionSummary) -> float:
