@@ -43,4 +43,5 @@ def is_usable(client: ApiClient, cluster: Mapping[str, Any]) -> bool:
         login = access.find_login(client, cluster, reader=not writer)
     except CommandError:
         return False
-    return (mysql if login.engine is MYSQL else postgres).has_role(login, writer=writer)
+    has_role = mysql.has_role if login.engine is MYSQL else postgres.has_role
+    return has_role(login, writer=writer)
