@@ -2052,7 +2052,7 @@ spec:
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;
                     LogsExported with spec.serverLogExport;
                     ReplayRunning and CopiesEqual with MySQL; SwitchoverReady while a switchover waits;
-                    ProxyReady with spec.proxy.enabled;
+                    ProxyReady with spec.proxy.enabled; GlobalRole and GlobalReplication with spec.global;
                     ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
                     CertificatesReady; CertificateAuthority while the CA is lost;

@@ -480,6 +480,7 @@ events:
     FinalBackupSkipped: The cluster is removed although its backup may lack the last commits.
     GlobalSwitchoverAbandoned: The other region did not get the end of the log in time, and this one writes again.
     GlobalFailover: This region takes over without waiting for the primary.
+    GlobalFailoverRefused: This region has no copy of the database yet. The request is spent, so that it cannot act later.
     VolumeRebuilt: The volume of a secondary begins anew. The message says why, and names the Snapshot of what only it had.
     LabelsRestored: Objects of the cluster had lost their labels, and have them again.
     VolumeConfigRebuilt: The volume's ConfigMap was lost, and is rebuilt from the storage nodes.

@@ -12,6 +12,7 @@ from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, Handov
 
 NEAR_S: Final = 5.0  # a switchover begins only while its target lags less, for commits wait meanwhile
 HANDOVER_S: Final = 30.0  # after which the primary gives a switchover up, and writes again
+EMPTY: Final = "this cluster has no copy of the database yet"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +33,7 @@ class MoveKind(StrEnum):
     TAKEN_BACK = "GlobalSwitchoverCancelled"
     ABANDONED = "GlobalSwitchoverAbandoned"
     FAILED_OVER = "GlobalFailover"
+    REFUSED = "GlobalFailoverRefused"
     CONFIRMED = "PrimaryRegionConfirmed"
 
 
@@ -64,8 +66,10 @@ def decide_move(
         message = f"region {highest.primary} is the primary in term {highest.term}"
         return Move(kind=MoveKind.ADOPTED, config=config, message=message)
     is_new = request is not None and request.term > spent
-    if known.mandate.primary != known.region or not known.seeded:
+    if known.mandate.primary != known.region:
         return _decide_failover(known, request) if request and is_new else Stay()
+    if not known.seeded:
+        return Stay(waits_for=EMPTY)
     if request and is_new:
         step = _heed(known, request, seen, generation=generation, now=now)
         if isinstance(step, Move) or known.handover is None:
@@ -75,9 +79,13 @@ def decide_move(
 
 
 def _decide_failover(known: GlobalConfig, request: MoveRequest) -> Move | Stay:
+    is_forced = request.allows_loss and request.primary == known.region
     if not known.seeded:
-        return Stay(waits_for="this cluster has no copy of the database yet")
-    if not request.allows_loss or request.primary != known.region:
+        if is_forced:  # if it stayed open, it would later depose the primary that seeds this cluster
+            message = f"{EMPTY}, so it does not take over in term {request.term}: ask again with a higher term"
+            return Move(kind=MoveKind.REFUSED, config=replace(known, heeded=request.term), message=message)
+        return Stay(waits_for=EMPTY)
+    if not is_forced:
         return Stay(waits_for=f"region {known.mandate.primary} has to hand over, which its own spec.global asks for")
     mandate = Mandate(failovers=known.mandate.failovers + 1, term=request.term, primary=known.region)
     message = f"region {known.region} takes over from {known.mandate.primary} in term {request.term}, without waiting"

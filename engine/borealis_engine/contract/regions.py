@@ -49,7 +49,7 @@ class Handover(JsonValue):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GlobalConfig(JsonValue):
-    """The place of one cluster in a global database. A change of `writes` or `rebuilds` raises the generation."""
+    """The place of one cluster in a global database. Another role, handover or rebuild raises the generation."""
 
     region: str
     mandate: Mandate = Mandate()
@@ -113,6 +113,7 @@ class RegionReport(JsonValue):
     engine: str
     major: str
     encrypted: bool
+    architecture: str = ""  # of the gateway's processor
     system_identifier: int = 0  # of the database; 0 while the volume is empty
     tip: Tip = Tip()  # of the log that is durable there
 

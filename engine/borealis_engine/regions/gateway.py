@@ -1,6 +1,7 @@
 """A gateway: it answers other regions, listens to them, and relays. It owns nothing, so any pod can take its place."""
 
 import asyncio
+import platform
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -108,6 +109,6 @@ class Gateway:
         own, engine = self.own, self._engine
         return RegionReport(
             region=own.config.region, mandate=own.config.mandate, state=self._relay.state, engine=engine.name,
-            major=engine.major, encrypted=own.members.config.encrypted, tip=own.tip,
+            major=engine.major, encrypted=own.members.config.encrypted, architecture=platform.machine(), tip=own.tip,
             system_identifier=own.description.system_identifier if own.description else 0,
         )  # fmt: skip

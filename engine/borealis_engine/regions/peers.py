@@ -32,6 +32,9 @@ def find_mismatch(own: RegionReport, peer: PeerRegion, theirs: RegionReport) -> 
         runs, here = describe_engine(theirs.engine, theirs.major), describe_engine(own.engine, own.major)
         fields = "spec.engineVersion" if theirs.engine == own.engine else "spec.engine and spec.engineVersion"
         return f"region {peer.name} runs {runs}, and this one {here}: make the secondary again with the same {fields}"
+    if theirs.architecture != own.architecture:  # pages are only known to be portable between equal processors
+        runs = f"region {peer.name} runs on {theirs.architecture}, and this one on {own.architecture}"
+        return f"{runs}: choose equal nodes with spec.instance.nodeSelector"
     if own.system_identifier and theirs.system_identifier not in (0, own.system_identifier):
         return f"region {peer.name} has another database: a secondary must be a new DBCluster that begins with {FIELD}"
     return ""

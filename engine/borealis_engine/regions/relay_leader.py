@@ -64,7 +64,8 @@ class RelayLeader:
         generation = own.members.config.generation
         leadership = self._leadership = Leadership(
             config=own.members.config, tls=identity.tls, lease=identity.lease, log=self._log.with_alignment(alignment),
-            make_image=make_image, keys=own.members.keys, eager=True, office=Office(kind=LeaderKind.RELAY, copies=copies),
+            make_image=make_image, keys=own.members.keys, eager=True,
+            office=Office(kind=LeaderKind.RELAY, copies=copies),
         )  # fmt: skip
         try:
             elected = await campaign(leadership, lease=identity.lease)

@@ -69,6 +69,9 @@ MOVES = {  # configuration, request, status; the step and what it changes
     "a failover needs no gateway": (
         US, ask("us", loss=True), None, MoveKind.FAILED_OVER, {"mandate": term(5, "us", 1), "heeded": 5},
     ),
+    "a failover without a database is spent": (
+        replace(US, seeded=False), ask("us", loss=True), None, MoveKind.REFUSED, {"heeded": 5},
+    ),
     "the primary is asked to stay": (
         EU, ask("eu", loss=True), None, MoveKind.CONFIRMED, {"mandate": term(5, "eu"), "heeded": 5},
     ),
@@ -110,8 +113,8 @@ STAYS = {  # configuration, request, status; what it waits for
     "an old failover": (US, ask("us", 4, loss=True), None, ""),
     "a secondary cannot take the mandate": (US, ask("us"), seen(peer("eu")), HAND_OVER),
     "nor fail over for another": (US, ask("ap", loss=True), None, HAND_OVER),
-    "nor without a database": (
-        replace(US, seeded=False), ask("us", loss=True), None, "this cluster has no copy of the database yet",
+    "a holder without a database": (
+        replace(EU, seeded=False), ask("eu", loss=True), None, "this cluster has no copy of the database yet",
     ),
     "an unknown target": (EU, ask("sa"), seen(peer()), "spec.global.peers has no region sa"),
     "no gateway": (EU, ask("us"), None, "region us is not heard"),

@@ -23,7 +23,7 @@ from borealis_operator.plan.storage.pages import judge_pages
 from borealis_operator.plan.storage.rebuild import plan_rebuild
 
 LOG_SHARE: Final = 4  # log for an absent region may take a quarter of the smallest claim
-WARNINGS: Final = (MoveKind.ABANDONED, MoveKind.FAILED_OVER)
+WARNINGS: Final = (MoveKind.ABANDONED, MoveKind.FAILED_OVER, MoveKind.REFUSED)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
