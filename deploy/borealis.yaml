@@ -1532,7 +1532,7 @@ spec:
                   required: [region]
                   x-kubernetes-validations:
                     - rule: self.region == oldSelf.region
-                      message: spec.global.region cannot change
+                      message: "spec.global.region: cannot change; make a new DBCluster for another name"
                   properties:
                     region:
                       description: Name of this cluster among the regions, such as eu.
@@ -2202,7 +2202,7 @@ spec:
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;
                     LogsExported with spec.serverLogExport;
                     ReplayRunning and CopiesEqual with MySQL; SwitchoverReady while a switchover waits;
-                    ProxyReady with spec.proxy.enabled;
+                    ProxyReady with spec.proxy.enabled; GlobalRole and GlobalReplication with spec.global;
                     ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
                     CertificatesReady; CertificateAuthority while the CA is lost;
