@@ -39,6 +39,7 @@ DEADLINE_S = 30.0
 LOG = BinlogFormat(1 << 20)
 START = Lsn(LOG.alignment)
 DATABASE = 4711
+QUORUM = (0, 2, 3, 5)  # the storage nodes of two zones
 ENGINE = cast(Any, SimpleNamespace(name="mysql", major="8.4", log=LOG, files=TOY))
 
 
@@ -64,7 +65,7 @@ def make_gateway_certificate(folder: Path) -> str:
 
 
 class Region:
-    """One cluster. Its storage nodes run only inside `async with region.nodes`."""
+    """One cluster. Its storage nodes run only inside `storing`."""
 
     def __init__(self, folder: Path, name: str, *, encrypted: bool = False, primary: str = "eu") -> None:
         self.name, self.folder = name, folder / name
@@ -103,6 +104,15 @@ class Region:
         self.gateway.configure(after)
 
     @asynccontextmanager
+    async def storing(self) -> AsyncIterator[None]:
+        """Run a write quorum of the storage nodes, which costs less than all."""
+        try:
+            await self.nodes.start(*QUORUM)
+            yield
+        finally:
+            await self.nodes.kill(*self.nodes.processes)
+
+    @asynccontextmanager
     async def running(self) -> AsyncIterator[Gateway]:
         """Run a new gateway, as a new pod does."""
         self.gateway, stop = self.make_gateway(), asyncio.Event()
@@ -123,7 +133,7 @@ class Region:
     async def read_log(self, start: int, end: int) -> bytes:
         """Return log as a reader of this region gets it."""
         source, log = NearestLogSource(self.make_members(), zone=""), bytearray()
-        async with asyncio.timeout(DEADLINE_S), aclosing(source.follow_log(source.order()[0], Lsn(start))) as feeds:
+        async with asyncio.timeout(DEADLINE_S), aclosing(source.follow_log(self.nodes.known(0), Lsn(start))) as feeds:
             while start + len(log) < end:
                 log += (await anext(feeds)).data
         return bytes(log)

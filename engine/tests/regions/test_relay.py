@@ -27,23 +27,23 @@ from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.relay_leader import RelayLeader
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
-from .doubles import DEADLINE_S, LOG, START, Link, Region, join, until
+from .doubles import DEADLINE_S, LOG, QUORUM, START, Link, Region, join, until
 
-pytestmark = pytest.mark.slow  # six or twelve storage nodes for each test
+pytestmark = pytest.mark.slow  # four to eight storage nodes for each test
 
 
 @pytest.fixture
 async def eu(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Region]:
     """The parameter says whether it is encrypted."""
     region = Region(tmp_path, "eu", encrypted=getattr(request, "param", False))
-    async with region.nodes:
+    async with region.storing():
         yield region
 
 
 @pytest.fixture
 async def us(tmp_path: Path, eu: Region) -> AsyncIterator[Region]:
     region = Region(tmp_path, "us", encrypted=True)
-    async with region.nodes:
+    async with region.storing():
         await join(eu, region)
         yield region
 
@@ -156,7 +156,7 @@ async def test_a_log_that_is_no_prefix_gets_no_byte(eu: Region, us: Region) -> N
         status = await eu.shows(lambda seen: seen.state is RelayState.DIVERGED)
         seen = await us.shows(lambda seen: seen.peers[0].report and seen.peers[0].report.state is RelayState.DIVERGED)
         assert us.gateway.own.find_reached(status.tip) == seen.peers[0].reached == 0
-        assert max([(await eu.nodes.status(number)).flush_lsn for number in range(6)]) == lonely
+        assert max([(await eu.nodes.status(number)).flush_lsn for number in QUORUM]) == lonely
 
 
 async def test_commits_wait_for_a_secondary_and_pass_again_within_a_record(
@@ -197,6 +197,7 @@ async def test_commits_wait_for_a_secondary_and_pass_again_within_a_record(
 async def test_log_is_served_beside_a_zone_that_hangs_and_not_without_any_node(
     eu: Region, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    await eu.nodes.start(1, 4)
     await join(eu, us := Region(tmp_path, "us"))
     async with eu.running() as gateway, eu.writing() as writer, asyncio.timeout(DEADLINE_S):
         await writer.commit()
@@ -207,7 +208,7 @@ async def test_log_is_served_beside_a_zone_that_hangs_and_not_without_any_node(
                 with suppress(LinkBroken):
                     await anext(pieces)
                     break
-            await eu.nodes.kill(0, 2, 3, 5)
+            await eu.nodes.kill(*QUORUM)
             monkeypatch.setattr(log_stream, "DEAF_S", 0.1)
             with pytest.raises(LinkBroken, match="has ended the connection"):
                 async for _ in pieces:
@@ -229,7 +230,7 @@ async def test_a_relay_leads_again_after_one_that_has_announced_no_durable_log(
         patch.setattr(leadership.Members, "send_appends", lambda *_: None)
         await eu.change(mandate=Mandate(term=2, primary="us"))
         async with eu.running():
-            for number in range(6):
+            for number in QUORUM:
                 await eu.nodes.shows(number, lambda status: status.epoch > writer.leadership.epoch)
     async with eu.running():
         assert (await eu.shows(lambda seen: seen.elected_under)).tip.end == end
