@@ -136,9 +136,15 @@ def delete(
                 deletion.await_deletion(client, plan.cluster, progress, timeout)
         output.say("\n  ".join([f"{cluster} is {'deleted' if wait else 'being deleted'}", *holds]))
         if (asked := plan.cluster["spec"].get("global", {})).get("peers"):
+            if _is_primary(plan):
+                output.note(f"no region writes until you aim `borealis global failover {cluster}` at another one")
             output.note(
                 f"its other regions forget it with `borealis global remove {cluster} --region {asked['region']}`"
             )
+
+
+def _is_primary(plan: DeletionPlan) -> bool:
+    return clusters.global_status(plan.cluster).get("role") == "primary"
 
 
 def _explain_holds(target: Target, plan: DeletionPlan, *, with_snapshots: bool) -> list[str]:
@@ -162,4 +168,5 @@ def _render_question(plan: DeletionPlan, *, with_snapshots: bool) -> str:
     lost = f"Its backup stays in {url}." if url else "It has no backup, so all its data is lost."
     if peers := [each["region"] for each in plan.cluster["spec"].get("global", {}).get("peers", ())]:
         lost = f"{lost if url else 'It has no backup.'} Its other regions stay: {', '.join(peers)}."
+        lost += " It is their primary: only a switchover before this loses nothing." * _is_primary(plan)
     return f"{lost}{f' {_name_snapshots(plan)} will go too.' if with_snapshots and plan.snapshots else ''} Go on?"

@@ -333,6 +333,23 @@ def test_a_region_without_a_copy_neither_fails_over_nor_leaves(run_in, us):
     assert (request_of(us), set(us.peers())) == (("eu", 1), {"eu"})
 
 
+@pytest.mark.parametrize("heard", [None, "eu"], ids=["unheard", "awaited-by-the-others"])
+def test_a_cluster_that_is_made_anew_from_a_primarys_manifest_does_not_pass_for_the_primary(run, eu, us, heard):
+    eu.home.report("DBCluster", "shop", status="creating", **{"global": {"role": "secondary", "primary": heard}})
+    before = eu.asked()
+    assert "a secondary without a database" in run("global", "status").stdout
+    for words in (["switchover", "--to", "us"], ["switchover", "--cancel"]):
+        assert "has no database" in run("global", *words, "shop", "--no-wait", code=1).stderr
+    for words in (["failover", "--allow-data-loss", "--no-wait"], ["remove"]):
+        assert "has no copy of the database" in run("global", *words, "shop", code=1).stderr
+    assert eu.asked() == before
+
+
+def test_the_deletion_of_a_primary_says_that_no_region_writes(run, run_in, us):
+    assert "global failover" not in run_in(us, "delete", "shop", "--yes", "--no-wait").stderr
+    assert "`borealis global failover shop`" in run("delete", "shop", "--yes", "--no-wait").stderr
+
+
 def test_the_others_forget_a_region_before_it_becomes_a_cluster_of_its_own(run, run_in, eu, us, meanwhile):
     assert "is the primary of us" in run("global", "remove", "shop", code=1).stderr
     assert "move the writer first" in run_in(us, "global", "remove", "shop", "--region", "eu", code=1).stderr

@@ -9,7 +9,8 @@ COLUMNS = ("REGION", "ROLE", "STATE", "LAG", "BEHIND")
 
 def show_standing(standing: Standing) -> None:
     """Print the regions, what is at stake, and what is wrong."""
-    role = f"a secondary of {standing.primary}" if standing.primary != standing.region else "the primary"
+    roles = {standing.region: "the primary", "": "a secondary without a database or a primary"}
+    role = roles.get(standing.primary, f"a secondary of {standing.primary}")
     moving = f", and hands over to {standing.switching_to}" if standing.switching_to else ""
     output.say(f"{standing.name} in region {standing.region} is {role} in term {standing.term}{moving}\n")
     output.show_columns(COLUMNS, [_render_row(each) for each in standing.regions])
@@ -31,6 +32,8 @@ def describe_stake(standing: Standing) -> str:
     leads, seconds = standing.primary == standing.region, standing.at_stake_seconds
     if leads and len(standing.regions) == 1:
         return "everything, for no other region has a copy"
+    if not standing.primary:
+        return f"nothing, for {standing.region} cannot take over"
     failover = f"a failover to {'the nearest secondary' if leads else standing.region}"
     better = f"; region {standing.ahead[0]} has more of the log, and would lose less" if standing.ahead else ""
     if seconds is None:

@@ -48,8 +48,15 @@ class Member:
 
     @property
     def primary(self) -> str:
-        """The region that has the right to write, as far as this one has heard."""
-        return str(self.known.get("primary") or self.asked.get("primary") or self.region)
+        """The region that has the right to write, as far as this one has heard; empty if it knows of none.
+
+        A cluster that is made anew from a primary's manifest has no database, so it is none, whatever it is told.
+        """
+        if not self.known.get("role"):
+            return str(self.asked.get("primary") or self.region)
+        heard = str(self.known.get("primary") or "")
+        is_empty = clusters.is_secondary(self.cluster) and not self.known.get("switchingTo")
+        return "" if heard == self.region and is_empty else heard
 
     @property
     def term(self) -> int:
@@ -116,6 +123,16 @@ def require_global(member: Member) -> None:
         raise CommandError(f"{member.place} has no spec.global: `borealis global add {member.name}` adds a region")
     if not member.known.get("role"):
         raise CommandError(f"{member.place} has no status.global yet: see `borealis status {member.name}`")
+
+
+def require_mandate_known(member: Member) -> None:
+    """Raise CommandError unless a region is the primary, or knows which one is."""
+    require_global(member)
+    if not member.primary:
+        raise CommandError(
+            f"region {member.region} has no database, and follows no primary: if that is lost, aim `borealis global "
+            "failover` at a region with a copy. `borealis global add` from the primary then fills this one"
+        )
 
 
 def require_related(one: Member, other: Member) -> None:

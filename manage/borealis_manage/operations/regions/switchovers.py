@@ -18,7 +18,7 @@ from borealis_manage.progress import Progress
 
 def plan_switchover(member: Member, to: str, successor: Member | None) -> str:
     """Return the region that is to write: `to`, else that of `successor`, else the only other one."""
-    members.require_global(member)
+    members.require_mandate_known(member)
     if successor:
         members.require_related(member, successor)
         if to not in ("", successor.region):
@@ -80,7 +80,7 @@ def _agree(primary: str, term: int, member: Member) -> Object:
 
 def cancel_switchover(member: Member) -> tuple[Member, bool]:
     """Ask the primary to stay. Return it, and whether a switchover was open; CommandError if that is too late."""
-    members.require_global(member)
+    members.require_mandate_known(member)
 
     def decide(live: Member) -> Object:
         _require_mandate(live)

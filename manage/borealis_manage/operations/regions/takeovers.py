@@ -102,5 +102,6 @@ def _forget(region: str, member: Member) -> Object:
     """Return the fields of a spec that no longer names a region, not even in an old request."""
     if region not in member.peers:
         return {}
-    outdated = members.render_request(member.primary, member.term) if member.asked.get("primary") == region else {}
+    present = members.render_request(member.primary or member.region, member.term)
+    outdated = present if member.asked.get("primary") == region else {}
     return {"peers": [entry for name, entry in member.peers.items() if name != region], **outdated}
