@@ -203,10 +203,13 @@ class Members:
         return await requests.read_log_bytes(self._endpoint, self.member(id), start=start, upto=upto, epoch=epoch)
 
     def subscribe(
-        self, id: MemberId, *, start: Lsn, batched: bool = False, on_open: requests.OnOpen | None = None
-    ) -> AsyncGenerator[m.Feed, None]:
+        self, id: MemberId, *, start: Lsn, batched: bool = False, paced: bool = False,
+        on_open: requests.OnOpen | None = None,
+    ) -> AsyncGenerator[m.Feed, None]:  # fmt: skip
         """See requests.subscribe; wrap in contextlib.aclosing."""
-        return requests.subscribe(self._endpoint, self.member(id), start=start, batched=batched, on_open=on_open)
+        return requests.subscribe(
+            self._endpoint, self.member(id), start=start, batched=batched, paced=paced, on_open=on_open
+        )
 
     def get_image(self, id: MemberId, image: str) -> AsyncGenerator[m.ImageData, None]:
         """Return an image as requests.get_image does."""

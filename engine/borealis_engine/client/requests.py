@@ -57,8 +57,9 @@ async def read_log_bytes(endpoint: Endpoint, member: Member, *, start: Lsn, upto
 
 
 async def subscribe(
-    endpoint: Endpoint, member: Member, *, start: Lsn, batched: bool = False, on_open: OnOpen | None = None
-) -> AsyncGenerator[m.Feed, None]:
+    endpoint: Endpoint, member: Member, *, start: Lsn, batched: bool = False, paced: bool = False,
+    on_open: OnOpen | None = None,
+) -> AsyncGenerator[m.Feed, None]:  # fmt: skip
     """Follow the log from `start` up to D for as long as the caller iterates.
 
     An empty Feed comes at least each second. After a Feed with a new history the bytes may go on at a lower LSN (the
@@ -67,7 +68,7 @@ async def subscribe(
     async with converse(endpoint, member) as conversation:
         if on_open is not None:
             on_open(conversation)
-        await conversation.send(m.Subscribe(start=start, batched=batched))
+        await conversation.send(m.Subscribe(start=start, batched=batched, paced=paced))
         while True:
             yield expect(await conversation.receive(FEED_SILENCE_S), m.Feed)
 

@@ -120,12 +120,13 @@ class ServeLog:
 class ServeFeed:
     """Send the log from `start` to `Node.readable` as `Feed`, and more after each `Readable`, until `conn` closes.
 
-    No `Readable` comes for a `batched` feed: the shell looks from time to time.
+    No `Readable` comes for a `batched` feed: the shell looks from time to time. For a `paced` one it looks more often.
     """
 
     conn: Conn
     start: Lsn
     batched: bool = False
+    paced: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

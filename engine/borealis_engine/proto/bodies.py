@@ -77,13 +77,13 @@ def _read_reason(body: memoryview, at: int) -> tuple[m.Reason | None, int]:
     return (m.Reason(body[at]) if body[at] else None), at + 1
 
 
-def _write_last_flag(flag: bool) -> bytes:
-    """Return a flag that ends a body. It is left out unless it is set, so that older releases read the rest."""
-    return b"\1" if flag else b""
+def _last_flag(mark: int) -> Varying:
+    """Return a flag at the end of a body. It is left out unless it is set, so that older releases read the rest."""
 
+    def read(body: memoryview, at: int) -> tuple[bool, int]:
+        return (True, at + 1) if at < len(body) and body[at] == mark else (False, at)
 
-def _read_last_flag(body: memoryview, at: int) -> tuple[bool, int]:
-    return (True, at + 1) if at < len(body) and body[at] == 1 else (False, at)
+    return Varying(write=lambda flag: bytes([mark]) if flag else b"", read=read)
 
 
 def _write_names(names: tuple[str, ...]) -> bytes:
@@ -132,7 +132,6 @@ _HISTORY: Final = Varying(write=write_history, read=read_history)
 _POSITION: Final = Varying(write=_write_position, read=_read_position)
 _MAYBE_HISTORY: Final = Varying(write=_write_maybe_history, read=_read_maybe_history)
 _REASON: Final = Varying(write=_write_reason, read=_read_reason)
-_LAST_FLAG: Final = Varying(write=_write_last_flag, read=_read_last_flag)
 _NAMES: Final = Varying(write=_write_names, read=_read_names)
 _RANGES: Final = Varying(write=_write_ranges, read=_read_ranges)
 _IMAGES: Final = Varying(write=_write_images, read=_read_images)
@@ -155,7 +154,7 @@ LAYOUTS: Final[dict[int, Layout]] = {
     4: _row(m.Append, "QQQQQ", "epoch", "stream", "lsn", "durable", "beat", data=True),
     5: _row(m.Resign, "Q?", "epoch", "void", owner=_TEXT),
     6: _row(m.Read, "QQQ", "epoch", "start", "upto"),
-    7: _row(m.Subscribe, "Q", "start", batched=_LAST_FLAG),
+    7: _row(m.Subscribe, "Q", "start", batched=_last_flag(1), paced=_last_flag(2)),
     8: _row(m.PutImage, "QQ", "size", "offset", image=_TEXT, data=True),
     9: _row(m.GetImage, image=_TEXT),
     10: _row(m.Retain, "QQQQ", "epoch", "stream", "revision", "floor", images=_NAMES),

@@ -22,7 +22,6 @@ from borealis_engine.proto.history import write_history
 from borealis_engine.regions.frames import HEARTBEAT_S, FrameKind, GatewayFrame
 from borealis_engine.regions.own_volume import OwnVolume
 
-GATHER_S: Final = 0.01  # seconds between two small frames: one for each commit would cost the primary CPU time
 FRAME: Final = 1 << 20  # bytes of log in one frame; with as many waiting, no more are read
 LEADER_S: Final = 2.0  # seconds for the volume to show where its commits end
 DEAF_S: Final = 5.0  # seconds without word of any storage node, after which a heartbeat would show a D that is stale
@@ -58,9 +57,9 @@ class OutgoingLog:
                     body = write_history(tuple(replace(entry, key_id="") for entry in told))
                     yield GatewayFrame(FrameKind.HISTORY, 0, records.durable, body)
                     continue  # it may have changed again meanwhile
-                told, frame = records.history, self._take()
-                yield frame
-                await self._gather(len(frame.body))
+                told = records.history
+                yield self._take()
+                await self._gather()
             reading.result()
         except LogGone as error:
             yield GatewayFrame(FrameKind.GONE, body=str(error).encode())
@@ -81,9 +80,9 @@ class OutgoingLog:
         self._left.set()
         return frame
 
-    async def _gather(self, sent: int) -> None:
+    async def _gather(self) -> None:
         """Wait for more log, or until a heartbeat is due."""
-        await asyncio.sleep(GATHER_S if 0 < sent < FRAME // 8 else 0)
+        await asyncio.sleep(0)
         if not self._waiting:
             self._came.clear()
             with suppress(TimeoutError):

@@ -25,7 +25,7 @@ class OwnVolume:
 
     def __init__(self, members: Members, *, zone: str) -> None:
         self.members, self.zone = members, zone
-        self.images, self.log = ImageClient(members, zone=zone), NearestLogSource(members, zone=zone)
+        self.images, self.log = ImageClient(members, zone=zone), NearestLogSource(members, zone=zone, paced=True)
         self.history: History = ()  # with `durable`, the highest (epoch, D) so far
         self.durable = Lsn(0)
         self.description: ImageDescription | None = None  # of image 0; None while the volume is empty or unread

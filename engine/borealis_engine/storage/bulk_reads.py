@@ -26,6 +26,7 @@ from borealis_engine.transport.wire_stream import WireStream
 
 FEED_SILENCE_S: Final = 1.0  # an empty Feed says that the node lives
 BATCH_S: Final = 0.1  # between two pieces of a batched feed that has caught up
+PACE_S: Final = 0.03  # the same of a paced feed
 
 
 class ReadsHost(NodeLock, Protocol):
@@ -130,6 +131,7 @@ class BulkReads:
     def _feed(self, effect: ServeFeed, stream: Stream) -> None:
         shell, node = self._shell, self._shell.node
         sent, told = effect.start, None
+        pause = BATCH_S if effect.batched else PACE_S if effect.paced else 0.0
         while stream.open:
             with shell.lock:
                 cuts, at, upto = shell.cuts, node.serving.resume(sent), node.readable
@@ -149,10 +151,10 @@ class BulkReads:
             told, sent = history, Lsn(sent + len(data))
             if sent < upto:
                 continue
-            if self._tail is not None and isinstance(stream, WireStream) and not effect.batched:
+            if self._tail is not None and isinstance(stream, WireStream) and not pause:
                 sent = self._lend_feed(self._tail, effect.conn, stream, sent, upto, told)
             else:
-                self._await_news(stream, upto, told, batched=effect.batched)
+                self._await_news(stream, upto, told, pause)
 
     def _lend_feed(self, tail: LogTail, conn: Conn, stream: WireStream, sent: Lsn, upto: Lsn, told: object) -> Lsn:
         """Do what `_await_news` does, while the library sends the log that comes. Return up to where it has."""
@@ -164,20 +166,20 @@ class BulkReads:
         stream.follow(tail, feed, FEED_SILENCE_S)
         return Lsn(feed.sent)
 
-    def _await_news(self, stream: Stream, upto: Lsn, told: object, *, batched: bool) -> None:
+    def _await_news(self, stream: Stream, upto: Lsn, told: object, pause: float) -> None:
         """Wait until there is something to send, at most until it is time to say that the node lives."""
         node = self._shell.node
 
         def has_news() -> bool:
             return node.readable != upto or node.feed_history != told or bool(node.unfit) or not stream.open
 
-        if not batched:
+        if not pause:
             with self._shell.lock:
                 self._shell.changed.wait_for(has_news, FEED_SILENCE_S)
             return
         until = time.monotonic() + FEED_SILENCE_S
         while time.monotonic() < until:
-            time.sleep(BATCH_S)
+            time.sleep(pause)
             with self._shell.lock:
                 if has_news():
                     return

@@ -233,6 +233,11 @@ def test_commits_do_nothing_for_a_batched_feed(member: Harness) -> None:
     assert member.node.serving.feeds
 
 
+def test_a_node_with_a_paced_feed_asks_for_each_d(member: Harness) -> None:
+    assert ServeFeed(conn=Conn(1), start=Lsn(0), paced=True) in member.give(m.Subscribe(start=Lsn(0), paced=True))
+    assert member.node.feeding
+
+
 def test_a_reader_of_log_below_the_floor_learns_that_it_is_gone_for_good(member: Harness) -> None:
     """It attaches again. Where there was never such log, it asks on: another member may have it."""
     below = m.Subscribe(start=Lsn(999))

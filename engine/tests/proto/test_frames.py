@@ -31,6 +31,7 @@ SAMPLES: list[m.Message] = [
     m.Read(epoch=Epoch(0), start=Lsn(1), upto=Lsn(2)),
     m.Subscribe(start=Lsn(77)),
     m.Subscribe(start=Lsn(77), batched=True),
+    m.Subscribe(start=Lsn(77), paced=True),
     m.GetRanges(blob="ab", ranges=((1 << 33, 2), (0, 1))),
     m.PutImage(image="ff", size=10, offset=5, data=b"12345"),
     m.GetImage(image="ff"),

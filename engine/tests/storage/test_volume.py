@@ -146,12 +146,12 @@ async def test_a_node_that_knows_no_batched_feed_is_asked_for_a_plain_one(
         assert asked == [True] * 6 + [False]
 
 
-@pytest.mark.parametrize("batched", [False, True])
-async def test_a_feed_follows_d_over_a_change_of_leader(nodes: StorageNodes, batched: bool) -> None:
+@pytest.mark.parametrize("kind", [{}, {"batched": True}, {"paced": True}], ids=["plain", "batched", "paced"])
+async def test_a_feed_follows_d_over_a_change_of_leader(nodes: StorageNodes, kind: dict[str, bool]) -> None:
     async with WriterDriver(nodes) as first:
         await first.append_when_elected(b"one")
         member = nodes.config.members[2].id
-        async with aclosing(first.members.subscribe(member, start=Lsn(0), batched=batched)) as feed:
+        async with aclosing(first.members.subscribe(member, start=Lsn(0), **kind)) as feed:
             got, histories = b"", []
             async for piece in feed:
                 assert not piece.data or piece.lsn + len(piece.data) <= piece.durable

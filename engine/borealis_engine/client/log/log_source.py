@@ -48,9 +48,9 @@ class LogSource(Protocol):
 class NearestLogSource:
     """Reads from the members and decrypts their log; remembers which one served last."""
 
-    def __init__(self, members: Members, *, zone: str, batched: bool = False) -> None:
-        """`batched` is that of `core.messages.Subscribe`."""
-        self.batched = batched
+    def __init__(self, members: Members, *, zone: str, batched: bool = False, paced: bool = False) -> None:
+        """`batched` and `paced` are those of `core.messages.Subscribe`."""
+        self.batched, self._paced = batched, paced
         self._mute = set[str]()  # members that gave no answer to the last request for a batched feed; they may be older
         self._members = members
         self._zone = zone
@@ -82,7 +82,7 @@ class NearestLogSource:
         cipher = LogCipher(self._members.keys)
         history: History = ()  # the member's own history says whose bytes it sends
         try:
-            feeds = self._members.subscribe(member.id, start=start, batched=batched, on_open=on_open)
+            feeds = self._members.subscribe(member.id, start=start, batched=batched, paced=self._paced, on_open=on_open)
             async with aclosing(feeds):
                 async for feed in feeds:
                     answered, history = True, history if feed.history is None else feed.history

@@ -61,8 +61,8 @@ class Serving:
         match message:
             case m.Read():
                 self._read(conn, message)
-            case m.Subscribe(start=start, batched=batched):
-                self._subscribe(conn, start, batched=batched)
+            case m.Subscribe():
+                self._subscribe(conn, message)
             case m.GetImage(image=image):
                 if image in self._images:
                     self._emit(fx.ServeImage(conn=conn, image=image))
@@ -71,12 +71,12 @@ class Serving:
             case m.PutImage():
                 self._put_image(conn, message)
 
-    def _subscribe(self, conn: fx.Conn, start: Lsn, *, batched: bool) -> None:
-        held = self._pipe.held
+    def _subscribe(self, conn: fx.Conn, asked: m.Subscribe) -> None:
+        held, start = self._pipe.held, asked.start
         if start == NOWHERE or (held.history and start >= held.start):
-            if not batched:
+            if not asked.batched:
                 self.feeds.add(conn)
-            self._emit(fx.ServeFeed(conn=conn, start=start, batched=batched))
+            self._emit(fx.ServeFeed(conn=conn, start=start, batched=asked.batched, paced=asked.paced))
         elif held.history and held.floor:
             self._refuse_dropped(conn, start)
         else:
