@@ -74,7 +74,8 @@ async def test_the_log_is_the_same_over_new_writers_and_new_gateways(eu: Region,
             for _ in range(2):
                 async with eu.writing() as writer:
                     status = await us.follows(await writer.commit(3000))
-            assert await us.read_log(START, writer.end) == await eu.read_log(START, writer.end)
+                    # While the writer leads: a member without readers hears of the last D only by a heartbeat
+                    assert await us.read_log(START, writer.end) == await eu.read_log(START, writer.end)
     history = writer.leadership.elected.result().history
     assert status.tip == find_tip(history, writer.end)
     relayed = us.gateway.own.history
