@@ -73,9 +73,9 @@ def _show_manifest(region: Region) -> None:
 
 
 def _show_regions(database: GlobalDatabase) -> None:
-    print(f"\n{'REGION':8}{'ROLE':11}{'STATE':11}{'TERM':6}{'LAG':9}{'ROWS':7}WRITER")
+    rows = {each.name: each.local.ask(COUNT, reader=True)[0] for each in reversed(database.regions)}
+    print(f"\n{'REGION':8}{'ROLE':11}{'STATE':11}{'TERM':6}{'ROWS':7}WRITER")
     for region in sorted(database.regions, key=lambda each: each.name):
-        place, lag, [rows] = region.place(), region.ask_gateway().lag_s, region.local.ask(COUNT, reader=True)
-        shown = f"{1000 * lag:.0f} ms" if lag is not None and region is database.secondary else "-"
-        cells = f"{region.name:8}{place['role']:11}{place['state']:11}{place['term']:<6}{shown:9}{rows:<7}"
+        place = region.place()
+        cells = f"{region.name:8}{place['role']:11}{place['state']:11}{place['term']:<6}{rows[region.name]:<7}"
         print(f"{cells}{region.status().get('writer') or '-'}", flush=True)

@@ -11,8 +11,6 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from borealis_engine.contract import names
-from borealis_engine.contract.regions import GatewayStatus
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations.access import find_login
 from borealis_manage.operations.clusters import cluster_path, render_object
@@ -87,11 +85,6 @@ class Region:
         """Return the address of the gateway's Service; empty until it exists and the status has a certificate."""
         service = self.client.find(f"{CORE}/services/{self.local.name}-gateway")
         return str(service["spec"]["clusterIP"]) if service and self.place().get("certificate") else ""
-
-    def ask_gateway(self) -> GatewayStatus:
-        """Return the status that the gateway has now; CommandError if it does not answer."""
-        path = f"{CORE}/pods/{self.place().get('gateway')}:{names.PROBE_PORT}/proxy{names.GLOBAL}"
-        return GatewayStatus.from_json(json.dumps(self.client.request("GET", path)))
 
     def writes(self) -> bool:
         """Return whether this is the primary with a writer, and hands over to no other region."""
