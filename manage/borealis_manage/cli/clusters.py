@@ -135,12 +135,14 @@ def delete(
             with output.awaiting(f"waiting for {cluster}") as progress:
                 deletion.await_deletion(client, plan.cluster, progress, timeout)
         output.say("\n  ".join([f"{cluster} is {'deleted' if wait else 'being deleted'}", *holds]))
-        if (asked := plan.cluster["spec"].get("global", {})).get("peers"):
-            if _is_primary(plan):
-                output.note(f"no region writes until you aim `borealis global failover {cluster}` at another one")
-            output.note(
-                f"its other regions forget it with `borealis global remove {cluster} --region {asked['region']}`"
-            )
+        _say_what_regions_need(cluster, plan)
+
+
+def _say_what_regions_need(cluster: str, plan: DeletionPlan) -> None:
+    if (asked := plan.cluster["spec"].get("global", {})).get("peers"):
+        if _is_primary(plan):
+            output.note(f"no region writes until you aim `borealis global failover {cluster}` at another one")
+        output.note(f"its other regions forget it with `borealis global remove {cluster} --region {asked['region']}`")
 
 
 def _is_primary(plan: DeletionPlan) -> bool:
