@@ -170,7 +170,7 @@ def _measure_cost(pair: Pair) -> dict[str, float]:
 
 @contextmanager
 def _apart(near: Sequence[int], far: Sequence[int]) -> Iterator[None]:
-    """Give the processes `near` and their descendants one half of the CPUs, and those of `far` the other one."""
+    """Pin the processes `near` and their descendants to one half of the CPUs, and those of `far` to the other."""
     cpus = sorted(os.sched_getaffinity(0))
     if len(cpus) < 2:
         raise BenchmarkFailed("the secondary needs a CPU of its own, and this process may use only one")
