@@ -103,7 +103,7 @@ soak: setup  ## an encrypted local cluster under load, with random kills, freeze
 	$(BIN)/python -m borealis_local.soak --engine $(ENGINE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(REPORT),--report $(REPORT)) $(if $(TRAVEL),--travel) $(if $(PLAIN),--plain)
 
-bench: setup  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (45 minutes; LONG=1: 2 hours; QUICK=1; PARTS=mysql; MINUTES=40 is a limit)
+bench: setup  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (45 minutes; LONG=1: 2 hours; QUICK=1; PARTS=mysql; MINUTES=60 is a limit)
 	tools/prepare postgres
 	$(if $(filter mysql%,$(or $(PARTS),mysql)),tools/prepare mysql && tools/prepare sysbench)
 	$(BIN)/python -m benchmarks $(if $(QUICK),--quick --output benchmarks/results/quick.json) $(if $(DIR),--directory $(DIR)) \
