@@ -1,6 +1,7 @@
 """Two regions, 80 ms apart: lag, the cost of a secondary, switchovers and a large transaction."""
 
 import os
+import signal
 import statistics
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -28,7 +29,7 @@ from benchmarks.plan.run import Run
 from benchmarks.processes import COMMAND_S, BenchmarkFailed
 from benchmarks.rounds import compare, percentile, sum_processor
 from benchmarks.settling import await_idle, await_image
-from benchmarks.usage import Meter, beneath, memory_of, totals_by_root
+from benchmarks.usage import Meter, memory_of, totals_by_root
 
 SCALE: Final = 10
 CLIENTS: Final = 16
@@ -145,48 +146,36 @@ def summarise_lag(committed: Sequence[float], seen: Sequence[float]) -> dict[str
 
 
 def _measure_cost(pair: Pair) -> dict[str, float]:
-    """Compare turns in which the secondary follows with turns in which it is cut off."""
+    """Compare turns in which the primary sends its log with turns in which nobody asks for it."""
     both, run, writer = pair.both, pair.run, pair.writer
-    far = {both.secondary.supervisor: "secondary", **{link.process.pid: "links" for link in both.links.values()}}
-    groups = {both.primary.supervisor: "primary", find_gateway(both.primary): "gateway", **far}
+    links = {link.process.pid: "links" for link in both.links.values()}
+    groups = {both.primary.supervisor: "primary", find_gateway(both.primary): "gateway", **links}
     used, commits = list[Mapping[str, float]](), list[int]()
 
-    def take_turn(following: bool) -> float:
-        both.order(*(() if following else (Order.CUT, Order.RESET)))
-        meter = Meter([both.primary.supervisor, *far], partial(totals_by_root, groups))
-        measured = run.bench.measure(writer, clients=CLIENTS, seconds=run.size.global_turn_s)
-        if following:
-            used.append(meter.read())
-            commits.append(measured.transactions)
-        both.order(Order.MEND)
+    def take_turn(sending: bool) -> float:
+        with _frozen(find_gateway(both.secondary)):  # it keeps its connection, and its region has no work
+            both.order(*((Order.DROP,) if sending else (Order.CUT, Order.RESET)))
+            meter = Meter([both.primary.supervisor, *links], partial(totals_by_root, groups))
+            measured = run.bench.measure(writer, clients=CLIENTS, seconds=run.size.global_turn_s)
+            if sending:
+                used.append(meter.read())
+                commits.append(measured.transactions)
+            both.order(Order.RESET, Order.MEND)
         pair.await_replay()
         await_idle(as_cluster(both.primary), seconds=0.2)
         return measured.tps
 
-    with _apart([os.getpid(), both.primary.supervisor], list(far)):
-        found = compare("global.tps_ratio", (True, False), take_turn, run.size.global_pairs, run.say)
+    found = compare("global.tps_ratio", (True, False), take_turn, run.size.global_pairs, run.say)
     return found | sum_processor("global.cpu", used, sum(commits))
 
 
 @contextmanager
-def _apart(near: Sequence[int], far: Sequence[int]) -> Iterator[None]:
-    """Pin the processes `near` and their descendants to one half of the CPUs, and those of `far` to the other."""
-    cpus = sorted(os.sched_getaffinity(0))
-    if len(cpus) < 2:
-        raise BenchmarkFailed("the secondary needs a CPU of its own, and this process may use only one")
+def _frozen(pid: int) -> Iterator[None]:
+    os.kill(pid, signal.SIGSTOP)
     try:
-        _pin(near, cpus[: len(cpus) // 2])
-        _pin(far, cpus[len(cpus) // 2 :])  # second, because the links descend from this process
         yield
     finally:
-        _pin([*near, *far], cpus)
-
-
-def _pin(roots: Sequence[int], cpus: Sequence[int]) -> None:
-    for process in beneath(roots):
-        for thread in Path(f"/proc/{process.pid}/task").glob("*"):
-            with suppress(ProcessLookupError):  # it has ended since
-                os.sched_setaffinity(int(thread.name), cpus)
+        os.kill(pid, signal.SIGCONT)
 
 
 def _measure_switchovers(pair: Pair) -> dict[str, float]:

@@ -21,6 +21,7 @@ class Order(StrEnum):
 
     CUT = "cut"  # nothing passes, and neither side is told. As in TCP, the bytes arrive after MEND
     RESET = "reset"  # all connections end at once, and the bytes under way are lost
+    DROP = "drop"  # bytes are taken at the rate, and lost. A RESET has to end the connections before MEND
     MEND = "mend"
 
 
@@ -30,6 +31,7 @@ class Lane:
     def __init__(self, *, delay: float, rate: float, passable: asyncio.Event) -> None:
         self._delay, self._rate, self._passable = delay, rate, passable
         self._free = 0.0  # when all that it has accepted is sent, by the loop's clock
+        self.drops = False
 
     async def carry(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         """Forward a stream and its end; OSError if the sink fails."""
@@ -57,8 +59,9 @@ class Lane:
                 await self._passable.wait()
                 if not data:
                     return sink.write_eof()
-                sink.write(data)
-                await sink.drain()
+                if not self.drops:
+                    sink.write(data)
+                    await sink.drain()
                 size -= len(data)
                 arrived.set()
         finally:
@@ -79,7 +82,8 @@ class Wire:
         """Carry out an order."""
         if order is Order.CUT:
             self._passable.clear()
-        elif order is Order.MEND:
+        elif order in (Order.DROP, Order.MEND):
+            self._out.drops = self._back.drops = order is Order.DROP
             self._passable.set()
         else:
             for connection in self._connections:

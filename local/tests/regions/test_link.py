@@ -52,3 +52,11 @@ def test_a_cut_holds_bytes_back_and_a_reset_loses_them(ends) -> None:
     near.sendall(b"lost")
     link.order(Order.RESET)
     assert far.recv(4) == b""
+
+
+def test_a_link_that_drops_takes_bytes_and_delivers_none(ends) -> None:
+    link, near, far = ends
+    link.order(Order.DROP)
+    near.sendall(b"lost")
+    near.shutdown(socket.SHUT_WR)
+    assert far.recv(4) == b""
