@@ -437,6 +437,19 @@ def test_a_stranger_at_a_members_address_is_left() -> None:
     assert of(Reconnect, effects)
 
 
+@pytest.mark.parametrize(("behind", "resigned", "count"), [(1, True, 1), (0, True, 0), (1, False, 0)])
+def test_a_resignation_is_repeated_to_a_member_that_lacked_its_generation(behind, resigned, count) -> None:
+    harness = Harness()
+    harness.lead()
+    if resigned:
+        harness.writer.resign(harness.now)
+    harness.drain()
+    theirs = Generation(harness.writer.config.generation - behind)
+    refused = m.Refused(reason=m.Reason.CONFIG, promised=Epoch(0), generation=theirs, config="", message="")
+    again = [each for each in of(SendTo, harness.hear(0, refused)) if isinstance(each.message, m.Resign)]
+    assert [each.member for each in again] == [CONFIG.members[0].id] * count
+
+
 def test_a_newer_configuration_is_learnt_from_a_refusal() -> None:
     harness = Harness()
     newer = VolumeConfig(cluster_uid="u", generation=Generation(1), revision=2, sealed=True, members=CONFIG.members)

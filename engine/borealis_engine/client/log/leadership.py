@@ -26,7 +26,7 @@ from borealis_engine.core.drain import Drain
 from borealis_engine.core.journal import NOBODY
 from borealis_engine.core.leading.fault_detection import MemberHealth
 from borealis_engine.core.leading.proposer import Proposer
-from borealis_engine.core.lineage import WRITER, Office
+from borealis_engine.core.lineage import WRITER, LeaderKind, Office
 from borealis_engine.core.messages import Append, BacktrackMark, Envelope
 from borealis_engine.core.retention import Retention
 from borealis_engine.encryption.errors import KeyMissing
@@ -39,6 +39,7 @@ from borealis_engine.transport.tls import Tls
 log = logging.getLogger(__name__)
 REFUSED: Final = "the core refused an input"
 FAREWELL_S: Final = 0.05  # for the resignation to leave our sockets
+ADOPTION_S: Final = 0.5  # the same for a relay whose region has become the primary: members may still adopt that
 
 
 class LeadershipState:
@@ -85,7 +86,7 @@ class Leadership(LeadershipState):
         self._loop = asyncio.get_running_loop()
         identity = secrets.token_hex(8)
         self._members = Members(tls=tls, identity=identity, config=config, listener=self, keys=keys)
-        self._cipher = LogCipher(keys)
+        self._cipher, self._office = LogCipher(keys), office
         self._core = Proposer(
             config=config, owner=identity, lease=lease, scan=partial(log.find_end, may_pad=keys is None),
             now=self._loop.time(), known=known, backtrack=backtrack, salt=draw_salt(), cipher=self._cipher, eager=eager,
@@ -207,7 +208,8 @@ class Leadership(LeadershipState):
         if resign:
             self._core.resign(self._loop.time())
             self._carry_on()
-            await asyncio.sleep(FAREWELL_S)
+            is_ousted = self._office.kind is LeaderKind.RELAY and not self._members.config.is_secondary
+            await asyncio.sleep(ADOPTION_S if is_ousted else FAREWELL_S)
         self._closed = True
         self._announcer.close()
         self.ticker.close()

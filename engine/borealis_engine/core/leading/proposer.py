@@ -62,7 +62,7 @@ class Proposer(ProposerState):
         self._image = ""  # the image that this leadership made; empty if it made none
         self._established = False  # whether D was ever set: then the end of the leadership is final
         self._over = False
-        self._resigned = False
+        self._resignation: m.Resign | None = None
         self._ticked = now
         self._lateness = FaultDetector(since=now)
         self._gossip, self._office = ConfigGossip(), office
@@ -102,7 +102,11 @@ class Proposer(ProposerState):
     def receive(self, member: MemberId, envelope: m.Envelope, now: float) -> None:
         """Process a message that came on the connection to `member`."""
         peer = self._peers.get(member)
-        if peer is None or self._over or not peer.connected:
+        if peer is None or not peer.connected:
+            return
+        if self._over:
+            if self._resignation and envelope.sender == member and _is_behind(envelope.message, self.config):
+                self._effects.append(fx.SendTo(member=member, message=self._resignation))
             return
         if envelope.sender != member:
             self._effects.append(fx.Reconnect(member=member, reason=f"{envelope.sender} answers at its address"))
@@ -183,14 +187,13 @@ class Proposer(ProposerState):
     def resign(self, now: float) -> None:
         """Resign the campaign or the leadership, so that the next candidate need not wait for the lease.
 
-        The server must be stopped already.
+        The server must be stopped already. A member that is still adopting this generation refuses, and is told again.
         """
-        if not self._resigned and self.epoch != NOBODY:
-            for peer in self._peers.values():
-                if peer.connected:
-                    resign = m.Resign(epoch=self.epoch, owner=self._owner, void=self._void)
-                    self._effects.append(fx.SendTo(member=peer.id, message=resign))
-        self._resigned = self._over = True
+        if self._resignation is None and self.epoch != NOBODY:
+            resign = self._resignation = m.Resign(epoch=self.epoch, owner=self._owner, void=self._void)
+            connected = [peer.id for peer in self._peers.values() if peer.connected]
+            self._effects += [fx.SendTo(member=id, message=resign) for id in connected]
+        self._over = True
         self._ticked = now
 
     def configure(self, config: VolumeConfig) -> None:
@@ -363,3 +366,10 @@ class Proposer(ProposerState):
             self.configure(config)
         elif config.generation < self.config.generation:
             self._effects.append(fx.SendTo(member=peer.id, message=notice(self.config)))
+
+
+def _is_behind(message: m.Message, config: VolumeConfig) -> bool:
+    """Whether a message is the refusal of a member with an older generation."""
+    if not isinstance(message, m.Refused):
+        return False
+    return message.reason is m.Reason.CONFIG and message.generation < config.generation
