@@ -26,6 +26,9 @@ TAKEN = {
     "mysql/sql/blockers.py": (1, "unblocked takes its result"),
     "mysql/sql/checksums.py": (1, "_giving_way takes its result"),
     "agent/takeover.py": (1, "unless_ended awaits it"),
+    "regions/gateway.py": (1, "it only waits for an event"),
+    "regions/log_stream.py": (1, "frames takes its result"),
+    "regions/relay.py": (2, "_relay awaits it; _race takes the result of the first that ends"),
     "storage/background.py": (1, "the thread reports its end and its steps"),
     "transport/port.py": (1, "any end closes the connection, and is counted"),
 }

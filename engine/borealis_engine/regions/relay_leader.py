@@ -16,6 +16,7 @@ from borealis_engine.core.lineage import LeaderKind, Office
 from borealis_engine.core.messages import EpochStart, History
 from borealis_engine.proto.image import Image
 from borealis_engine.regions.own_volume import OwnVolume
+from borealis_engine.transport.tasks import start_task
 
 log = logging.getLogger(__name__)
 ROOM_S: Final = 0.05  # seconds until the volume is asked again for room, unless D moves
@@ -126,7 +127,7 @@ class RelayLeader:
         self._ended.clear()
         if leadership is not None:
             leadership.end("the relay resigns")
-            self._closing = asyncio.ensure_future(leadership.aclose(resign=True))
+            self._closing = start_task(leadership.aclose(resign=True), "the resignation of the relay")
             self._on_change()
         if (closing := self._closing) is not None and not closing.done():
             await asyncio.shield(closing)
