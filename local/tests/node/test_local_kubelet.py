@@ -126,6 +126,12 @@ def alive(pid: int) -> bool:
     return shim.parent_of(pid) is not None
 
 
+async def assert_ended(machine: Machine, pids: list[int]) -> None:
+    """The container's processes are gone now. Its shim, the first one, closes its socket before it can be reaped."""
+    assert not any(alive(p) for p in pids[1:])
+    await machine.until(lambda: not alive(pids[0]))
+
+
 @pytest.fixture
 def root() -> Iterator[Path]:
     path = Path(tempfile.mkdtemp(prefix="blk"))
@@ -158,7 +164,7 @@ async def test_a_pod_runs_on_an_address_and_ends(machine: Machine) -> None:
     machine.api.remove("Pod", "p")
     assert "deletionTimestamp" in machine.api.find("Pod", "p")["metadata"]
     await machine.until(lambda: machine.api.find("Pod", "p") is None)
-    assert not any(alive(p) for p in pids)
+    await assert_ended(machine, pids)
     assert list(machine.state.pods.iterdir()) == []
 
 
@@ -169,7 +175,7 @@ async def test_no_orphan_survives_its_pod(machine: Machine) -> None:
     pids = await machine.running("p", 3)  # shim, main process, and the orphan in a session of its own
     machine.api.remove("Pod", "p")
     await machine.until(lambda: machine.api.find("Pod", "p") is None)
-    assert not any(alive(p) for p in pids)
+    await assert_ended(machine, pids)
 
 
 async def test_a_deaf_container_is_killed_after_its_grace(machine: Machine) -> None:
