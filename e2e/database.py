@@ -68,6 +68,12 @@ class Database:
         found = pykube.Pod.objects(self.api, namespace=self.namespace).filter(selector=wanted)
         return [pod.obj for pod in found if "deletionTimestamp" not in pod.obj["metadata"]]
 
+    def ending_pods(self) -> list[str]:
+        """Return the names of the cluster's pods that are being deleted."""
+        found = pykube.Pod.objects(self.api, namespace=self.namespace)
+        own = found.filter(selector={"borealis.dev/cluster": self.name})
+        return [pod.name for pod in own if "deletionTimestamp" in pod.obj["metadata"]]
+
     def pod_uids(self, component: str = "instance") -> dict[str, str]:
         """Return the uid of each pod of a component by the pod's name; a replaced pod has a new one."""
         return {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in self.pods(component=component)}

@@ -8,6 +8,7 @@ import pytest
 
 from e2e.database import Database
 from e2e.kind import Kind
+from e2e.process import wait_until
 from e2e.release import Release
 from e2e.report import Scenario
 from e2e.user import User
@@ -47,6 +48,8 @@ def test_command(scenario: Scenario, user: User) -> None:
 
 def test_looking(scenario: Scenario, user: User, quickstart: Database) -> None:
     """The installed command reaches readers, their metrics, the operator's log, and all that a report needs."""
+    # A report rightly says so if a pod goes while it is read, as the proxy of an earlier scenario may.
+    wait_until("no pod is ending", lambda: not quickstart.ending_pods(), timeout=120)
     began = time.monotonic()
     reads = user.run("sql", quickstart.name, "--reader", "-c", "select pg_is_in_recovery() as reads", "-o", "json")
     assert json.loads(reads) == [{"reads": True}]
