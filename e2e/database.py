@@ -62,17 +62,17 @@ class Database:
         """Wait until nothing is missing and the status says `word`; return the status."""
         return wait_until(f"{self.name} is whole", lambda: self.status_if_whole(readers, word=word), timeout=timeout)
 
+    def _list_pods(self, **labels: str) -> list[dict[str, Any]]:
+        wanted = {"borealis.dev/cluster": self.name} | {f"borealis.dev/{key}": value for key, value in labels.items()}
+        return [pod.obj for pod in pykube.Pod.objects(self.api, namespace=self.namespace).filter(selector=wanted)]
+
     def pods(self, **labels: str) -> list[dict[str, Any]]:
         """Return the pods with these `borealis.dev/` labels, without those that are being deleted."""
-        wanted = {"borealis.dev/cluster": self.name} | {f"borealis.dev/{key}": value for key, value in labels.items()}
-        found = pykube.Pod.objects(self.api, namespace=self.namespace).filter(selector=wanted)
-        return [pod.obj for pod in found if "deletionTimestamp" not in pod.obj["metadata"]]
+        return [pod for pod in self._list_pods(**labels) if "deletionTimestamp" not in pod["metadata"]]
 
     def ending_pods(self) -> list[str]:
         """Return the names of the cluster's pods that are being deleted."""
-        found = pykube.Pod.objects(self.api, namespace=self.namespace)
-        own = found.filter(selector={"borealis.dev/cluster": self.name})
-        return [pod.name for pod in own if "deletionTimestamp" in pod.obj["metadata"]]
+        return [pod["metadata"]["name"] for pod in self._list_pods() if "deletionTimestamp" in pod["metadata"]]
 
     def pod_uids(self, component: str = "instance") -> dict[str, str]:
         """Return the uid of each pod of a component by the pod's name; a replaced pod has a new one."""
