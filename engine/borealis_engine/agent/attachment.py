@@ -9,7 +9,7 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -23,7 +23,7 @@ from borealis_engine.client.connections import Connections
 from borealis_engine.client.creation import open_image
 from borealis_engine.client.errors import BlobUnavailable, VolumeError
 from borealis_engine.client.images import ImageClient
-from borealis_engine.client.log.committed_end import knows_more
+from borealis_engine.client.log.committed_end import find_committed_end, knows_more
 from borealis_engine.client.log.log_source import NearestLogSource
 from borealis_engine.client.members import Members
 from borealis_engine.contract.names import PROTOCOL
@@ -51,6 +51,7 @@ from borealis_engine.transport.tls import Tls
 log = logging.getLogger(__name__)
 OBSERVE_S: Final = 0.2  # seconds between two looks at the progress of replay
 REST_LOOK_S: Final = 0.25  # seconds between two looks whether log has come, while the server has replayed all
+LAST_COMMIT_S: Final = 2.0  # seconds to find it. Without a writer, the end of the log may stay undecided
 Launch: TypeAlias = Callable[[Replica], Awaitable[None]]  # lays out a new replica and starts it, as its role needs it
 
 
@@ -168,6 +169,9 @@ class Attachment:
         """
         self.state.become(Role.ATTACHING, "choosing an image")
         began, unreadable = time.monotonic(), set[str]()
+        if self._has_clients:
+            self.following.last_commit = None
+            self.accompany(self._find_last_commit(self.following, history, durable))
         while True:
             image = await self.choice.choose(history, unreadable)
             try:
@@ -288,6 +292,16 @@ class Attachment:
             self.replica = None
             raise
         return replica
+
+    async def _find_last_commit(self, following: Following, history: History, durable: Lsn) -> None:
+        """Tell a new replica where the commits so far end. One node's D may be as old as the last heartbeat."""
+        asked = NearestLogSource(self._members, zone=self._identity.zone)  # the feed must not shun nodes for this
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LAST_COMMIT_S):
+                    history, durable = await find_committed_end(self._connections, asked, durable)
+        finally:
+            following.last_commit = epoch_of(history), durable
 
     async def _initial_image(self, digest: str) -> Image:
         made = self._created()

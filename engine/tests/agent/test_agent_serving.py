@@ -165,6 +165,28 @@ async def test_a_reader_serves_on_until_nobody_is_sent_to_it_and_tells_its_clien
     assert not reader.server_pids()
 
 
+async def test_a_new_reader_has_the_commits_that_the_nodes_of_its_zone_have_not_heard_of(
+    pair: tuple[Agent, Agent], folder: Path
+) -> None:
+    """They feed nobody, so they would learn of the last commit with a heartbeat. The writer dies before that."""
+    (writer, reader), late = pair, Agent(pair[0].nodes, folder, 2)
+    async with await writer.connect(SPEC) as client, await reader.connect(SPEC) as other:
+        await client.execute("create table t(i int primary key)")
+        created = await writer.status()
+        await reader.until(lambda status: status.replay_lsn >= created.durable_lsn)
+        await client.execute("insert into t values (1)")
+        async with asyncio.timeout(DEADLINE_S):
+            while not await (await other.execute("select i from t")).fetchall():
+                pass
+        await writer.kill()
+    try:
+        await late.start()
+        await late.ready(Role.READER)
+        assert await ask(late, "select count(*) from t") == 1
+    finally:
+        await late.kill()
+
+
 async def test_a_stopped_writer_refuses_connections_while_its_successor_takes_over(
     pair: tuple[Agent, Agent], dialect: Dialect
 ) -> None:

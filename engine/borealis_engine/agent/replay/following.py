@@ -22,6 +22,9 @@ class Following:
         self.progress = UNKNOWN  # as of the last `observe`
         self.lag_seconds: float | None = None  # None while unknown
         self.stall = Stall()
+        # (epoch, D) above all commits from before the replica's start; None while the storage nodes are asked for it
+        self.last_commit: tuple[Epoch, Lsn] | None = Epoch(0), Lsn(0)
+        self._begun: tuple[Epoch, Lsn] | None = None  # (epoch, D) at `begin`
         self._lag = Lag()
         self._watch: Watch | None = None
         # What the server had replayed at the last `observe`, and when that was; None if it had more to do
@@ -29,12 +32,12 @@ class Following:
 
     @property
     def caught_up(self) -> bool:
-        """Return whether the replica has replayed everything that was durable when `begin` was called."""
+        """Return whether the replica has replayed `last_commit`, and the D that it knew at `begin`."""
         return self._watch is not None and self._watch.caught_up
 
     def begin(self, records: RecordStream) -> None:
         """Remember the present D as the position to reach."""
-        self._watch = Watch(records.durable, epoch_of(records.history))
+        self._begun, self._watch = (epoch_of(records.history), records.durable), None
 
     def is_at_rest(self, records: RecordStream, now: float) -> bool:
         """Return whether the server need not be asked: it had replayed all log just now, and none has come since."""
@@ -49,6 +52,9 @@ class Following:
         self.progress = progress
         lag = self._lag.observe(target=records.whole, replay=progress.replay, now=now)
         self.lag_seconds = None if now - records.heard_at > SILENCE_S else lag
+        if self._watch is None and self._begun is not None and self.last_commit is not None:
+            epoch, durable = max(self._begun, self.last_commit)
+            self._watch = Watch(durable, epoch)
         if self._watch is not None:
             self._watch.observe(sight(records, progress), now=now)
         follows = self.caught_up and progress.connected and progress.epoch == timeline_of(records.begun)
