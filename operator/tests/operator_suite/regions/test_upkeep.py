@@ -10,8 +10,8 @@ from ..cluster.test_snapshots import declare, said
 from ..maintenance.upgraded import NEW, OLD, WINDOW, ask_to_apply, images, is_asked, upgrade_chart
 from ..pods.placed import deleted
 from ..pods.test_architecture import equip
-from ..stage import KEY, Stage, change, volume_of
-from .linked import BACKUP, ask, gateway_uid, gateways, is_idle, judged
+from ..stage import KEY, Stage, change, make_stage, volume_of
+from .linked import BACKUP, Linked, ask, gateway_uid, gateways, is_idle, judged, peer
 
 
 async def test_a_silent_gateway_is_replaced_unless_the_operator_hears_nobody(us: Stage) -> None:
@@ -72,6 +72,19 @@ async def test_a_secondary_takes_its_snapshot_stops_and_starts(us: Stage) -> Non
     change(us, stopped=False)
     await us.settle()
     assert (us.status["status"], judged(us, "GlobalReplication")[1], us.world.asked) == ("available", "Following", [])
+
+
+async def test_a_secondary_that_has_never_heard_its_primary_stops_and_starts(eu: Stage) -> None:
+    both = Linked(eu, make_stage(), cut=True)
+    both.us.declare({"backup": BACKUP, "global": {"region": "us", "primary": "eu", "peers": [peer("eu")]}})
+    await both.settle()
+    change(both.us, stopped=True)
+    await both.settle()
+    assert (both.us.status["status"], both.us.named("Pod")) == ("stopped", [])
+    change(both.us, stopped=False)
+    both.cut = False
+    await both.settle()
+    assert (both.us.status["status"], judged(both.us, "GlobalReplication")[1]) == ("available", "Following")
 
 
 async def test_a_secondary_replaces_a_member(us: Stage) -> None:

@@ -41,6 +41,8 @@ def is_stopping(facts: Facts) -> bool:
 
 def _find_delay(facts: Facts) -> str:
     """Say what must be done before a stop begins; empty if nothing. Without a leader, no Snapshot is waited for."""
+    if facts.sealed and facts.awaits_seed:  # its primary may never be heard
+        return ""
     if not facts.cluster.status.epoch or facts.cluster.status.phase == CREATING:
         return "the cluster is created"
     writes = facts.writer is not None and facts.writer.serves(Role.WRITER)
