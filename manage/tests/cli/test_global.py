@@ -182,6 +182,12 @@ def test_further_secondaries_learn_of_each_other_if_they_are_named(add, eu, us, 
     assert "has a region us elsewhere" in add(new_region(), "us", code=1).stderr
 
 
+def test_add_opens_no_gateway_if_it_cannot_read_the_password(add, eu, new_region):
+    eu.client.request("DELETE", f"/api/v1/namespaces/{eu.name}/secrets/shop-master")
+    add(new_region(), "us", code=1)
+    assert eu.asked() is None
+
+
 def test_add_refuses_before_it_changes_anything(add, eu, new_region):
     us = new_region()
     for words, remedy in (

@@ -162,6 +162,7 @@ def _try_creation(client: ApiClient, plan: ClusterPlan) -> None:
 def join(plan: JoinPlan, progress: Progress, seconds: float) -> Member:
     """Make the secondary unless it exists, give each region the others' addresses and certificates, and return it."""
     own, new = plan.sides
+    passwords.read_password(plan.primary)  # who may not read it gets no secondary, so no gateway is exposed in vain
     primary = _open_gateway(plan, plan.primary, own, Wait(progress, seconds, f"{own.region} has no gateway"))
     passwords.copy_password(primary, plan.client, plan.secondary.spec)
     entries = {**primary.peers, **{each.region: each.render_entry() for each in (primary, *plan.others)}}

@@ -19,7 +19,7 @@ def name_copy(cluster: str) -> str:
 
 def copy_password(primary: Member, client: ApiClient, spec: Object) -> None:
     """Put the primary's password into the Secret of a secondary with that `spec`. A user's Secret is only compared."""
-    password = _read_password(primary)
+    password = read_password(primary)
     own = (spec.get("masterUserSecret") or {}).get("name")
     name, data = own or f"{primary.name}-master", {"password": base64.b64encode(password.encode()).decode()}
     live = client.find(_path(client, name))
@@ -46,14 +46,14 @@ def adopt_copy(secondary: Member) -> None:
 
 def require_same_password(primary: Member, successor: Member) -> None:
     """Raise CommandError if the successor's writer would change the master user's password."""
-    if _read_password(primary) != _read_password(successor):
+    if read_password(primary) != read_password(successor):
         raise CommandError(
             f"region {successor.region} has another master password, which its writer would put into force: "
             "run `borealis global add` for it again, which copies the primary's"
         )
 
 
-def _read_password(member: Member) -> str:
+def read_password(member: Member) -> str:
     """Return the password that a writer there puts into force. `<cluster>-master` follows a user's Secret later."""
     own = (member.cluster["spec"].get("masterUserSecret") or {}).get("name")
     given = (access.read_secret(member.client, member.client.namespace, own) or {}) if own else {}
