@@ -175,6 +175,7 @@ class Instance:
     def configure(self, config: VolumeConfig) -> VolumeConfig:
         """Store a volume configuration if it is newer than the present one. Return the newer of both."""
         kept = self._members.configure(config)
+        self.succession.keep_turn()
         if self._leadership is not None:
             self._leadership.configure(kept)
         return kept

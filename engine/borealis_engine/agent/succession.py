@@ -1,7 +1,7 @@
 """Makes a reader campaign by itself when the writer is gone and no operator asks: the shell of `core.leading.elector`.
 
 Invariant: only a ready reader with the writer's rows stands, and only while the operator's last word allows it. That
-word outlives the container.
+word outlives the container, except in a global database: another region may have taken over meanwhile.
 """
 
 import asyncio
@@ -48,8 +48,13 @@ class Succession:
     def set_turn(self, turn: Turn) -> None:
         """Take the operator's word."""
         self.turn = turn
-        keep_value(self._kept, turn)
+        self.keep_turn()
         self._on_change()
+
+    def keep_turn(self) -> None:
+        """Store the turn with which a restarted container begins. It depends on the volume's configuration."""
+        regions = self._members.config.regions
+        keep_value(self._kept, Turn() if regions and regions.peers else self.turn)
 
     def find_ailment(self) -> str:
         """Say why this reader would probably not last as the writer; empty if nothing is known, or it is no reader.

@@ -53,12 +53,17 @@ class Stay:
     waits_for: str = ""  # why a request is not carried out yet; empty if none is open
 
 
+def find_highest_mandate(known: GlobalConfig, seen: GatewayStatus | None) -> Mandate:
+    """Return the highest of the cluster's own mandate and those that its gateway has heard."""
+    heard = [peer.report.mandate for peer in seen.peers if peer.report] if seen else []
+    return max([known.mandate, *heard], key=lambda mandate: mandate.rank)
+
+
 def decide_move(
     known: GlobalConfig, request: MoveRequest | None, seen: GatewayStatus | None, *, generation: int, now: float
 ) -> Move | Stay:
     """Return the next step. `seen` is the status of the cluster's own gateway, and `generation` the present one."""
-    heard = [peer.report.mandate for peer in seen.peers if peer.report] if seen else []
-    highest = max([known.mandate, *heard], key=lambda mandate: mandate.rank)
+    highest = find_highest_mandate(known, seen)
     spent = max(known.heeded, known.mandate.term)
     if highest.rank > known.mandate.rank:
         # A failover may have a lower term than the mandate that it outranks. Requests up to that one's stay old

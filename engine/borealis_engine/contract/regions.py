@@ -143,6 +143,7 @@ class GatewayStatus(JsonValue):
     lag_s: float | None = None
     silent_s: float | None = None  # since the primary last sent anything; None if it never has to this process
     peers: tuple[PeerStatus, ...] = ()
+    asking: bool = False  # it still waits for the first report of a peer
     kept: Mapping[str, str] = field(default_factory=dict)  # name of the image, by Snapshot of `GlobalConfig.keep`
     message: str = ""  # progress, or why it does not follow
 

@@ -50,7 +50,7 @@ class Gateway:
     @property
     def gateway_status(self) -> GatewayStatus:
         """Return the state of the relay and of the peers."""
-        status = replace(self._relay.status, peers=self._peers.statuses)
+        status = replace(self._relay.status, peers=self._peers.statuses, asking=self._peers.asking)
         return status if self.ready else replace(status, message=self._message)
 
     @property

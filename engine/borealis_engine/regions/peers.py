@@ -20,6 +20,7 @@ from borealis_engine.regions.own_volume import LOOK_S, OwnVolume
 
 log = logging.getLogger(__name__)
 AGAIN_S: Final = 0.5  # seconds between two connections to one peer
+ASKING_S: Final = 10.0  # seconds for a peer's first report: after an outage, DNS and routes start too
 UNHEARD: Final = "has not answered yet"
 ON_TRACK: Final = (RelayState.FOLLOWING, RelayState.SEEDING, RelayState.DISCONNECTED)  # its log may be a prefix
 
@@ -47,7 +48,7 @@ class _Heard:
         self.peer, self.trouble = peer, f"region {peer.name} {UNHEARD}"
         self.report: RegionReport | None = None
         self.at: float | None = None
-        self.lag = Lag()
+        self.since, self.lag = time.monotonic(), Lag()
 
 
 class PeerWatch:
@@ -59,6 +60,12 @@ class PeerWatch:
         """`report` returns that of this region."""
         self._own, self._links, self._report, self._on_change = own, links, report, on_change
         self._heard: dict[PeerRegion, _Heard] = {}
+
+    @property
+    def asking(self) -> bool:
+        """Return whether the first report of a peer is still waited for."""
+        known = (self._heard.get(peer) for peer in self._own.config.peers)
+        return any(it is None or (it.at is None and time.monotonic() - it.since < ASKING_S) for it in known)
 
     @property
     def statuses(self) -> tuple[PeerStatus, ...]:

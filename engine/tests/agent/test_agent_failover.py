@@ -5,10 +5,12 @@ import os
 import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from borealis_engine.contract import names
+from borealis_engine.contract.regions import GlobalConfig, Mandate, PeerRegion
 from borealis_engine.contract.status import DatabaseSpec, Role, Turn
 from borealis_engine.fastpath import SWITCH
 from borealis_engine.testing import StorageNodes
@@ -144,6 +146,19 @@ async def test_the_reader_whose_turn_comes_first_takes_over_unasked(agents: list
     for agent in (writer, second):
         await caught_up(agent, status.epoch, status.durable_lsn)
     assert "so it campaigns" not in second.log() + writer.log()
+
+
+async def test_a_restarted_container_has_no_turn_once_there_are_other_regions(agents: list[Agent]) -> None:
+    agent, peer = agents[0], PeerRegion(name="us", address="", certificate="")
+    await agent.until(lambda _: True)
+    assert await agent.put(names.TURN, Turn(allowed=True).to_json()) == 200
+    place = GlobalConfig(region="eu", mandate=Mandate(term=1, primary="eu"), seeded=True, peers=(peer,))
+    config = replace(agent.nodes.config, regions=place, revision=agent.nodes.config.revision + 1)
+    assert await agent.put(names.VOLUME, config.to_json()) == 200
+    assert (await agent.status()).turn.allowed
+    await agent.kill()
+    await agent.start()
+    assert not (await agent.until(lambda _: True)).turn.allowed
 
 
 async def more(writer: Agent, load: Load) -> None:

@@ -25,6 +25,7 @@ from borealis_engine.testing.in_process import CLUSTER, InProcessNode
 from borealis_engine.transport.channel import Endpoint
 from borealis_engine.transport.dial import converse
 from borealis_engine.transport.errors import NetError
+from borealis_engine.transport.tasks import stop_tasks
 from borealis_engine.transport.tls import load_tls
 
 from .doubles import DEADLINE_S, Region, join, make_gateway_certificate
@@ -76,6 +77,22 @@ async def test_only_a_peer_gets_an_answer(eu: Region, us: Region, tmp_path: Path
     for folder in (None, tmp_path / "stranger", eu.certificate, *eu.nodes.certificates.values()):
         with pytest.raises(aiohttp.ClientError):
             await get(url, showing(folder))
+
+
+@pytest.mark.parametrize("answers", [True, False])
+async def test_a_new_gateway_asks_until_its_peer_answers_or_the_time_is_up(
+    eu: Region, us: Region, answers: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("borealis_engine.regions.peers.ASKING_S", 3600 if answers else 0)
+    await eu.change(peers=())
+    assert us.gateway.gateway_status.asking
+    listening = asyncio.create_task(us.gateway._peers.run())
+    try:
+        assert (await us.shows(lambda seen: "spec.global.peers" in seen.peers[0].trouble)).asking == answers
+        await eu.change(peers=(us.peer,))
+        await us.shows(lambda seen: seen.peers[0].report and not seen.asking)
+    finally:
+        await stop_tasks(listening)
 
 
 async def test_a_removed_peer_loses_its_stream_and_its_connection(eu: Region, us: Region) -> None:

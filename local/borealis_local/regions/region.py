@@ -55,6 +55,11 @@ class Region:
                 {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data}, "default"
             )
 
+    def restart(self) -> None:
+        """Start local mode again after `borealis local down`, and wait for no cluster."""
+        self.local.borealis("local", "up", "--empty", "--no-wait")
+        del self.client
+
     def apply(self, spec: Mapping[str, Any]) -> None:
         """Apply the DBCluster's whole manifest."""
         self.client.apply(render_object("DBCluster", self.local.name, spec), "default")

@@ -67,6 +67,10 @@ def count_events(region: Region, kind: MoveKind) -> int:
     return sum(each.get("count") or 1 for each in region.client.items(f"{CORE}/events") if each["reason"] == kind)
 
 
+def count_promotions(region: Region) -> int:
+    return sum(log.read_text().count("received promote request") for log in region.logs.glob("*-instance-*/*.log"))
+
+
 def name_operator(region: Region) -> str:
     lease = region.client.request("GET", "/apis/coordination.k8s.io/v1/namespaces/default/leases/borealis-operator")
     return lease["spec"]["holderIdentity"]
@@ -263,6 +267,19 @@ def test_what_a_failover_loses_is_what_the_old_primarys_snapshot_has_more(both: 
     write_note(both, f"after failover {number}")
     assert sorted(ledger.read_ids(old.local.uri(reader=True))) == sorted(present)
     assert count_rebuilds(old) == rebuilds + 1
+
+
+def test_an_old_primary_that_was_down_opens_no_writer(both: GlobalDatabase) -> None:
+    old, promotions = both.primary, count_promotions(both.primary)
+    write_note(both, "before the outage")
+    both.order(Order.CUT, Order.RESET)
+    both.fail_over()
+    old.local.borealis("local", "down")
+    both.primary.local.ask("insert into notes values ('in the outage')")
+    both.order(Order.RESET, Order.MEND)
+    old.restart()
+    both.until(lambda: "in the outage" in (old.peek(NOTES) or ()), "the old primary does not follow")
+    assert count_promotions(old) == promotions > 0
 
 
 def test_old_manifests_make_no_second_writer(both: GlobalDatabase) -> None:

@@ -62,6 +62,7 @@ class FakeWorld:
     unplugged: dict[str, float] = field(default_factory=dict)  # pod uid to seconds of silence
     proxies: FakeProxies = field(default_factory=FakeProxies)
     gateway: FakeGateway = field(default_factory=FakeGateway)
+    role_for: float = 0.0  # seconds for which each pod has had its role
     epoch: int = 1
     lsn: int = 0x1000000
     asked: list[str] = field(default_factory=list)  # pods that were asked to promote
@@ -141,7 +142,7 @@ class FakeWorld:
         status, silent = self.statuses.get(uid), self.unplugged.get(uid)
         proxy = self.proxies.statuses.get(uid)
         if silent is None and (status or proxy):
-            return Agent(status=status, proxy=proxy, outdated=uid in self._refusing)
+            return Agent(status=status, proxy=proxy, outdated=uid in self._refusing, role_for=self.role_for)
         return Agent(status=status, proxy=proxy, suspect=True, silent_for=silent or 0.0)
 
     async def await_agent(self, uid: str, wanted: Callable[[Agent], bool], *, seconds: float) -> Agent:

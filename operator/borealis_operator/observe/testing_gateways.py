@@ -24,6 +24,7 @@ class FakeGateway:
     relays: bool = True  # False: no further log arrives
     seeds: bool = True  # False: the copying of the first image does not end
     keeps: bool = True  # False: no Snapshot gets an image of its own
+    asking: bool = False  # that of `GatewayStatus`
     told: RegionReport | None = None  # to the other regions, last
     _rebuilds: int = 0
 
@@ -40,7 +41,7 @@ class FakeGateway:
             elected, status = config.generation, replace(status, epoch=epoch)
         state = self._relay(known)
         seen = GatewayStatus(
-            state=state, tip=Tip(end=self.end), elected_under=elected,
+            state=state, tip=Tip(end=self.end), elected_under=elected, asking=self.asking,
             seeded=known.seeded or state is RelayState.FOLLOWING,
             peers=tuple(self._describe(peer.name) for peer in known.peers),
             kept={name: f"image-at-{lsn:x}" for name, lsn in known.keep.items() if self.keeps},

@@ -9,12 +9,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_engine.contract.encryption import KeyState
+from borealis_engine.contract.mandates import find_highest_mandate
 from borealis_engine.contract.status import WRITING, BacktrackStage, Role
 
 from borealis_operator.plan.facts import Asked, Facts, Pod
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
 ASKED_S: Final = 3.0  # time for an asked pod to show in its status that it is promoting
+GATEWAY_S: Final = 30.0  # for so long, a successor waits for a gateway that does not start
 VAIN_S: Final = 60.0  # for so long, a pod that was asked in vain comes after those that were not
 
 
@@ -42,7 +44,28 @@ def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
     if unheard:
         return Hold(reason=f"{unheard[0]} has not been heard yet", lost=False)
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
-    return decide_promotion(facts.instance_pods, tiers, asked=facts.memory.asked, due=due)
+    decision = decide_promotion(facts.instance_pods, tiers, asked=facts.memory.asked, due=due)
+    doubt = _doubt_mandate(facts, decision.pod) if isinstance(decision, Promote) else ""
+    return Hold(reason=doubt) if doubt else decision
+
+
+def _doubt_mandate(facts: Facts, successor: Pod) -> str:
+    """Say why another region may be the primary by now; empty if this one may have a writer.
+
+    An instance with a turn has run beside a writer. So its region was not down, and a failover waits for no gateway.
+    """
+    if facts.volume is None or (known := facts.volume.config.regions) is None or not known.peers:
+        return ""
+    status = facts.gateway.instance_status if facts.gateway else None  # what it hears holds in any generation
+    seen = status.gateway if status else None
+    if (highest := find_highest_mandate(known, seen)).primary != known.region:
+        return f"region {highest.primary} is the primary in term {highest.term}"
+    has_turn = any((it := pod.instance_status) and it.turn and it.turn.allowed for pod in facts.instance_pods)
+    # A restarted container begins with the peers of the day on which its pod was made
+    has_asked = status and seen and status.revision >= facts.volume.config.revision and not seen.asking
+    if has_turn or has_asked or successor.agent.role_for > GATEWAY_S:
+        return ""
+    return "the gateway first asks the other regions whether one has taken over"
 
 
 def decide_promotion(

@@ -7,6 +7,7 @@ from borealis_engine.contract.mandates import HANDOVER_S
 from borealis_engine.contract.regions import Mandate, RelayState
 from borealis_operator.kube.testing import Crash, copied
 from borealis_operator.kube.turns import HASTE
+from borealis_operator.plan.instances.failover import GATEWAY_S
 
 from ..cluster.test_backtracks import ask as ask_backtrack
 from ..cluster.test_backtracks import outcome
@@ -159,6 +160,43 @@ async def test_a_failover_and_the_return_of_the_old_primary(both: Linked) -> Non
     assert (place(eu).mandate, volume_of(eu).generation) == (place(us).mandate, 2)
     assert (eu.world.writers(), eu.addresses("orders"), len(us.world.writers())) == ([], [], 1)
     assert eu.status["global"]["term"] == 9
+
+
+async def restart_region(stage: Stage) -> None:
+    """Replace all instances, beside a gateway that has not heard its peer yet."""
+    stage.world.gateway.asking = True
+    stage.world.asked.clear()
+    for name in stage.named("Pod"):
+        if "storage" not in name:
+            stage.kube.remove("Pod", KEY.namespace, name)
+    await stage.settle()
+
+
+async def test_a_primary_that_was_down_hears_of_a_failover_before_it_writes(eu: Stage) -> None:
+    await restart_region(eu)
+    assert "asks the other regions" in told(eu)["WriterAvailable"]["message"]
+    eu.world.gateway.asking = False
+    hears(eu, "us", mandate=Mandate(failovers=1, term=2, primary="us"))
+    await eu.settle()
+    assert (eu.world.asked, judged(eu, "GlobalRole")) == ([], ("True", "Secondary"))
+
+
+@pytest.mark.parametrize(("asking", "waited"), [(False, 0), (True, GATEWAY_S + 1)], ids=["asked", "never-starts"])
+async def test_a_primary_that_was_down_writes_without_its_peers(eu: Stage, asking: bool, waited: float) -> None:
+    eu.world.gateway.reports.clear()
+    await restart_region(eu)
+    assert eu.world.writers() == []
+    eu.world.gateway.asking, eu.world.role_for = asking, waited
+    await eu.settle()
+    assert len(eu.world.writers()) == 1
+
+
+async def test_a_failover_within_the_region_waits_for_no_gateway(eu: Stage) -> None:
+    eu.world.asked.clear()
+    for uid in (gateway_uid(eu), eu.writer_pod()["metadata"]["uid"]):
+        eu.world.unplug(uid, silent_for=1)
+    await eu.reconciler.once(KEY)
+    assert len(eu.world.asked) == 1
 
 
 async def test_a_failover_within_the_region_ends_with_its_mandate(eu: Stage) -> None:
