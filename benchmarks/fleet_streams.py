@@ -97,9 +97,8 @@ async def _answer(
     with closing(writer), suppress(OSError, asyncio.IncompleteReadError):  # the operator has hung up
         while names.EVENTS.encode() not in await reader.readuntil(b"\r\n\r\n"):
             writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(line), line))
-        chunk = b"%x\r\n%b\r\n" % (len(line), line)
-        writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + chunk)
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + line)
         async with paced:
             while not writer.is_closing():
-                writer.write(chunk)
+                writer.write(line)
                 await asyncio.sleep(names.EVENTS_HEARTBEAT_S)

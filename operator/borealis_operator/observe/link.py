@@ -8,17 +8,19 @@ import asyncio
 import logging
 import ssl
 from collections.abc import Callable, Coroutine
+from contextlib import AbstractAsyncContextManager, aclosing
 from dataclasses import replace
 from typing import Any, Final
 
 import aiohttp
-from borealis_engine.contract.names import CONTROL_PORT, EVENTS, STATUS
+from borealis_engine.contract.names import CONTROL_PORT, STATUS
 from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.regions import GatewayStatus, RelayState
 from borealis_engine.contract.status import BacktrackStage, InstanceStatus, Role, StorageStatus
 from borealis_engine.service.status_stream import read_statuses
 
 from borealis_operator.observe.clock import RunningClock
+from borealis_operator.observe.event_stream import read_events
 from borealis_operator.observe.peer_identity import PodStatus, parse_status
 from borealis_operator.observe.port import PodAddress
 from borealis_operator.plan.facts import Agent
@@ -32,11 +34,7 @@ SHORTEST_S: Final = 0.03  # the same for a pod that has only just started
 STARTING_SHARE: Final = 1 / 8  # of the time for which a new pod has refused: the pause until the next attempt
 PROGRESS_S: Final = 0.5  # for which the next step of a start waits for a pass that something else calls for
 TURN_S: Final = 0.001  # at least between two new connections of all links
-ANSWERLESS: Final = (
-    TimeoutError,
-    OSError,
-    aiohttp.ClientError,
-)  # errors that mean that a pod cannot be reached, or ends
+ANSWERLESS: Final = (OSError, aiohttp.ClientError)  # errors that mean that a pod cannot be reached, or ends
 
 
 class Link:
@@ -49,7 +47,7 @@ class Link:
         """All links share `turns`."""
         host = f"[{pod.address}]" if ":" in pod.address else pod.address
         self.pod = pod
-        self.url = f"https://{host}:{CONTROL_PORT}"
+        self._url = f"https://{host}:{CONTROL_PORT}"
         self.context = context  # for new connections; `AgentLinks` replaces it when certificates are renewed
         self.outdated = False  # its release does not know `PUT /settings`; set by `AgentLinks`
         self.max_lag_s = 0.0  # `spec.maxReaderLag`; set by `AgentLinks`
@@ -69,11 +67,6 @@ class Link:
         self._task = asyncio.create_task(self._run(), name=f"link to {pod.name} at {pod.address}")
 
     @property
-    def session(self) -> aiohttp.ClientSession:
-        """The cluster's HTTP session, for commands."""
-        return self._session
-
-    @property
     def agent(self) -> Agent:
         """The latest status of the pod, and whether it is suspect."""
         return Agent(
@@ -85,6 +78,15 @@ class Link:
             role_for=self._clock.now - self._role_since,
             outdated=self.outdated,
         )
+
+    def request(
+        self, method: str, path: str, body: str, timeout_s: float
+    ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
+        """Return a block that sends one request to the pod, and has its answer."""
+        return self._session.request(
+            method, self._url + path, data=body, headers={"Content-Type": "application/json"},
+            timeout=aiohttp.ClientTimeout(total=timeout_s), ssl=self.context, server_hostname=self.pod.role,
+        )  # fmt: skip
 
     async def await_change(self) -> None:
         """Return at the next change of `agent` that calls for a pass."""
@@ -133,10 +135,8 @@ class Link:
 
     async def _listen(self) -> None:
         await self._await_turn()
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=PROBE_S, sock_read=SILENCE_S)
-        async with self._session.get(self.url + EVENTS, timeout=timeout, ssl=self.context) as response:
-            response.raise_for_status()
-            async for status in read_statuses(response.content, lambda line: parse_status(line, self.pod)):
+        async with aclosing(read_events(self.pod, self.context, connect_s=PROBE_S, silence_s=SILENCE_S)) as lines:
+            async for status in read_statuses(lines, lambda line: parse_status(line, self.pod)):
                 if status is self._status:  # a heartbeat
                     self._heard = self._clock.now
                 else:
@@ -144,9 +144,8 @@ class Link:
 
     async def _probe(self) -> None:
         await self._await_turn()
-        timeout = aiohttp.ClientTimeout(total=PROBE_S)
         try:
-            async with self._session.get(self.url + STATUS, timeout=timeout, ssl=self.context) as response:
+            async with self.request("GET", STATUS, "", PROBE_S) as response:
                 response.raise_for_status()
                 self._hear(parse_status(await response.read(), self.pod))
         except Exception as error:  # noqa: BLE001 - no answer of a pod may end its link
@@ -221,7 +220,7 @@ def _of_gateway(seen: GatewayStatus) -> tuple[object, ...]:
         for p in seen.peers
     ]
     message = "" if seen.state is RelayState.SEEDING else seen.message
-    return seen.state, seen.elected_under, seen.seeded, seen.kept, message, peers
+    return seen.state, seen.elected_under, seen.seeded, seen.asking, seen.kept, message, peers
 
 
 def essence(status: PodStatus | None) -> tuple[object, ...]:

@@ -6,7 +6,8 @@ import ssl
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final
+from functools import partial
+from typing import Final
 
 import aiohttp
 from borealis_engine.contract.names import (
@@ -16,7 +17,6 @@ from borealis_engine.contract.names import (
     FINISH,
     PROMOTE,
     RESIGN,
-    ROLE_INSTANCE,
     SETTINGS,
     STATUS,
     TURN,
@@ -39,7 +39,7 @@ from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.errors import AgentDown, AgentOutdated, AgentRefused
 from borealis_operator.observe.clock import RunningClock
 from borealis_operator.observe.link import Link
-from borealis_operator.observe.peer_identity import STATUS_OF, make_context, parse_status
+from borealis_operator.observe.peer_identity import make_context, parse_status
 from borealis_operator.observe.port import Credentials, PodAddress
 from borealis_operator.observe.proxy_links import ProxyLinks
 from borealis_operator.observe.read_buffer import shrink_read_buffers
@@ -60,7 +60,7 @@ class _ClusterLinks:
 
     session: aiohttp.ClientSession
     credentials: Credentials | None = None  # the last ones given
-    contexts: Mapping[str, ssl.SSLContext] = field(default_factory=dict)  # of the last usable ones, by role of the peer
+    context: ssl.SSLContext | None = None  # of the last usable ones
     links: dict[str, Link] = field(default_factory=dict)
 
 
@@ -84,14 +84,17 @@ class AgentLinks:
             session = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0), trust_env=False)
             self._clusters[key] = _ClusterLinks(session=session)
         cluster = self._clusters[key]
-        _renew_contexts(cluster, credentials)
-        if not cluster.contexts:
+        _renew_context(cluster, credentials)
+        if cluster.context is None:
             return
         stale = [u for u, link in cluster.links.items() if addresses.get(u) != link.pod]
         await asyncio.gather(*(cluster.links.pop(uid).close() for uid in stale))
         fresh = [uid for uid in addresses if uid not in cluster.links]
+        on_change = partial(self._on_change, key)
         for uid in fresh:
-            cluster.links[uid] = self._link(key, cluster, addresses[uid])
+            cluster.links[uid] = Link(
+                cluster.session, addresses[uid], self._clock, on_change, turns=self._turns, context=cluster.context
+            )
         for link in cluster.links.values():
             link.max_lag_s = max_lag_s
         if fresh:
@@ -198,10 +201,6 @@ class AgentLinks:
             await self.forget(key)
         await self._clock.stop()
 
-    def _link(self, key: ClusterKey, cluster: _ClusterLinks, pod: PodAddress) -> Link:
-        context = _choose_context(cluster, pod)
-        return Link(cluster.session, pod, self._clock, lambda: self._on_change(key), turns=self._turns, context=context)
-
     def _find_pod(self, uid: str) -> PodAddress:
         link = self._find(uid)
         if link is None:
@@ -215,11 +214,8 @@ class AgentLinks:
         link = self._find(uid)
         if link is None:
             raise AgentDown(f"{path}: no link to pod {uid}")
-        timeout = aiohttp.ClientTimeout(total=timeout_s)
-        headers = {"Content-Type": "application/json"}
-        request: dict[str, Any] = {"data": body, "headers": headers, "timeout": timeout, "ssl": link.context}
         try:
-            async with link.session.request(method, link.url + path, **request) as response:
+            async with link.request(method, path, body, timeout_s) as response:
                 if response.status >= 400:
                     text = (await response.text())[:200]
                     refusal = AgentOutdated if response.status == 404 else AgentRefused
@@ -229,7 +225,7 @@ class AgentLinks:
             raise AgentDown(f"{method} {path} of {link.pod.name}: {str(error) or 'no answer'}") from error
 
 
-def _renew_contexts(cluster: _ClusterLinks, credentials: Credentials) -> None:
+def _renew_context(cluster: _ClusterLinks, credentials: Credentials) -> None:
     """Use the credentials for new connections. Streams stay open, and links keep what they know of their pods.
 
     Credentials that cannot be used leave the earlier ones in force, so that the pass goes on and issues new ones.
@@ -238,13 +234,9 @@ def _renew_contexts(cluster: _ClusterLinks, credentials: Credentials) -> None:
         return
     cluster.credentials = credentials
     try:
-        cluster.contexts = {role: make_context(credentials, role) for role in STATUS_OF}
+        cluster.context = make_context(credentials)
     except (ssl.SSLError, TypeError, ValueError) as error:
         log.warning("the operator's own certificate cannot be used: %s", error)
+        return
     for link in cluster.links.values():
-        link.context = _choose_context(cluster, link.pod)
-
-
-def _choose_context(cluster: _ClusterLinks, pod: PodAddress) -> ssl.SSLContext:
-    """Return the context for a pod. `parse_status` believes no pod of a role that has none."""
-    return cluster.contexts.get(pod.role) or cluster.contexts[ROLE_INSTANCE]
+        link.context = cluster.context

@@ -7,7 +7,6 @@ role, and a status counts only if it names the pod, and the member, that was ask
 
 import ssl
 import tempfile
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -37,37 +36,39 @@ class WrongPeer(ValueError):
     """Another pod or member than the one that was asked has answered."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Check:
-    """Checks that a certificate names a role of the cluster."""
-
-    uri: str
-
-    def __call__(self, certificate: Any) -> None:
-        named = [value for kind, value in (certificate or {}).get("subjectAltName", ()) if kind == "URI"]
-        if self.uri not in named:
-            DISBELIEVED.labels(CERTIFICATE).inc()
-            raise ssl.SSLCertVerificationError(f"the peer's certificate names {named or 'no role'}, not {self.uri}")
+def require_role(tls: ssl.SSLObject | ssl.SSLSocket) -> None:
+    """Raise SSLCertVerificationError unless the peer's certificate names the role that the connection asks for."""
+    assert isinstance(tls.context, _ClusterContext)
+    uri = role_uri(tls.context.cluster_uid, tls.server_hostname or "")
+    certificate: Any = tls.getpeercert() or {}
+    named = [value for kind, value in certificate.get("subjectAltName", ()) if kind == "URI"]
+    if uri not in named:
+        DISBELIEVED.labels(CERTIFICATE).inc()
+        raise ssl.SSLCertVerificationError(f"the peer's certificate names {named or 'no role'}, not {uri}")
 
 
-def make_context(credentials: Credentials, role: str) -> ssl.SSLContext:
-    """Return a TLS context for peers of one role.
+class _OfTheRole(ssl.SSLObject):
+    """A connection of asyncio, whose handshake includes `require_role`."""
 
-    It shows the operator's leaf, and accepts only that role under the cluster's authority. Host names are not checked.
+    def do_handshake(self) -> None:
+        super().do_handshake()
+        require_role(self)
+
+
+class _ClusterContext(PodContext):
+    sslobject_class = _OfTheRole
+    cluster_uid: str
+
+
+def make_context(credentials: Credentials) -> ssl.SSLContext:
+    """Return the TLS context for all pods of a cluster. A connection gives the peer's role as `server_hostname`.
+
+    It shows the operator's leaf, and accepts only that role under the cluster's authority.
     """
-    check = _Check(uri=role_uri(credentials.cluster_uid, role))
-
-    class OfTheRole(ssl.SSLObject):
-        """A connection whose handshake fails unless the peer's certificate names the role."""
-
-        def do_handshake(self) -> None:
-            super().do_handshake()
-            check(self.getpeercert())
-
-    context = PodContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = _ClusterContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.cluster_uid = credentials.cluster_uid
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
-    context.sslobject_class = OfTheRole
     context.load_verify_locations(cadata=credentials.ca)
     with tempfile.TemporaryDirectory() as folder:  # ssl reads keys only from files; no other user may read this folder
         path = Path(folder, "operator.pem")

@@ -1,7 +1,7 @@
 """A small read buffer for TLS connections to pods. This is the only place that reaches into asyncio.
 
-Asyncio fills 256 KiB for each TLS connection, and has no option for it. The streams of 4,000 pods would need 1 GiB for
-statuses of about 1 KiB. Connections to the API server keep the large buffer: the event loop reads one buffer a turn.
+Asyncio fills 256 KiB for each TLS connection, and has no option for it. A probe of each of 4,000 pods would need 1 GiB
+for statuses of 1 KiB. Connections to the API server keep the large buffer: the event loop reads one buffer a turn.
 A test measures the effect, so it fails on a release of Python that ignores this.
 """
 

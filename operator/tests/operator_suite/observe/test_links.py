@@ -161,17 +161,18 @@ async def test_the_steps_of_a_start_share_a_pass(
     await until(lambda: wakeups == [KEY, KEY])
 
 
-async def test_a_stream_has_a_small_buffer_and_other_connections_do_not(
+async def test_stream_and_request_have_small_buffers_and_other_connections_do_not(
     agent: Agent, links: Linked, authority: Pair
 ) -> None:
     tracemalloc.start()
     try:
         await links[0].listen(KEY, credentials(authority), {"u1": PLACE})
         await until(lambda: links[0].latest("u1").status == agent.status)
+        await links[0].read_status("u1")
         traces = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/sslproto.py")]).traces
     finally:
         tracemalloc.stop()
-    assert sum(trace.size > 16 * READ_BYTES for trace in traces) == 1, "only the agent's end has a large buffer"
+    assert sum(trace.size > 16 * READ_BYTES for trace in traces) == 2, "only the agent's ends have large buffers"
 
 
 async def test_a_status_may_be_far_longer_than_the_buffer(agent: Agent, links: Linked, authority: Pair) -> None:
@@ -386,6 +387,17 @@ async def test_a_leaf_of_the_authority_that_names_another_role_gets_no_request(
         await stranger.stop()
 
 
+async def test_a_kept_connection_serves_no_request_for_another_role(
+    agent: Agent, links: Linked, authority: Pair
+) -> None:
+    link, _ = links
+    await link.listen(KEY, credentials(authority), {"u1": PLACE, "u2": replace(PLACE, role=names.ROLE_STORAGE)})
+    assert await link.read_status("u1") == agent.status
+    with pytest.raises(AgentDown, match="certificate"):
+        await link.set_database("u2", DATABASE)
+    assert agent.asked == []
+
+
 async def test_a_storage_node_is_asked_as_one(links: Linked, authority: Pair, tmp_path: Path) -> None:
     link, _ = links
     node = Agent(server_context(authority, tmp_path, issue_leaf(authority, "uid", names.ROLE_STORAGE, VALID)))
@@ -439,13 +451,13 @@ async def test_links_connect_one_after_the_other_but_wait_for_no_answer(
 ) -> None:
     events = list[str]()
 
-    @contextlib.asynccontextmanager
-    async def hang(*_: object, **__: object) -> AsyncIterator[None]:
+    async def hang(*_: object, **__: object) -> None:
         events.append("connection")
         asyncio.get_running_loop().call_soon(events.append, "other work")
-        yield await asyncio.Future[None]()
+        await asyncio.Future[None]()
 
-    monkeypatch.setattr("aiohttp.ClientSession.get", hang)
+    monkeypatch.setattr(asyncio.get_running_loop(), "sock_connect", hang)
+    monkeypatch.setattr("borealis_operator.observe.link.PROBE_S", 3600)
     await links[0].listen(KEY, credentials(authority), dict.fromkeys("abcde", PLACE))
     await until(lambda: len(events) == 10)
     assert events == ["connection", "other work"] * 5

@@ -1,0 +1,82 @@
+"""Read the lines that a pod sends at `names.EVENTS`, from a TLS socket without layers above it.
+
+The operator keeps thousands of these streams open, and aiohttp with asyncio's TLS holds 20 KiB more for each.
+An answer to HTTP/1.0 needs no parser: its body ends with the connection (RFC 9112, sections 6.1 and 6.3).
+"""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
+from typing import Final, TypeVar
+
+from borealis_engine.contract.names import CONTROL_PORT, EVENTS
+
+from borealis_operator.observe.peer_identity import require_role
+from borealis_operator.observe.port import PodAddress
+
+T = TypeVar("T")
+LINE_BYTES: Final = 1 << 20
+RECORD_BYTES: Final = 1 << 14  # the most that TLS puts into one, so a read leaves nothing behind in OpenSSL
+REQUEST: Final = f"GET {EVENTS} HTTP/1.0\r\n\r\n".encode()
+
+
+async def read_events(
+    pod: PodAddress, context: ssl.SSLContext, *, connect_s: float, silence_s: float
+) -> AsyncGenerator[bytes, None]:
+    """Yield whole lines. Raise OSError when the stream ends or is silent, and ValueError if it is none."""
+    with await _connect(pod, context, connect_s) as tls:
+        async with asyncio.timeout(connect_s):
+            await _complete(tls, tls.do_handshake)
+            require_role(tls)
+            await _complete(tls, lambda: tls.sendall(REQUEST))
+        async with aclosing(_read_lines(tls, silence_s)) as lines:
+            if (line := await anext(lines)).split()[1:2] != [b"200"]:
+                raise ValueError(f"{EVENTS} answers {line[:100]!r}")
+            while line.strip():  # the headers
+                line = await anext(lines)
+            async for line in lines:
+                yield line
+
+
+async def _connect(pod: PodAddress, context: ssl.SSLContext, seconds: float) -> ssl.SSLSocket:
+    with socket.socket(socket.AF_INET6 if ":" in pod.address else socket.AF_INET) as plain:
+        plain.setblocking(False)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        async with asyncio.timeout(seconds):
+            await asyncio.get_running_loop().sock_connect(plain, (pod.address, CONTROL_PORT))
+        return context.wrap_socket(plain, server_hostname=pod.role, do_handshake_on_connect=False)
+
+
+async def _read_lines(tls: ssl.SSLSocket, silence_s: float) -> AsyncGenerator[bytes, None]:
+    rest = b""
+    while len(rest) < LINE_BYTES:
+        async with asyncio.timeout(silence_s):
+            await _await_ready(tls)  # before each read, so that no pod can keep the event loop to itself
+            data = await _complete(tls, lambda: tls.recv(RECORD_BYTES))
+        if not data:
+            raise ConnectionResetError("the stream has ended")
+        *lines, rest = (rest + data).split(b"\n")
+        for line in lines:
+            yield line
+    raise ValueError(f"a line of {EVENTS} has more than {LINE_BYTES} bytes")
+
+
+async def _complete(tls: ssl.SSLSocket, call: Callable[[], T]) -> T:
+    """Repeat a call until it no longer waits for the socket."""
+    while True:
+        try:
+            return call()
+        except (ssl.SSLWantReadError, ssl.SSLWantWriteError) as wish:
+            await _await_ready(tls, to_write=isinstance(wish, ssl.SSLWantWriteError))
+
+
+async def _await_ready(tls: ssl.SSLSocket, *, to_write: bool = False) -> None:
+    loop, ready = asyncio.get_running_loop(), asyncio.Future[None]()
+    watch, unwatch = (loop.add_writer, loop.remove_writer) if to_write else (loop.add_reader, loop.remove_reader)
+    watch(tls.fileno(), lambda: None if ready.done() else ready.set_result(None))
+    try:
+        await ready
+    finally:
+        unwatch(tls.fileno())
