@@ -178,9 +178,13 @@ class Agent:
 
     def server_pid(self) -> int:
         """Return the process id of the server's first process, whose parent is the agent."""
-        assert self.process is not None
-        (found,) = (pid for pid in self.server_pids() if _parent(pid) == self.process.pid)
+        (found,) = self.first_pids()
         return found
+
+    def first_pids(self) -> set[int]:
+        """Return the first process of each server. A backtrack runs a second one."""
+        assert self.process is not None
+        return {pid for pid in self.server_pids() if _parent(pid) == self.process.pid}
 
     async def connect(self, spec: DatabaseSpec, **options: str) -> Client:
         """Connect over TCP as the master user; `options` are the driver's own."""

@@ -17,7 +17,7 @@ from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, Ro
 from borealis_engine.contract.volume import Lsn, Pin, format_lsn
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock, signal_all
 from borealis_engine.testing.dialect import Dialect
 
 from .sources import SPEC
@@ -159,6 +159,19 @@ async def test_a_point_that_cannot_be_reached_disturbs_no_client(pods: list[Agen
     assert (
         await pods[1].post(names.BACKTRACK, BacktrackRequest(uid="u", name="n", point="0/1", epoch=2).to_json()) == 409
     )
+
+
+async def test_a_restoration_whose_server_is_killed_begins_again(pods: list[Agent]) -> None:
+    writer = pods[0]
+    one, known = await insert(writer, 1), len(writer.log())
+    await insert(writer, 2)
+    serving, backtrack = writer.first_pids(), asyncio.create_task(writer.backtrack("killed", one))
+    async with asyncio.timeout(DEADLINE_S):
+        while not (restoring := writer.first_pids() - serving):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+    signal_all(signal.SIGKILL, restoring)
+    assert ((await backtrack).stage, await rows(writer)) == (BacktrackStage.DONE, [1])
+    assert "was interrupted" in writer.log()[known:]
 
 
 async def freeze_at(writer: Agent, name: str, point: str, words: str) -> None:

@@ -17,13 +17,14 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.agent.attachment import InstanceIdentity
 from borealis_engine.agent.takeover import campaign, unless_ended
 from borealis_engine.agent.travel.origin import VolumeOrigin
-from borealis_engine.agent.travel.restoration import FAILURES, Restored, restore_point
+from borealis_engine.agent.travel.restoration import FAILURES, INTERRUPTIONS, Restored, Tell, restore_point
 from borealis_engine.client.errors import Cause, ImageNotMade, LeadershipEnded
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.log.leadership import Leadership
@@ -137,8 +138,7 @@ class Backtracker:
             origin = VolumeOrigin(point, self._members, zone=self._identity.zone, connections=self._images.connections)
             await self._stack.enter_async_context(aclosing(origin))
             async with sparing_disk(self._setup.data):
-                restoring = restore_point(origin, self._engine, self._setup, keys=self._members.keys, tell=tell)
-                restored = await self._stack.enter_async_context(restoring)
+                restored = await self._restore(origin, tell)
                 tell("bringing the restored pages to the storage nodes")
                 await self._upload(restored, leadership, writer)
         except Exception as error:
@@ -149,6 +149,14 @@ class Backtracker:
         self._prepared = _Prepared(name=name, restored=restored, epoch=leadership.epoch)
         self._tell(request.uid, BacktrackStage.SWITCHING, "the instances start anew")
         leadership.end(f"backtrack {name} to {format_lsn(restored.reached)}", Cause.BACKTRACK)
+
+    async def _restore(self, origin: VolumeOrigin, tell: Tell) -> Restored:
+        restore = partial(restore_point, origin, self._engine, self._setup, keys=self._members.keys, tell=tell)
+        try:
+            return await self._stack.enter_async_context(restore())
+        except INTERRUPTIONS as error:
+            log.warning("the restoration was interrupted, and begins again: %s", error)
+        return await self._stack.enter_async_context(restore())
 
     async def _upload(self, restored: Restored, leadership: Leadership, writer: Writer) -> None:
         """Upload the restored pages while clients are still served, so that the switch is short."""

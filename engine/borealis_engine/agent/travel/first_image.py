@@ -19,7 +19,7 @@ from dataclasses import replace
 from typing import Final
 
 from borealis_engine.agent.travel.origin import OpenOrigin, Origin
-from borealis_engine.agent.travel.restoration import FAILURES, Restored, restore_point
+from borealis_engine.agent.travel.restoration import FAILURES, INTERRUPTIONS, Restored, restore_point
 from borealis_engine.agent.travel.source_keys import decide_borrowing, unwrap_source
 from borealis_engine.client.borrowing import TOO_SMALL
 from borealis_engine.client.errors import ImageNotMade
@@ -28,7 +28,6 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.placement import largest_blob
-from borealis_engine.host.errors import PromotionFailed, ServerDied
 from borealis_engine.images.initial_image import encrypt_image
 from borealis_engine.proto.image import Image, ImageDescription, assemble_image
 from borealis_engine.proto.manifest import Loan, parse_manifest, render_manifest
@@ -59,7 +58,7 @@ async def make_first_image(
             async with restore_point(origin, engine, setup, keys=members.keys, tell=tell) as restored:
                 made = await _publish(origin, restored, members, images, tell)
     except FAILURES as error:
-        may_pass = isinstance(error, ServerDied | PromotionFailed) and not is_repeated
+        may_pass = isinstance(error, INTERRUPTIONS) and not is_repeated
         raise ImageNotMade(f"{INTERRUPTED if may_pass else NOT_RESTORED}: {error}") from error
     log.info("restored the source's content in %.1f s", time.monotonic() - began)
     return encrypt_image(made, members.keys)
