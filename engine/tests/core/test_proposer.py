@@ -304,6 +304,15 @@ def test_an_append_takes_d_along() -> None:
     assert not of(SendTo, harness.drain())
 
 
+def test_an_ack_of_unwritten_log_counts_for_no_later_commit() -> None:
+    harness = Harness()
+    start = Lsn(harness.lead())
+    assert of(Reconnect, harness.ack(0, start + 1))
+    harness.writer.append_wal(start, b"x", harness.now)
+    assert not any(of(DurableAdvanced, harness.ack(index, start + 1)) for index in (1, 2, 3))
+    assert of(DurableAdvanced, harness.ack(0, start + 1))
+
+
 def test_acks_below_the_start_and_of_other_epochs_count_for_nothing() -> None:
     harness = Harness()
     harness.win(m.Position(history=OLD, flush=Lsn(END)))

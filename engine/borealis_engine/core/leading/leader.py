@@ -226,16 +226,17 @@ class Leader:
             self.promised(peer, promise.position, now)
 
     def _begun(self, peer: Peer, flush: Lsn, now: float) -> None:
-        if flush > self.window.end:
-            self._emit(fx.Reconnect(member=peer.id, reason=f"it claims log up to {flush}, beyond what was written"))
-            return
-        if peer.stage in (PeerStage.JOINING, PeerStage.PROMISED):  # the latter if its donor went away meanwhile
+        joins = peer.stage in (PeerStage.JOINING, PeerStage.PROMISED)  # the latter if its donor went away meanwhile
+        if joins and flush <= self.window.end:
             peer.stage, peer.next = PeerStage.STREAMING, flush
             self.retention.tell(peer)
         self._acked(peer, flush, now)
         self._join_waiting(now)
 
     def _acked(self, peer: Peer, flush: Lsn, now: float) -> None:
+        if flush > self.window.end:  # it would count for later commits
+            self._emit(fx.Reconnect(member=peer.id, reason=f"it claims log up to {flush}, beyond what was written"))
+            return
         if flush > peer.acked:
             peer.acked = flush
             if flush > self.durable:
