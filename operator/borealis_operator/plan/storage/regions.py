@@ -65,7 +65,8 @@ def plan_regions(facts: Facts, config: VolumeConfig) -> RegionsPlan:
         return RegionsPlan(config=None) if asked is None else _admit(facts, asked)
     if asked is not None and asked.region != known.region:  # it asks for nothing, and other regions are still heard
         plan = _plan_move(facts, config, _follow_gateway(facts, known), None)
-        return replace(plan, refusal=f"{FIELD}.region cannot change: set it back to {known.region}")
+        remedy = f"remove {FIELD}, and add it again with region {known.region}"  # the CRD refuses a direct change
+        return replace(plan, refusal=f"{FIELD}.region cannot change: {remedy}")
     known = _follow_gateway(facts, _follow_spec(facts, known, asked))
     return _plan_move(facts, config, known, asked.request if asked else None)
 
