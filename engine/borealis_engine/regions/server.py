@@ -17,7 +17,7 @@ from borealis_engine.agent.travel.restoration import FAILURES
 from borealis_engine.client.images import HOLD_S
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.contract.names import GATEWAY_PORT
-from borealis_engine.contract.regions import PeerRegion, RegionReport
+from borealis_engine.contract.regions import PeerRegion, RegionReport, RelayState
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.lineage import find_tip
 from borealis_engine.images.image_choice import ImageChoice
@@ -35,6 +35,7 @@ from borealis_engine.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 REPORT_S: Final = 0.05  # seconds between two looks whether the report has changed
+WRITING_S: Final = 0.25  # the same while a writer leads: each commit changes the report, and no peer waits for that
 RESUME_S: Final = 600.0  # seconds for which the volume keeps an image whose copy has stopped, so that it can go on
 LARGE: Final = 256 << 10  # bytes of a frame that is compressed in a thread
 PLAIN: Final = (
@@ -110,7 +111,7 @@ class GatewayServer:
                 if (report := self._report()) != told or time.monotonic() - told_at >= HEARTBEAT_S:
                     told, told_at = report, time.monotonic()
                     yield report.to_json().encode() + b"\n"
-                await asyncio.sleep(REPORT_S)
+                await asyncio.sleep(WRITING_S if report.state is RelayState.PRIMARY else REPORT_S)
 
         return await self._stream(request, lines())
 
