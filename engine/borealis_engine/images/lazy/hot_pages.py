@@ -27,7 +27,7 @@ def parse_hot_pages(text: str) -> Iterator[tuple[str, int, int]]:
 
 
 async def renew_hot_pages(list_pages: Callable[[], Awaitable[str | None]], volume: Members) -> None:
-    """Store the writer's list on the volume, again and again until cancelled. `list_pages` returns None if it fails."""
+    """Store the writer's list on the volume, again and again until cancelled. With None, the last list stays."""
     pause = FIRST_S
     await asyncio.sleep(pause)
     if await recall_hot_pages(volume):  # the last writer's list says more than the buffers of a new instance

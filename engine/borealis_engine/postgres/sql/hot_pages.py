@@ -42,15 +42,27 @@ async def list_hot_pages(connection: Session) -> str:
     return str(found or "")
 
 
-async def keep_hot_pages(sql_address: SqlAddress, volume: Members) -> None:
-    """Have the volume keep the writer's list, and renew it until cancelled."""
+class BufferWatch:
+    """Lists a writer's buffers only if they have other pages. A list writes log, which ends the rest of all pods."""
 
-    async def list_pages() -> str | None:
+    def __init__(self, sql_address: SqlAddress) -> None:
+        self._sql_address = sql_address
+        self._listed_at: object = None  # PostgreSQL's count of allocated buffers at the last list
+
+    async def list_if_changed(self) -> str | None:
+        """Return the list; None if the last one still holds, or the server makes none now."""
         try:
-            async with session(sql_address) as connection:
-                return await list_hot_pages(connection)
+            async with session(self._sql_address) as connection:
+                [(allocated,)] = await rows(connection, "select buffers_alloc from pg_stat_bgwriter")
+                if allocated == self._listed_at:
+                    return None
+                found, self._listed_at = await list_hot_pages(connection), allocated
+                return found
         except (ServerDied, psycopg.Error) as error:
             log.info("the hot pages are not known: %s", error)
             return None
 
-    await renew_hot_pages(list_pages, volume)
+
+async def keep_hot_pages(sql_address: SqlAddress, volume: Members) -> None:
+    """Have the volume keep the writer's list, and renew it until cancelled."""
+    await renew_hot_pages(BufferWatch(sql_address).list_if_changed, volume)
