@@ -14,6 +14,7 @@ from borealis_operator.api.names import (
     ANNOTATION_MEMBER,
     ANNOTATION_NODE,
     ANNOTATION_PAGES,
+    ANNOTATION_VOLUME,
 )
 
 CLAIM: Final = "PersistentVolumeClaim"
@@ -37,6 +38,7 @@ class Claim:
     drain: bool  # of a page node: a user wants it to be emptied and removed
     enlarged_at: float  # when the operator last asked for more room, in seconds since 1970; 0 if it never did
     resize_error: str  # why Kubernetes cannot enlarge the disk, in its words; empty if it has not failed
+    configuration: str | None = None  # of the volume, while the cluster is stopped
 
     @property
     def asked_bytes(self) -> int:
@@ -66,6 +68,7 @@ def read_claim(live: Mapping[str, Any]) -> Claim:
         drain=annotations.get(ANNOTATION_DRAIN) == "true",
         enlarged_at=_time(annotations.get(ANNOTATION_ENLARGED)),
         resize_error="; ".join(_resize_errors(live)),
+        configuration=annotations.get(ANNOTATION_VOLUME),
     )
 
 

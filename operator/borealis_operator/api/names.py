@@ -34,6 +34,7 @@ ANNOTATION_PAGES: Final = f"{GROUP}/page-node"  # on a claim: its disk is for pa
 ANNOTATION_INHERITS: Final = f"{GROUP}/inherits"  # on such a claim: the page node whose blobs it takes over
 ANNOTATION_DRAIN: Final = f"{GROUP}/drain"  # on such a claim, by a user: `true` has the page node emptied and removed
 ANNOTATION_ENLARGED: Final = f"{GROUP}/enlarged-at"  # on a claim: when the operator last asked for more room
+ANNOTATION_VOLUME: Final = f"{GROUP}/volume"  # on a claim of a stopped cluster: the volume's configuration
 ANNOTATION_EVICTABLE: Final = "cluster-autoscaler.kubernetes.io/safe-to-evict"
 
 STORAGE: Final = "storage"

@@ -23,6 +23,7 @@ from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
 from borealis_operator.plan.storage.regions import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.space import Space
+from borealis_operator.plan.storage.stopped_copies import read_copies
 from borealis_operator.plan.storage.window import undo_pins, window_pins
 from borealis_operator.plan.storage.zones import find_candidates
 from borealis_operator.render.objects import render_volume
@@ -124,7 +125,7 @@ def _make_volume(facts: Facts) -> ConfigurationPlan:
         )
     if too_new := _describe_too_new(live):  # it is not damaged, so it must not be made again
         return ConfigurationPlan(config=None, trouble=StateBroken(f"ConfigMap {name!r}: {too_new}"))
-    rebuilt = rebuild_config(facts.remembered, cluster.uid)
+    rebuilt = rebuild_config({**read_copies(facts), **facts.remembered}, cluster.uid)
     if rebuilt is None:
         trouble = StateBroken(
             f"ConfigMap {name!r} with the volume's membership is {'damaged' if live else 'gone'}, and {WRITE_QUORUM} "

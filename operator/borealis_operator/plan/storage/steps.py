@@ -14,6 +14,7 @@ from borealis_operator.plan.storage.member_health import Fate, MemberHealth
 from borealis_operator.plan.storage.membership import clear_up
 from borealis_operator.plan.storage.page_nodes import is_new, share_of
 from borealis_operator.plan.storage.rebuild import outdated_pod_steps
+from borealis_operator.plan.storage.stopped_copies import copy_steps
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.pods import render_pvc, render_storage_pod
 
@@ -21,6 +22,7 @@ from borealis_operator.render.pods import render_pvc, render_storage_pod
 def storage_steps(a: StorageAssessment) -> Iterator[Action]:
     """Keep the volume as it should be; nothing if its membership is lost."""
     config = a.configuration.config
+    yield from copy_steps(a.facts, stopped=False)
     yield from a.configuration.writes
     if config is None or (a.facts.volume is None and config.sealed):
         return  # a configuration that was only just rebuilt holds from the next pass on

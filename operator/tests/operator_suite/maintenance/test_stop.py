@@ -245,3 +245,14 @@ async def test_a_mistake_starts_nothing_and_a_lost_disk_is_named(stopped: Stage)
     await set_stopped(stopped, "true")
     assert (stopped.named("Pod"), told(stopped)["Reconciled"]["reason"]) == ([], "ConfigInvalid")
     assert stopped.status["storageNodes"][2]["message"] == "has lost its claim"
+
+
+@pytest.mark.parametrize("damaged", [False, True], ids=["deleted", "damaged"])
+async def test_it_starts_although_its_configmap_was_lost_meanwhile(stopped: Stage, damaged: bool) -> None:
+    members, key = [member.id for member in volume_of(stopped).members], ("ConfigMap", KEY.namespace, "orders-volume")
+    stopped.kube.objects[key].update(data={}) if damaged else stopped.kube.remove(*key)
+    await stopped.settle()
+    await set_stopped(stopped, False)
+    assert (stopped.status["status"], [member.id for member in volume_of(stopped).members]) == ("available", members)
+    for name in stopped.named(CLAIM):
+        assert "borealis.dev/volume" not in stopped.kube.objects[CLAIM, KEY.namespace, name]["metadata"]["annotations"]

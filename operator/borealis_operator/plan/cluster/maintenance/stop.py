@@ -37,6 +37,7 @@ from borealis_operator.plan.instances.backup import EARLIEST, LATEST, READY
 from borealis_operator.plan.instances.materializer import materializer_steps
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.steps import storage_steps
+from borealis_operator.plan.storage.stopped_copies import copy_steps
 from borealis_operator.render.objects import rfc3339
 
 WITHOUT_PODS: Final = (CERTIFICATES_READY, "CertificateAuthority", WAITS, CLONES, "Reconciled")  # conditions that stay
@@ -59,7 +60,7 @@ def plan_stop(a: Assessment) -> PassPlan:
         *budget_steps(a, idle=(INSTANCE, PROXY) if needed else (INSTANCE, PROXY, STORAGE)),
         *access_steps(a.access),
         *proxy_steps(a.access.proxy, idle=True),
-        *(storage_steps(a.storage) if needed else _end(facts.storage_pods)),
+        *(storage_steps(a.storage) if needed else (*copy_steps(facts, stopped=True), *_end(facts.storage_pods))),
         *((*ask_materializers(a), *materializer_steps(a.instances, final=True)) if copying else ()),
         *(() if copying else _end(facts.materializer_pods)),
     )
