@@ -181,8 +181,8 @@ class Instance:
         return kept
 
     async def apply(self, spec: DatabaseSpec) -> bool:
-        """Apply the operator's specification of roles and databases. Return False if this is not the writer."""
-        writer = self._writer
+        """Apply the operator's specification of roles and databases. Return False unless this instance commits."""
+        writer = None if self.status.held else self._writer  # a held change of an account blocks all of MySQL's logins
         return writer is not None and await self._provision.apply(
             writer.provisioner, spec, lambda: self._state.role is Role.WRITER and self._writer is writer
         )

@@ -83,7 +83,7 @@ def commands(instance: Instance) -> Commands:
             return Reply(status=400, body={"error": str(error)})
         except InstanceError as error:
             return Reply(status=503, body={"error": str(error)})
-        return Reply(status=200) if done else Reply(status=409, body={"error": "not the writer"})
+        return Reply(status=200) if done else Reply(status=409, body={"error": "not the writer, or commits wait"})
 
     return {
         ("POST", names.PROMOTE): promote,

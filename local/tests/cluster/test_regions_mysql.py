@@ -1,12 +1,15 @@
 """A global database of MySQL, whose regions encrypt under different keys."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from borealis_engine.contract.names import ENV_HASTY_IMAGES
 from borealis_engine.postgres.testing import place
 from borealis_local import checksums
-from borealis_local.regions.database import NAME, SMALL, run_regions
+from borealis_local.regions.database import NAME, SMALL, GlobalDatabase, run_regions
 from borealis_local.regions.load import run_ledger
 from borealis_local.regions.region import Region
+from borealis_local.regions.wire import Order
 from borealis_local.soak.startup import ENCRYPTED, read_volume
 from borealis_local.statuses import StatusReader
 
@@ -45,3 +48,21 @@ def test_an_encrypted_secondary_begins_with_a_later_image_follows_and_takes_over
         assert checksums.await_replay(writer, reader, seconds=90)
         expected = checksums.read_checksums(writer)
         assert (len(expected), checksums.list_differences(expected, checksums.read_checksums(reader))) == (2, [])
+        check_new_writer_under_held_commits(both)
+
+
+def check_new_writer_under_held_commits(both: GlobalDatabase) -> None:
+    """Assert that the agent of a new writer begins no change of an account, which would block logins."""
+    primary, before = both.primary, both.primary.status()
+    both.order(Order.CUT, Order.RESET)
+    primary.declare(maxRpo="1s")
+    both.until(lambda: primary.condition("GlobalReplication")["reason"] == "CommitsHeld", "no commits are held")
+    assert primary.kill(before["writer"])
+    both.until(lambda: primary.status()["epoch"] > before["epoch"], "no writer comes back")
+    primary.declare(maxRpo="2s")  # its effect shows that the pass which found the writer has ended
+    both.until(lambda: "of 2 s" in primary.condition("GlobalReplication")["message"], "the bound does not change")
+    with ThreadPoolExecutor() as thread:
+        try:
+            assert thread.submit(primary.local.ask, "select count(*) from filling").result(timeout=30) == [ROWS - 10]
+        finally:
+            both.order(Order.MEND)

@@ -38,5 +38,6 @@ def further_service_steps(a: AccessAssessment) -> Iterator[Action]:
 
 def database_steps(a: AccessAssessment) -> Iterator[Action]:
     """Have the writer make roles, password, first database and extensions as specified, if they are not yet."""
-    if a.facts.writer and a.database and not a.database_set:
+    status = a.facts.writer.instance_status if a.facts.writer else None
+    if a.facts.writer and a.database and not a.database_set and not (status and status.held):
         yield SetDatabase(pod=a.facts.writer, database=a.database)
