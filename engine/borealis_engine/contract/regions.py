@@ -123,6 +123,7 @@ class PeerStatus(JsonValue):
     """Another region as a gateway sees it. Its lag is that behind the gateway's own volume."""
 
     name: str
+    address: str = ""  # at which the gateway asks it
     report: RegionReport | None = None  # the last one; None if none came, or it is of another database
     silent_s: float | None = None  # since the last report; None if this process has had none
     trouble: str = ""  # why it is not heard now, with field and remedy; empty while it is

@@ -6,12 +6,13 @@ import time
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from borealis_engine.contract.regions import GatewayStatus, Mandate, PeerStatus, RegionReport, RelayState, Tip
 from borealis_manage.cli.regions import view
 from borealis_manage.errors import CommandError
-from borealis_manage.operations import backups, clusters, waiting
+from borealis_manage.operations import backups, clusters, creation, waiting
 from borealis_manage.operations.inheritance import inherit
 from borealis_manage.operations.regions import joining, members, standing, switchovers
 
@@ -182,6 +183,22 @@ def test_further_secondaries_learn_of_each_other_if_they_are_named(add, eu, us, 
     assert "has a region us elsewhere" in add(new_region(), "us", code=1).stderr
 
 
+@pytest.mark.parametrize("option", ["--address", "--to-address"])
+def test_add_succeeds_only_once_each_region_hears_the_other(run, eu, us, option):
+    deaf, other = (us, "eu") if option == "--address" else (eu, "us")
+    deaf.report("eu", 1, peers=[{"region": other, "state": "unreachable"}])
+    said = run("global", "add", "shop", "--to-namespace", us.name, "--timeout", "0", code=1).stderr
+    assert f"({option} names another address)" in said
+
+
+def test_add_does_not_blame_the_spec_that_it_has_corrected(us, meanwhile):
+    refusal = {"type": "Reconciled", "status": "False", "reason": next(iter(creation.REFUSALS)), "message": "old"}
+    us.home.report("DBCluster", "shop", conditions=[refusal | SINCE])
+    us.change(readers=3)
+    meanwhile(us.obey)
+    assert joining.await_secondary(members.read_member(us.client, "shop"), Mock(), 20).known["state"] == "following"
+
+
 def test_add_opens_no_gateway_if_it_cannot_read_the_password(add, eu, new_region):
     eu.client.request("DELETE", f"/api/v1/namespaces/{eu.name}/secrets/shop-master")
     add(new_region(), "us", code=1)
@@ -194,6 +211,7 @@ def test_add_refuses_before_it_changes_anything(add, eu, new_region):
         (["--set", "databaseName=other"], "spec.databaseName"),
         (["--set", "nonsense=1"], "the secondary cannot be made"),
         (["--to-address", "nowhere"], "--to-address"),
+        (["--address", "eu:99999"], "--address"),
         (["--to-region", "eu"], "choose another name"),
         (["--to-region", "U S"], "lower case"),
         (["--to-namespace", eu.name], "--to-context"),

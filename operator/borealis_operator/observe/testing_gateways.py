@@ -43,7 +43,7 @@ class FakeGateway:
         seen = GatewayStatus(
             state=state, tip=Tip(end=self.end), elected_under=elected, asking=self.asking,
             seeded=known.seeded or state is RelayState.FOLLOWING,
-            peers=tuple(self._describe(peer.name) for peer in known.peers),
+            peers=tuple(replace(self._describe(peer.name), address=peer.address) for peer in known.peers),
             kept={name: f"image-at-{lsn:x}" for name, lsn in known.keep.items() if self.keeps},
             message="the logs have parted" if state is self.parted else "",
         )  # fmt: skip

@@ -67,7 +67,9 @@ def add(
     _announce(plan)
     with _in_steps() as progress:
         secondary = joining.join(plan, progress, timeout)
-        secondary = joining.await_secondary(secondary, progress, timeout) if wait else secondary
+        if wait:
+            secondary = joining.await_secondary(secondary, progress, timeout)
+            joining.await_contact(plan, secondary, progress, timeout)
     if form:
         output.show(secondary.cluster, form)
     else:

@@ -82,7 +82,11 @@ class GatewayOptions:
     region: Annotated[str, Option(metavar="NAME", help="Of the primary. Default: --context, or region-1.")] = ""
     to_region: Annotated[str, Option(metavar="NAME", help="Of the secondary. Default: --to-context, or a number.")] = ""
     address: Annotated[
-        str | None, Option(metavar="HOST:PORT", help="Where the primary's gateway is reached. Default: its Service.")
+        str | None,
+        Option(
+            metavar="HOST:PORT",
+            help="Where the primary's gateway is reached. Kept; '' means its Service.",
+        ),
     ] = None
     to_address: Annotated[str | None, Option(metavar="HOST:PORT", help="The same for the secondary.")] = None
     service_type: Annotated[

@@ -22,7 +22,7 @@ from borealis_manage.operations.waiting import Wait, conditions_of
 from borealis_manage.progress import Progress
 
 REGION: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
-HOST_AND_PORT: Final = re.compile(r"(\[[0-9a-fA-F:.]+]|[\w.-]+):\d{1,5}")
+HOST_AND_PORT: Final = re.compile(r"(\[[0-9a-fA-F:.]+]|[\w.-]+):(?P<port>\d{1,5})")
 OF_THE_DATABASE: Final = ("engine", "engineVersion", "masterUsername", "databaseName")  # the same in all regions
 OF_THE_REGION: Final = ("availabilityZones", "logStore", "serverLogExport")  # they name its zones and its store
 OF_THE_KEY: Final = ("storageEncrypted", "kmsKeyId", "kmsSecret")
@@ -102,7 +102,7 @@ def _check_primary(primary: Member, client: ApiClient, request: JoinRequest) -> 
     clusters.require_running(primary.cluster)
     clusters.require_primary(primary.cluster, "add a region")
     for option, address in (("--address", request.primary.address), ("--to-address", request.secondary.address)):
-        if address and not HOST_AND_PORT.fullmatch(address):
+        if address and not ((found := HOST_AND_PORT.fullmatch(address)) and 0 < int(found["port"]) < 1 << 16):
             raise CommandError(f'{option}: "{address}" is no host with a port: use a form such as eu.example.org:7403')
 
 
@@ -239,7 +239,22 @@ def await_secondary(member: Member, progress: Progress, seconds: float) -> Membe
         observed, follows = clusters.is_observed(member.cluster), member.known.get("state") == RelayState.FOLLOWING
         if observed and follows and conditions_of(member.cluster).get("Ready", {}).get("status") == "True":
             return member
-        creation.require_hope(member.cluster)
+        if observed:
+            creation.require_hope(member.cluster)
         gateway = None if follows else standing.read_gateway(member)
         why = (gateway and gateway.message) or member.explain("GlobalReplication")
         wait.pause(f"{member.region}: {why or creation.describe_wait(member.cluster)}", noticed=observed)
+
+
+def await_contact(plan: JoinPlan, secondary: Member, progress: Progress, seconds: float) -> None:
+    """Wait until each of the two regions hears the other. A secondary follows without that, but gets no switchover."""
+    own, new = (side.region for side in plan.sides)
+    for member, other, option in ((secondary, own, "--address"), (plan.primary, new, "--to-address")):
+        wait = Wait(progress, seconds, f"region {other} is not heard")
+        while True:
+            live = member.reread(wait)
+            observed = clusters.is_observed(live.cluster)
+            if observed and live.find_state(other) not in ("", standing.UNREACHABLE):
+                break
+            why = live.explain("GlobalReplication") or f"waiting for an answer of {other}"
+            wait.pause(f"{live.region}: {why} ({option} names another address)", noticed=observed)

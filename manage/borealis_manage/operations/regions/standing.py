@@ -16,7 +16,7 @@ from borealis_manage.operations.regions.members import Member
 
 UNREACHABLE: Final = "unreachable"
 UNPARTED: Final = (RelayState.FOLLOWING, RelayState.DISCONNECTED)  # its log may be a prefix of the primary's
-CONDITIONS: Final = ("GlobalRole", "GlobalReplication")
+CONDITIONS: Final = ("GlobalRole", "GlobalReplication", "Reconciled")  # the last one names a wrong field
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -48,7 +48,7 @@ def render_global(facts: Facts) -> dict[str, Any] | None:
         "gateway": facts.gateway.name if facts.gateway else None,
         "rebuilds": known.rebuilds,
         "backupUid": config.backup_uid,
-        "peers": [_render_peer(peer) for peer in peers],
+        "peers": [_render_peer(facts, peer) for peer in peers],
     }
     return _as_patch(fields, section(facts.cluster.status.raw, "global"))
 
@@ -60,7 +60,11 @@ def _render_remains(facts: Facts, config: VolumeConfig) -> dict[str, Any] | None
     return _as_patch(fields, before) if config.rebuilds else None
 
 
-def _render_peer(peer: PeerStatus) -> dict[str, str]:
+def _render_peer(facts: Facts, peer: PeerStatus) -> dict[str, str]:
+    """What the gateway has heard at an earlier address says nothing of the one in the spec."""
+    asked = facts.cluster.spec.regions.peers if facts.cluster.spec.regions else ()
+    if any(each.name == peer.name and peer.address not in ("", each.address) for each in asked):
+        return {"region": peer.name, "state": UNREACHABLE, "message": "its new address has not been tried yet"}
     state = peer.report.state.value if peer.report and not peer.trouble else UNREACHABLE
     return {"region": peer.name, "state": state, **({"message": peer.trouble} if peer.trouble else {})}
 
@@ -143,7 +147,7 @@ def _judge_secondaries(facts: Facts, seen: GatewayStatus) -> Condition:
         return condition(REPLICATION, False, "PeerBehind", "; ".join(behind))
     if not seen.peers:
         return condition(REPLICATION, True, "NoPeers", "spec.global.peers names no other region")
-    return condition(REPLICATION, True, "Replicating", f"{', '.join(peer.name for peer in seen.peers)} follow")
+    return condition(REPLICATION, True, "Replicating", f"the log reaches {', '.join(p.name for p in seen.peers)}")
 
 
 def _judge_relay(known: GlobalConfig, seen: GatewayStatus, rebuild: str) -> Condition:

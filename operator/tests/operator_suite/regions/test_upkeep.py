@@ -42,6 +42,14 @@ async def test_a_lost_certificate_is_made_anew_and_the_pod_takes_it(eu: Stage) -
     assert (eu.status["global"]["certificate"] != certificate, gateway_uid(eu) != uid) == (True, True)
 
 
+async def test_a_peer_counts_as_heard_only_at_the_address_of_the_spec(us: Stage) -> None:
+    ask(us, peers=[peer("eu") | {"address": "moved.example.com:7403"}])
+    await us.reconciler.once(KEY)
+    assert us.status["global"]["peers"][0]["state"] == "unreachable"
+    await us.settle()
+    assert us.status["global"]["peers"] == [{"region": "eu", "state": "primary"}]
+
+
 async def test_the_address_is_that_of_the_load_balancer(eu: Stage) -> None:
     ask(eu, gateway={"type": "LoadBalancer"})
     await eu.settle()
