@@ -42,7 +42,9 @@ STOP = 'kill -TERM "$2"; while [ -d "/proc/$2" ]; do sleep 0.1; done; cat "$1.ou
 def manifest(kind: Kind, image: str, *, name: str = POD, labels: Mapping[str, str] = MappingProxyType({})) -> str:
     """Return the client's pod as JSON; it runs on the control plane's node."""
     forever = ["bash", "-c", "while :; do sleep 1; done"]  # bash reaps the ledgers' orphans
-    container = {"name": POD, "image": image, "command": forever, "workingDir": "/tmp"}
+    # Without a request, a busy API server starves the ledgers for seconds, which would count as the database's pause
+    resources = {"requests": {"cpu": "500m"}} if name == POD else {}
+    container = {"name": POD, "image": image, "command": forever, "workingDir": "/tmp", "resources": resources}
     spec = {
         "nodeName": kind.control_plane,
         "tolerations": [{"operator": "Exists"}],
