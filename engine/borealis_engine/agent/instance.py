@@ -60,7 +60,7 @@ log = logging.getLogger(__name__)
 DRAIN_S: Final = 2.0  # seconds; a reader serves on after SIGTERM until endpoints no longer send clients to it
 # Seconds that a writer serves on after SIGTERM, for a switchover. A forced deletion leaves 2 s until SIGKILL.
 SWITCHOVER_S: Final = 1.0
-# Seconds that a writer refuses connections after a planned end, while the writer endpoint may still lead to it. A
+# Seconds that a writer refuses connections after its end, while the writer endpoint may still lead to it. A
 # missing address would not answer at all, and a new replica would take clients that cannot write.
 LINGER_S: Final = 2.0
 CATCH_UP_S: Final = 0.03  # seconds between two looks at a new replica, which is ready once it has caught up
@@ -245,7 +245,8 @@ class Instance:
         self._provision.end()
         self._wanted.clear()
         attachment.counters.latency.forget()
-        if wrote and cause in (Cause.STOPPED, Cause.RESIGNED):
+        is_succeeded = cause is not Cause.BACKTRACK and self.succession.turn.places > 1  # alone, it returns at once
+        if wrote and (is_succeeded or cause in (Cause.STOPPED, Cause.RESIGNED)):
             await asyncio.sleep(LINGER_S)
 
     # --- as a reader ------------------------------------------------------------------------------------------

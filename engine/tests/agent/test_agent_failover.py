@@ -3,12 +3,14 @@
 import asyncio
 import os
 import signal
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from borealis_engine.agent.instance import LINGER_S
 from borealis_engine.contract import names
 from borealis_engine.contract.regions import GlobalConfig, Mandate, PeerRegion
 from borealis_engine.contract.status import DatabaseSpec, Role, Turn
@@ -146,6 +148,11 @@ async def test_the_reader_whose_turn_comes_first_takes_over_unasked(agents: list
     for agent in (writer, second):
         await caught_up(agent, status.epoch, status.durable_lsn)
     assert "so it campaigns" not in second.log() + writer.log()
+
+    killed_at = time.monotonic()
+    os.kill(first.server_pid(), signal.SIGKILL)
+    await first.until(lambda it: it.role not in (Role.WRITER, Role.STOPPED))
+    assert time.monotonic() - killed_at >= LINGER_S, "the writer endpoint may still lead to its new replica"
 
 
 async def test_a_restarted_container_has_no_turn_once_there_are_other_regions(agents: list[Agent]) -> None:

@@ -50,6 +50,7 @@ from borealis_operator.reconcile.context import CLUSTER
 from borealis_operator.reconcile.haste import WriterWatch
 from borealis_operator.reconcile.memory import Memories
 from borealis_operator.reconcile.snapshots import take_snapshots
+from borealis_operator.reconcile.succession import replace_stopped_writer
 from borealis_operator.reconcile.switchover import switch_over
 
 log = logging.getLogger(__name__)
@@ -161,8 +162,7 @@ class Reconciler:
             return FAILED_S  # the handler of the deletion removes it
         assessment, stopping = assess(facts), is_stopping(facts)
         self._memories.keep_waits(key, assessment.storage.waited, now=self.clock())
-        if not stopping and isinstance(switchover := assessment.instances.switchover, Switchover):
-            await self._hand_over(assessment, switchover)
+        if not stopping and await self._move_writer(assessment):
             return 0.0
         plan = (plan_final_backup if ending else plan_stop if stopping else plan_pass)(assessment)
         refusal = gone or await self._execute(cluster, plan.actions, facts.now)
@@ -184,12 +184,17 @@ class Reconciler:
         for name in find_new_borrowers(a.facts, a.storage.configuration.config):
             self.wake(ClusterKey(namespace=a.facts.cluster.key.namespace, name=name))
 
-    async def _hand_over(self, a: Assessment, switchover: Switchover) -> None:
-        cluster = a.facts.cluster
+    async def _move_writer(self, a: Assessment) -> bool:
+        """Carry out a change of the writer that needs a pass of its own. Return whether there was one."""
+        cluster, switchover = a.facts.cluster, a.instances.switchover
+        execute = partial(self._execute, cluster, now=a.facts.now)
+        if not isinstance(switchover, Switchover):
+            return not cluster.deleting and await replace_stopped_writer(a, self.agents, execute)
         # Remembered before any write: if one fails, the next passes do their other work
         self._memories.keep_asked(cluster.key, switchover.successor.name, now=self.clock())
-        if blocking := await switch_over(a, switchover, self.agents, partial(self._execute, cluster, now=a.facts.now)):
+        if blocking := await switch_over(a, switchover, self.agents, execute):
             self._memories.keep_blocked(cluster.key, switchover.epoch, blocking, now=self.clock())
+        return True
 
     def _parse(self, raw: Object) -> tuple[Cluster, Faults]:
         """Parse a DBCluster: strictly before it has had a writer, then without the fields that are wrong.

@@ -5,28 +5,24 @@ never empty: kube-proxy delays a change that follows another one. Wherever this 
 or begins an ordinary failover.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import replace
-from typing import Final, TypeAlias
+from typing import Final
 
-from borealis_engine.contract.status import InstanceStatus, Role
+from borealis_engine.contract.status import Role
 
 from borealis_operator.observe.port import Agents
-from borealis_operator.plan.access.endpoints import endpoint_steps
-from borealis_operator.plan.actions import Action, AskPromotion, AskResignation
+from borealis_operator.plan.actions import AskPromotion, AskResignation
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.last_failover import begin_switchover
-from borealis_operator.plan.facts import Agent
 from borealis_operator.plan.instances.switchover import Switchover
 from borealis_operator.reconcile.proxy_pause import ProxyPause
+from borealis_operator.reconcile.succession import Execute, role_of, switch_endpoints
 
 QUIET_S: Final = 1.0  # for open transactions at the proxy to end; its other clients wait meanwhile
 HURRIED_S: Final = 0.5  # the same for a writer whose pod is being deleted, which soon stops by itself
 CANDIDACY_S: Final = 1.0  # for the successor to show that it campaigns
 TAKEOVER_S: Final = 2.0  # for so long the old writer refuses connections; then the endpoint must not lead to it
-Execute: TypeAlias = Callable[[Sequence[Action]], Awaitable[object]]
 
 
 async def switch_over(a: Assessment, switchover: Switchover, agents: Agents, execute: Execute) -> tuple[str, ...]:
@@ -54,20 +50,14 @@ async def _begin_campaign(a: Assessment, switchover: Switchover, agents: Agents,
     successor = switchover.successor
     ask = AskPromotion(pod=successor, succeeds=switchover.epoch)
     await execute([*budget_steps(a), *begin_switchover(a.facts, switchover), ask])
-    candidate = await agents.await_agent(successor.uid, lambda it: _role(it) is not Role.READER, seconds=CANDIDACY_S)
-    return _role(candidate) is Role.PROMOTING
+    candidate = await agents.await_agent(successor.uid, lambda it: role_of(it) is not Role.READER, seconds=CANDIDACY_S)
+    return role_of(candidate) is Role.PROMOTING
 
 
 async def _replace_writer(a: Assessment, switchover: Switchover, agents: Agents, execute: Execute) -> None:
     """End the old leadership, and lead the endpoints to the new one. Commits pause only during this function."""
     await execute([AskResignation(pod=switchover.writer)])
     uid = switchover.successor.uid
-    successor = await agents.await_agent(uid, lambda it: _role(it) is not Role.PROMOTING, seconds=TAKEOVER_S)
-    if _role(successor) is Role.WRITER:
-        facts = replace(a.facts, pods=tuple(replace(pod, agent=agents.latest(pod.uid)) for pod in a.facts.pods))
-        await execute([*endpoint_steps(facts, leaving={*a.instances.leaving, switchover.writer.name})])
-
-
-def _role(agent: Agent) -> Role | None:
-    """Return the role of an instance; None while it does not answer."""
-    return agent.status.role if isinstance(agent.status, InstanceStatus) and not agent.suspect else None
+    successor = await agents.await_agent(uid, lambda it: role_of(it) is not Role.PROMOTING, seconds=TAKEOVER_S)
+    if role_of(successor) is Role.WRITER:
+        await switch_endpoints(a, switchover.writer, agents, execute)

@@ -258,3 +258,23 @@ async def test_a_failover_that_the_operator_has_missed_is_recorded_without_a_sta
     await running.settle()
     last = running.status["lastFailover"]
     assert (last["oldWriter"], last["newWriter"], "startTime" in last) == (old, new, False)
+
+
+async def test_the_endpoint_goes_from_a_writer_whose_server_has_died_straight_to_the_successor(running: Stage) -> None:
+    report(running, running.status["writer"], role=Role.STOPPED, ready=False)
+    running.kube.writes.clear()
+    await running.settle()
+    assert running.kube.writes.count(("replace", "EndpointSlice", "orders")) == 1
+    assert running.events()[-2:] == ["FailoverStarted", "FailoverCompleted"]
+    assert running.status["lastFailover"]["candidate"] == running.status["writer"]
+    assert_one_writer(running)
+
+
+@pytest.mark.parametrize(("stopped_for", "passes"), [(0, 2), (1, 1)], ids=["just-now", "earlier"])
+async def test_the_endpoint_is_emptied_if_the_successor_is_late(running: Stage, stopped_for: int, passes: int) -> None:
+    running.world.deaf.update(running.pod(name)["metadata"]["uid"] for name in readers(running))
+    running.world.role_for = stopped_for
+    report(running, running.status["writer"], role=Role.STOPPED, ready=False)
+    for _ in range(passes):
+        await running.reconciler.once(KEY)
+    assert running.addresses("orders") == []

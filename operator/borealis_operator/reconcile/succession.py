@@ -1,0 +1,51 @@
+"""Lead the endpoints from a writer that has stopped straight to its successor.
+
+kube-proxy delays a change that follows another one by a second. So the writer endpoint is not emptied first, and the
+pass does nothing else meanwhile. Invariant: the old writer refuses connections for at least as long as this waits.
+"""
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from typing import Final, TypeAlias
+
+from borealis_engine.contract.status import InstanceStatus, Role
+
+from borealis_operator.observe.port import Agents
+from borealis_operator.plan.access.endpoints import endpoint_steps
+from borealis_operator.plan.actions import Action, AskPromotion
+from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.cluster.budgets import budget_steps
+from borealis_operator.plan.cluster.last_failover import last_failover_steps
+from borealis_operator.plan.cluster.phase import AVAILABLE, FAILING_OVER, begin_failover, name_outage
+from borealis_operator.plan.facts import Agent, Pod
+from borealis_operator.plan.instances.failover import Promote
+
+FAILOVER_S: Final = 1.0  # from the old writer's end; then the endpoint is emptied, which kube-proxy needs time for
+Execute: TypeAlias = Callable[[Sequence[Action]], Awaitable[object]]
+
+
+async def replace_stopped_writer(a: Assessment, agents: Agents, execute: Execute) -> bool:
+    """Begin the failover of a writer whose server has just ended. Return False if there is no such failover."""
+    facts, succession = a.facts, a.instances.succession
+    old = next((p for p in facts.instance_pods if p.name == facts.cluster.status.writer), None)
+    begins = facts.cluster.status.phase == AVAILABLE and name_outage(facts) == FAILING_OVER
+    refuses = old is not None and old.plays(Role.STOPPED) and old.agent.role_for < FAILOVER_S
+    if not (begins and isinstance(succession, Promote) and old and refuses):
+        return False
+    await execute([AskPromotion(pod=succession.pod), *last_failover_steps(a), *begin_failover(a), *budget_steps(a)])
+    left_s = FAILOVER_S - agents.latest(old.uid).role_for
+    successor = await agents.await_agent(succession.pod.uid, lambda it: role_of(it) is Role.WRITER, seconds=left_s)
+    if role_of(successor) is Role.WRITER:
+        await switch_endpoints(a, old, agents, execute)
+    return True
+
+
+async def switch_endpoints(a: Assessment, old: Pod, agents: Agents, execute: Execute) -> None:
+    """Write the endpoints by what the pods of the pass say now, without the `old` writer."""
+    facts = replace(a.facts, pods=tuple(replace(pod, agent=agents.latest(pod.uid)) for pod in a.facts.pods))
+    await execute([*endpoint_steps(facts, leaving={*a.instances.leaving, old.name})])
+
+
+def role_of(agent: Agent) -> Role | None:
+    """Return the role of an instance; None while it does not answer."""
+    return agent.status.role if isinstance(agent.status, InstanceStatus) and not agent.suspect else None
