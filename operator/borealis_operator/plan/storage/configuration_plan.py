@@ -1,6 +1,6 @@
 """Plan the one write of a pass to the volume's ConfigMap, and say by which configuration the pass works."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from borealis_engine.contract.formats import FormatTooNew
@@ -10,8 +10,8 @@ from borealis_engine.contract.volume import WRITE_QUORUM, VolumeConfig, parse
 from borealis_operator.api.claim import CLAIM
 from borealis_operator.api.errors import StateBroken
 from borealis_operator.api.fields import Manifest, section
-from borealis_operator.api.names import VOLUME_KEY, volume_name
-from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Replace
+from borealis_operator.api.names import ANNOTATION_VOLUME, VOLUME_KEY, volume_name
+from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Patch, Replace
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
 from borealis_operator.plan.storage.key_ring import choose_key_ring
@@ -23,7 +23,6 @@ from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
 from borealis_operator.plan.storage.regions import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.space import Space
-from borealis_operator.plan.storage.stopped_copies import read_copies
 from borealis_operator.plan.storage.window import undo_pins, window_pins
 from borealis_operator.plan.storage.zones import find_candidates
 from borealis_operator.render.objects import render_volume
@@ -125,7 +124,7 @@ def _make_volume(facts: Facts) -> ConfigurationPlan:
         )
     if too_new := _describe_too_new(live):  # it is not damaged, so it must not be made again
         return ConfigurationPlan(config=None, trouble=StateBroken(f"ConfigMap {name!r}: {too_new}"))
-    rebuilt = rebuild_config({**read_copies(facts), **facts.remembered}, cluster.uid)
+    rebuilt = rebuild_config({**_read_copies(facts), **facts.remembered}, cluster.uid)
     if rebuilt is None:
         trouble = StateBroken(
             f"ConfigMap {name!r} with the volume's membership is {'damaged' if live else 'gone'}, and {WRITE_QUORUM} "
@@ -139,6 +138,31 @@ def _make_volume(facts: Facts) -> ConfigurationPlan:
     write = Replace(manifest=manifest) if live else Create(manifest=manifest)
     event = Announce(reason="VolumeConfigRebuilt", message=message, warning=True)
     return ConfigurationPlan(config=rebuilt, writes=(write, event))
+
+
+def copy_steps(facts: Facts, *, stopped: bool) -> Iterator[Patch]:
+    """Keep the configuration on the claims while the volume is `stopped`: no node could replace a lost ConfigMap then.
+
+    The copies must go before the configuration changes again, so that none is outdated.
+    """
+    if facts.volume is None:
+        return
+    wanted = facts.volume.config.to_json() if stopped else None
+    for member in facts.volume.config.members:
+        if (claim := facts.claim(member.name)) and claim.configuration != wanted:
+            yield Patch(kind=CLAIM, name=member.name, body={"metadata": {"annotations": {ANNOTATION_VOLUME: wanted}}})
+
+
+def _read_copies(facts: Facts) -> dict[str, VolumeConfig]:
+    """Return the readable copies by member, like `Facts.remembered`."""
+    found: dict[str, VolumeConfig] = {}
+    for name, claim in facts.claims.items():
+        try:
+            config = parse(claim.configuration or "")
+        except ValueError:  # the caller needs four of them, and reports if it has fewer
+            continue
+        found |= {member.id: config for member in config.members if member.name == name}
+    return found
 
 
 def _make_first_config(facts: Facts) -> VolumeConfig:

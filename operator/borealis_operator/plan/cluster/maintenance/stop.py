@@ -35,9 +35,9 @@ from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.backup import EARLIEST, LATEST, READY
 from borealis_operator.plan.instances.materializer import materializer_steps
+from borealis_operator.plan.storage.configuration_plan import copy_steps
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.steps import storage_steps
-from borealis_operator.plan.storage.stopped_copies import copy_steps
 from borealis_operator.render.objects import rfc3339
 
 WITHOUT_PODS: Final = (CERTIFICATES_READY, "CertificateAuthority", WAITS, CLONES, "Reconciled")  # conditions that stay
