@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import aiohttp
 import pytest
@@ -19,7 +20,7 @@ from borealis_engine.regions import frames, server
 from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.frames import FrameKind, GatewayFrame
 from borealis_engine.regions.link import PeerLinks
-from borealis_engine.regions.peers import find_mismatch
+from borealis_engine.regions.peers import PeerWatch, find_mismatch
 from borealis_engine.testing.control_pod import ControlPod
 from borealis_engine.testing.in_process import CLUSTER, InProcessNode
 from borealis_engine.transport.channel import Endpoint
@@ -196,3 +197,20 @@ def test_a_report_of_another_database_names_field_and_remedy(theirs: RegionRepor
     assert words in find_mismatch(own, peer, theirs)
     assert not find_mismatch(own, peer, REPORT)
     assert not find_mismatch(own, peer, replace(REPORT, system_identifier=0))
+
+
+@pytest.mark.parametrize(("database", "counts"), [(1, True), (2, False), (0, False)], ids=["this", "another", "none"])
+async def test_only_a_mandate_from_this_database_reaches_the_operator(us: Region, database: int, counts: bool) -> None:
+    theirs = replace(REPORT, system_identifier=database, mandate=Mandate(failovers=1, term=9, primary="eu"))
+
+    async def follow_reports(peer: PeerRegion) -> AsyncIterator[RegionReport]:
+        yield theirs
+
+    heard = asyncio.Event()
+    watch = PeerWatch(us.gateway.own, Mock(follow_reports=follow_reports), lambda: REPORT, heard.set)
+    listening = asyncio.create_task(watch.run())
+    try:
+        await asyncio.wait_for(heard.wait(), DEADLINE_S)
+        assert watch.statuses[0].report == (theirs if counts else None)
+    finally:
+        await stop_tasks(listening)
