@@ -202,7 +202,7 @@ class Subscribe:
     still hold part of a record that recovery has cut off, where the reader already has other bytes.
 
     A `batched` feed is for those whom no client waits for. It comes ten times a second, and costs a commit nothing. A
-    `paced` one is for another region. It comes every 60 ms, and the node learns each D at once, as for any
+    `paced` one is for another region. It comes thirty times a second, and the node learns each D at once, as for any
     reader. A node of an older release ends the connection of both.
     """
 

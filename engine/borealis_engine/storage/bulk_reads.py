@@ -26,7 +26,7 @@ from borealis_engine.transport.wire_stream import WireStream
 
 FEED_SILENCE_S: Final = 1.0  # an empty Feed says that the node lives
 BATCH_S: Final = 0.1  # between two pieces of a batched feed that has caught up
-PACE_S: Final = 0.06  # the same of a paced feed
+PACE_S: Final = 0.03  # the same of a paced feed
 
 
 class ReadsHost(NodeLock, Protocol):
