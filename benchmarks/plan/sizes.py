@@ -90,7 +90,7 @@ FULL: Final = Size(
     capture_scale=160, capture_mb=(10, 100, 1000), capture_s=3, clones=15,
     pairs=5, pair_s=1, idle_s=3, encrypted_gb=0.1, encrypted_readers=1, fleet=500,
     standbys_scale=60, standbys_rounds=5, standbys_s=5, cloud_scale=86, cloud_s=20,
-    global_lag_s=12, global_pairs=7, global_turn_s=2, global_transaction_gb=1,
+    global_lag_s=12, global_pairs=15, global_turn_s=2, global_transaction_gb=1,
     mysql=MysqlSize(
         rounds=3, seconds=2, pairs=2, lag_s=8, kills=3, switchovers=3, transaction_gb=0.4, database_gb=4, readers=3,
         backtracks=1,
