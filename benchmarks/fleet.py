@@ -176,7 +176,7 @@ async def _operate(kubeconfig: Path, clusters: int, statuses: Statuses, streamin
 
 async def _open_streams(links: AgentLinks, keys: list[ClusterKey], streaming: StreamingPods) -> None:
     """Listen to one cluster after another, since a single process shakes hands for all pods."""
-    vars(link).update(SILENCE_S=None, PROBE_S=None)  # most streams send one status, and must stay open
+    vars(link).update(SILENCE_S=86400, PROBE_S=None)  # most streams send one status, and must stay open
     for key in keys:
         addresses = {f"{key}/{pod.name}": pod for pod in streaming.addresses}
         await links.listen(key, streaming.credentials, addresses)

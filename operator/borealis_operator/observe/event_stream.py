@@ -9,14 +9,14 @@ import socket
 import ssl
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from typing import Final, TypeVar
+from typing import Final
 
 from borealis_engine.contract.names import CONTROL_PORT, EVENTS
+from borealis_engine.service.grid import Nap
 
 from borealis_operator.observe.peer_identity import require_role
 from borealis_operator.observe.port import PodAddress
 
-T = TypeVar("T")
 LINE_BYTES: Final = 1 << 20
 RECORD_BYTES: Final = 1 << 14  # the most that TLS puts into one, so a read leaves nothing behind in OpenSSL
 REQUEST: Final = f"GET {EVENTS} HTTP/1.0\r\n\r\n".encode()
@@ -50,20 +50,33 @@ async def _connect(pod: PodAddress, context: ssl.SSLContext, seconds: float) -> 
 
 
 async def _read_lines(tls: ssl.SSLSocket, silence_s: float) -> AsyncGenerator[bytes, None]:
-    rest = b""
-    while len(rest) < LINE_BYTES:
-        async with asyncio.timeout(silence_s):
-            await _await_ready(tls)  # before each read, so that no pod can keep the event loop to itself
-            data = await _complete(tls, lambda: tls.recv(RECORD_BYTES))
-        if not data:
-            raise ConnectionResetError("the stream has ended")
-        *lines, rest = (rest + data).split(b"\n")
-        for line in lines:
-            yield line
+    loop, nap, arrived, rest = asyncio.get_running_loop(), Nap(), list[bytes | OSError](), b""
+
+    def receive() -> None:
+        try:
+            arrived.append(tls.recv(RECORD_BYTES) or ConnectionResetError("the stream has ended"))
+        except ssl.SSLWantReadError:  # the record is not whole yet
+            return
+        except OSError as error:
+            arrived.append(error)
+        nap.wake()
+
+    loop.add_reader(tls.fileno(), receive)  # once, which spares each heartbeat two system calls
+    try:
+        while len(rest) < LINE_BYTES:
+            if not arrived:
+                await nap.sleep(silence_s)
+            if isinstance(data := arrived.pop(0) if arrived else TimeoutError(), OSError):
+                raise data
+            *lines, rest = (rest + data).split(b"\n")
+            for line in lines:
+                yield line
+    finally:
+        loop.remove_reader(tls.fileno())
     raise ValueError(f"a line of {EVENTS} has more than {LINE_BYTES} bytes")
 
 
-async def _complete(tls: ssl.SSLSocket, call: Callable[[], T]) -> T:
+async def _complete(tls: ssl.SSLSocket, call: Callable[[], None]) -> None:
     """Repeat a call until it no longer waits for the socket."""
     while True:
         try:
@@ -72,7 +85,7 @@ async def _complete(tls: ssl.SSLSocket, call: Callable[[], T]) -> T:
             await _await_ready(tls, to_write=isinstance(wish, ssl.SSLWantWriteError))
 
 
-async def _await_ready(tls: ssl.SSLSocket, *, to_write: bool = False) -> None:
+async def _await_ready(tls: ssl.SSLSocket, *, to_write: bool) -> None:
     loop, ready = asyncio.get_running_loop(), asyncio.Future[None]()
     watch, unwatch = (loop.add_writer, loop.remove_writer) if to_write else (loop.add_reader, loop.remove_reader)
     watch(tls.fileno(), lambda: None if ready.done() else ready.set_result(None))
