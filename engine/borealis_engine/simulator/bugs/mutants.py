@@ -115,6 +115,14 @@ def _third(values: Any) -> int:
     return ordered[2] if len(ordered) > 2 else 0
 
 
+def _believe_any_ack(self: Leader, peer: Peer, flush: Lsn, now: float) -> None:
+    if flush > peer.acked:
+        peer.acked = flush
+        self.count_acks(now)
+    if peer.next != self.window.end:
+        self.pump(peer, now)
+
+
 def _cover_old_acks(self: Electorate, start: Lsn) -> Lsn:
     return Lsn(min(quorum.covered(peer.acked for peer in peers) for peers in self._peers))
 
@@ -318,7 +326,11 @@ MUTANTS: Final = (
     Mutant(name="D on three", patches=((electorate, "covered", _third),)),
     Mutant(
         name="acks from before the entry move D",
-        patches=((Acceptor, "_ack", _ack_any_epoch), (Electorate, "covered", _cover_old_acks)),
+        patches=(
+            (Acceptor, "_ack", _ack_any_epoch),
+            (Electorate, "covered", _cover_old_acks),
+            (Leader, "_acked", _believe_any_ack),
+        ),
     ),
     Mutant(name="D believed without the entry", patches=((Watermark, "announce", _believe_anyone),)),
     Mutant(name="a log that ends inside a record", patches=((Recovery, "_judge", _no_scan),)),
