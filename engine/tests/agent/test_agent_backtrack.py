@@ -167,10 +167,12 @@ async def test_a_restoration_whose_server_is_killed_begins_again(pods: list[Agen
     await insert(writer, 2)
     serving, backtrack = writer.first_pids(), asyncio.create_task(writer.backtrack("killed", one))
     async with asyncio.timeout(DEADLINE_S):
-        while not (restoring := writer.first_pids() - serving):  # noqa: ASYNC110
+        restoring = set[int]()
+        while not backtrack.done() and "was interrupted" not in writer.log()[known:]:
+            signal_all(signal.SIGKILL, restoring)  # listed before that look, so none is of the second attempt
             await asyncio.sleep(0.001)
-    signal_all(signal.SIGKILL, restoring)
-    assert ((await backtrack).stage, await rows(writer)) == (BacktrackStage.DONE, [1])
+            restoring = writer.first_pids() - serving
+    assert ((await backtrack).stage, await rows(writer)) == (BacktrackStage.DONE, [1]), writer.log()[known:]
     assert "was interrupted" in writer.log()[known:]
 
 

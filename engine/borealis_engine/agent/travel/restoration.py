@@ -28,7 +28,7 @@ from borealis_engine.encryption.errors import EncryptionError
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.account import make_private
 from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.host.errors import InstanceError, PromotionFailed, ServerDied
+from borealis_engine.host.errors import CommandFailed, InstanceError, PromotionFailed, ServerDied, StatementFailed
 from borealis_engine.images.capture import Capture, Captured
 from borealis_engine.images.replay_rate import ASSUMED
 from borealis_engine.images.starting_image import LaterImage, StartingImage
@@ -47,7 +47,8 @@ LOOK_S: Final = 0.02
 STEP: Final = 16 * MIB  # bytes between two messages of progress: each message wakes the operator
 # Why a restoration may fail
 FAILURES: Final = (InstanceError, VolumeError, ManifestMalformed, EncryptionError, OSError)
-INTERRUPTIONS: Final = (ServerDied, PromotionFailed)  # worth a second attempt: something may have killed the server
+# Worth a second attempt: something may have killed the server, also in a statement, or a program that runs before it
+INTERRUPTIONS: Final = (ServerDied, PromotionFailed, StatementFailed, CommandFailed)
 Tell = Callable[[str], None]
 
 
