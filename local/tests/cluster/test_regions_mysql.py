@@ -55,6 +55,7 @@ def check_new_writer_under_held_commits(both: GlobalDatabase) -> None:
     """Assert that the agent of a new writer begins no change of an account, which would block logins."""
     primary, before = both.primary, both.primary.status()
     both.order(Order.CUT, Order.RESET)
+    primary.local.ask("delete from filling where id = 11")  # a secondary that has all does not lag
     primary.declare(maxRpo="1s")
     both.until(lambda: primary.condition("GlobalReplication")["reason"] == "CommitsHeld", "no commits are held")
     assert primary.kill(before["writer"])
@@ -63,6 +64,6 @@ def check_new_writer_under_held_commits(both: GlobalDatabase) -> None:
     both.until(lambda: "of 2 s" in primary.condition("GlobalReplication")["message"], "the bound does not change")
     with ThreadPoolExecutor() as thread:
         try:
-            assert thread.submit(primary.local.ask, "select count(*) from filling").result(timeout=30) == [ROWS - 10]
+            assert thread.submit(primary.local.ask, "select count(*) from filling").result(timeout=30) == [ROWS - 11]
         finally:
             both.order(Order.MEND)
