@@ -231,7 +231,7 @@ class StorageNode:
             faults=describe_faults(),
             protocol=PROTOCOL,
             log_versions=LOG_VERSIONS,
-            pages_revision=pages.version[1] if pages and pages.version[0] == node.config.generation else 0,
+            pages_revision=pages.version[1] if pages and pages.holds_for(node.config) else 0,
             message=node.unfit or "; ".join(filter(None, self._troubles())),
         )
 

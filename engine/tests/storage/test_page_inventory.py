@@ -346,3 +346,11 @@ def test_the_image_of_a_restore_that_was_not_elected_goes_although_it_lies_ahead
     site.retain(own)
     site.clean()
     assert site.blobs.images.keys() == {own.name}
+
+
+def test_a_survey_holds_in_a_later_generation_only_with_the_same_nodes(site: Site) -> None:
+    view, later = site.inventory.survey(), replace(site.config, generation=Generation(2), revision=2)
+    new = replace(SIX[5], id=MemberId("new"), name="new")
+    assert view.holds_for(later)
+    assert not view.holds_for(replace(later, joining=Joining(member=new, replaces=SIX[5].id)))
+    assert not view.holds_for(replace(later, members=(*SIX[:5], new)))

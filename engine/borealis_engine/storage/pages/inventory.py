@@ -9,7 +9,7 @@ no step of the system's clock deletes anything.
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from borealis_engine.contract.status import ImageStatus
@@ -40,6 +40,11 @@ class PageView:
     leaving: frozenset[str] = frozenset()  # are here and belong on other nodes now
     unnamed: frozenset[str] = frozenset()  # are here, and no known image lists them
     borrowed: int = 0  # bytes of those that belong here, and are read from the origin instead
+    nodes: tuple[MemberId, ...] = field(default=(), compare=False)  # of that configuration
+
+    def holds_for(self, config: VolumeConfig) -> bool:
+        """Return whether no member has come or gone since. A move of the primary region begins a generation too."""
+        return self.version[0] == config.generation or self.nodes == _list_nodes(config)
 
 
 class PageInventory:
@@ -213,7 +218,7 @@ class PageInventory:
         named = set[str]().union(*(image.manifest.blobs for image in images.values()))
         unnamed = frozenset() if unreadable else frozenset(here - named - images.keys())
         if not self._keeps_pages(config):
-            return PageView(version=config.version, unnamed=unnamed)
+            return PageView(version=config.version, nodes=_list_nodes(config), unnamed=unnamed)
         mine = set(filter(self._placement(config), named))
         known = self._placed[1]
         self._placed = self._placed[0], {blob: known[blob] for blob in known.keys() & named}
@@ -221,6 +226,7 @@ class PageInventory:
         borrowed = _find_borrowed(images.values(), config)
         return PageView(
             version=config.version,
+            nodes=_list_nodes(config),
             missing=frozenset((mine & needed) - here - borrowed.keys() | unreadable),
             awaited=frozenset(mine - needed - here - borrowed.keys()),
             borrowed=sum(borrowed[blob] for blob in (mine & borrowed.keys()) - here),
@@ -273,6 +279,10 @@ def find_outdated(images: Mapping[str, KnownImage], retained: Collection[str]) -
     own = {points[name].system_identifier for name in retained if name in points}
     foreign = {name for name, point in points.items() if own and point.system_identifier not in own}
     return foreign | {name for name, point in points.items() if point.redo < newest and name not in retained}
+
+
+def _list_nodes(config: VolumeConfig) -> tuple[MemberId, ...]:
+    return tuple(node.id for node in config.storage_nodes)
 
 
 def _find_borrowed(images: Iterable[KnownImage], config: VolumeConfig) -> dict[str, int]:
