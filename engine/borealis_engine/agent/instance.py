@@ -245,7 +245,7 @@ class Instance:
         self._provision.end()
         self._wanted.clear()
         attachment.counters.latency.forget()
-        is_succeeded = cause is not Cause.BACKTRACK and self.succession.turn.places > 1  # alone, it returns at once
+        is_succeeded = cause is not Cause.BACKTRACK and self.succession.turn.has_successor
         if wrote and (is_succeeded or cause in (Cause.STOPPED, Cause.RESIGNED)):
             await asyncio.sleep(LINGER_S)
 

@@ -107,6 +107,11 @@ class Turn(JsonValue):
         if not isinstance(self.allowed, bool) or not all(isinstance(each, int) and each >= 0 for each in numbers):
             raise ValueError("allowed must be true or false, and tier and places whole numbers from 0 on")
 
+    @property
+    def has_successor(self) -> bool:
+        """Whether there is another instance. A writer that knows so refuses connections for a while after its end."""
+        return self.places > 1
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Vacancy(JsonValue):

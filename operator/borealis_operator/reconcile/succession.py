@@ -29,8 +29,7 @@ async def replace_stopped_writer(a: Assessment, agents: Agents, execute: Execute
     facts, succession = a.facts, a.instances.succession
     old = next((p for p in facts.instance_pods if p.name == facts.cluster.status.writer), None)
     begins = facts.cluster.status.phase == AVAILABLE and name_outage(facts) == FAILING_OVER
-    refuses = old is not None and old.plays(Role.STOPPED) and old.agent.role_for < FAILOVER_S
-    if not (begins and isinstance(succession, Promote) and old and refuses):
+    if not (begins and isinstance(succession, Promote) and old and _refuses_connections(old)):
         return False
     await execute([AskPromotion(pod=succession.pod), *last_failover_steps(a), *begin_failover(a), *budget_steps(a)])
     left_s = FAILOVER_S - agents.latest(old.uid).role_for
@@ -38,6 +37,12 @@ async def replace_stopped_writer(a: Assessment, agents: Agents, execute: Execute
     if role_of(successor) is Role.WRITER:
         await switch_endpoints(a, old, agents, execute)
     return True
+
+
+def _refuses_connections(old: Pod) -> bool:
+    """An agent of an older release has no turn, and starts a replica at once."""
+    turn = old.instance_status.turn if old.instance_status else None
+    return turn is not None and turn.has_successor and old.plays(Role.STOPPED) and old.agent.role_for < FAILOVER_S
 
 
 async def switch_endpoints(a: Assessment, old: Pod, agents: Agents, execute: Execute) -> None:

@@ -278,3 +278,11 @@ async def test_the_endpoint_is_emptied_if_the_successor_is_late(running: Stage, 
     for _ in range(passes):
         await running.reconciler.once(KEY)
     assert running.addresses("orders") == []
+
+
+async def test_a_stopped_writer_of_an_older_release_leaves_the_endpoint_at_once(running: Stage) -> None:
+    running.world.deaf.update(running.pod(name)["metadata"]["uid"] for name in readers(running))
+    running.world.role_for = 0
+    report(running, running.status["writer"], role=Role.STOPPED, ready=False, turn=None)
+    await running.reconciler.once(KEY)
+    assert running.addresses("orders") == []
