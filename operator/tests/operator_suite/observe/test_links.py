@@ -22,6 +22,7 @@ from borealis_operator.api.errors import AgentDown, AgentOutdated, AgentRefused
 from borealis_operator.api.tls.pem import Pair
 from borealis_operator.execute.certificates import Validity, issue_leaf, issue_server, make_authority
 from borealis_operator.observe.clock import MOST_S, RunningClock
+from borealis_operator.observe.event_stream import LINE_BYTES, read_events
 from borealis_operator.observe.link import PAUSE_S, SHORTEST_S, decide_pause
 from borealis_operator.observe.links import AgentLinks
 from borealis_operator.observe.peer_identity import DISBELIEVED
@@ -181,6 +182,15 @@ async def test_a_status_may_be_far_longer_than_the_buffer(agent: Agent, links: L
     agent.status = replace(agent.status, message="x" * 20 * READ_BYTES)
     await until(lambda: link.latest("u1").status == agent.status)
     assert await link.read_status("u1") == agent.status
+
+
+async def test_a_line_without_an_end_is_not_kept(agent: Agent, authority: Pair, tmp_path: Path) -> None:
+    context = ssl.create_default_context(cadata=authority.certificate.pem)
+    context.check_hostname = False
+    context.load_cert_chain(tmp_path / "leaf.pem")
+    agent.says = b"x" * 2 * LINE_BYTES
+    with pytest.raises(ValueError, match=f"more than {LINE_BYTES} bytes"):
+        await anext(read_events(PLACE, context, connect_s=30, silence_s=30))
 
 
 async def test_a_repeated_status_is_not_parsed_but_ends_the_silence(
