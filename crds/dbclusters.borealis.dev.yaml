@@ -1309,7 +1309,7 @@ spec:
                       maxLength: 24
                       default: 5s
                       x-kubernetes-validations: &span
-                        - rule: "self.matches('^([0-9]{1,5}d)?([0-9]{1,5}h)?([0-9]{1,5}m)?([0-9]{1,5}s)?$') && self.matches('[1-9]')"
+                        - rule: &is-span "self.matches('^([0-9]{1,5}d)?([0-9]{1,5}h)?([0-9]{1,5}m)?([0-9]{1,5}s)?$') && self.matches('[1-9]')"
                           message: "is no span of time; use a form such as 30s, 5m, 1h30m or 1d"
                     replacementDelay:
                       description: >-
@@ -1444,11 +1444,13 @@ spec:
                       properties: *service
                     maxRpo:
                       description: >-
-                        Commits wait while all secondaries lag more than this, such as 20s, also while none is reached.
+                        Commits wait while all secondaries lag more than this, such as 20s, whether they are reached or not.
                         Left out, they never wait.
                       type: string
                       maxLength: 24
-                      x-kubernetes-validations: *span
+                      x-kubernetes-validations:
+                        - rule: *is-span
+                          message: "is no span of time; use a form such as 20s or 5m, or leave it out so that commits never wait"
                 proxy:
                   description: >-
                     A pool of connections before the writer, for PostgreSQL. Its clients stay connected while the writer
