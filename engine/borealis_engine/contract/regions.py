@@ -4,6 +4,7 @@
 `GatewayStatus`.
 """
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -13,6 +14,14 @@ from borealis_engine.contract.formats import JsonValue
 
 MAX_SECONDARIES: Final = 5
 GATEWAY_PROGRAM: Final = "borealis-gateway"
+REGION: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")  # its name
+_ADDRESS: Final = re.compile(r"(?:[A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9A-Fa-f:.]+\]):([0-9]{1,5})")
+
+
+def is_address(text: str) -> bool:
+    """Return whether `text` is a host with a port, as a peer's address must be."""
+    found = _ADDRESS.fullmatch(text)
+    return found is not None and 0 < int(found[1]) < 1 << 16
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

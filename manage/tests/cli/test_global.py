@@ -212,6 +212,7 @@ def test_add_refuses_before_it_changes_anything(add, eu, new_region):
         (["--set", "nonsense=1"], "the secondary cannot be made"),
         (["--to-address", "nowhere"], "--to-address"),
         (["--address", "eu:99999"], "--address"),
+        (["--address", "eu_west:7403"], "--address"),
         (["--to-region", "eu"], "choose another name"),
         (["--to-region", "U S"], "lower case"),
         (["--to-namespace", eu.name], "--to-context"),
@@ -397,7 +398,7 @@ def test_a_lost_region_is_forgotten_with_the_old_request_that_names_it(run, eu, 
     assert (eu.peers(), request_of(eu), set(us.peers())) == ({}, ("eu", 3), {"eu"})
 
 
-def test_the_status_prefers_the_figures_of_the_gateway(run, eu, us):
+def test_the_status_prefers_the_figures_of_the_gateway(run, eu, us, capsys):
     eu.home.report("DBCluster", "shop", replication={"peers": [{"region": "us", "lagSeconds": 2, "lagBytes": 70}]})
     shown = json.loads(run("global", "status", "-o", "json").stdout)
     assert [shown[key] for key in ("role", "term", "atStakeSeconds", "lagBytes", "fresh")] == [
@@ -416,6 +417,8 @@ def test_the_status_prefers_the_figures_of_the_gateway(run, eu, us):
     gateway = GatewayStatus(lag_s=0.5, lag_bytes=9, silent_s=40.0, peers=(cut,))
     seen = standing.assess(members.read_member(us.client, "shop"), gateway, datetime.now(UTC))
     assert (seen.state, seen.at_stake_seconds, seen.lag_bytes, seen.hears_primary) == ("disconnected", 40.5, 9, False)
+    view.show_standing(seen)
+    assert "us secondary disconnected - - " in " ".join(capsys.readouterr().out.split())
 
 
 def test_a_secondary_names_another_one_that_has_more_of_a_lost_primarys_log(us):

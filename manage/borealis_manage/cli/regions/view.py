@@ -1,5 +1,7 @@
 """Prints how a region stands in its global database."""
 
+from borealis_engine.contract.regions import RelayState
+
 from borealis_manage.cli import output
 from borealis_manage.cli.status_view import render_lag
 from borealis_manage.operations.regions.standing import RegionSummary, Standing
@@ -13,7 +15,7 @@ def show_standing(standing: Standing) -> None:
     role = roles.get(standing.primary, f"a secondary of {standing.primary}")
     moving = f", and hands over to {standing.switching_to}" if standing.switching_to else ""
     output.say(f"{standing.name} in region {standing.region} is {role} in term {standing.term}{moving}\n")
-    output.show_columns(COLUMNS, [_render_row(each) for each in standing.regions])
+    output.show_columns(COLUMNS, [_render_row(each, standing.region) for each in standing.regions])
     output.say(f"\nAt stake: {describe_stake(standing)}")
     if standing.max_rpo and standing.primary == standing.region:
         output.say(f"Commits wait while all secondaries lag more than {standing.max_rpo}")
@@ -42,7 +44,9 @@ def describe_stake(standing: Standing) -> str:
     return f"{failover} may lose the commits of the last {render_lag(seconds)}{size}{better}"
 
 
-def _render_row(region: RegionSummary) -> tuple[str, ...]:
+def _render_row(region: RegionSummary, own: str) -> tuple[str, ...]:
+    if (region.region, region.state) == (own, RelayState.DISCONNECTED):  # its figures are of the last contact
+        return region.region, region.role, region.state, "-", "-"
     lag = "-" if region.lag_seconds is None else render_lag(region.lag_seconds)
     behind = "-" if region.lag_bytes is None else _render_bytes(region.lag_bytes)
     return region.region, region.role, region.state or "-", lag, behind

@@ -3,14 +3,13 @@
 The primary learns of the secondary last. So it keeps no log for one that an interruption has left half made.
 """
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, count
 from typing import Any, Final
 
-from borealis_engine.contract.regions import MAX_SECONDARIES, RelayState
+from borealis_engine.contract.regions import MAX_SECONDARIES, REGION, RelayState, is_address
 
 from borealis_manage.errors import CommandError, NotInstalled, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
@@ -21,8 +20,6 @@ from borealis_manage.operations.regions.members import ADDRESS, Member
 from borealis_manage.operations.waiting import Wait, conditions_of
 from borealis_manage.progress import Progress
 
-REGION: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
-HOST_AND_PORT: Final = re.compile(r"(\[[0-9a-fA-F:.]+]|[\w.-]+):(?P<port>\d{1,5})")
 OF_THE_DATABASE: Final = ("engine", "engineVersion", "masterUsername", "databaseName")  # the same in all regions
 OF_THE_REGION: Final = ("availabilityZones", "logStore", "serverLogExport")  # they name its zones and its store
 OF_THE_KEY: Final = ("storageEncrypted", "kmsKeyId", "kmsSecret")
@@ -102,7 +99,7 @@ def _check_primary(primary: Member, client: ApiClient, request: JoinRequest) -> 
     clusters.require_running(primary.cluster)
     clusters.require_primary(primary.cluster, "add a region")
     for option, address in (("--address", request.primary.address), ("--to-address", request.secondary.address)):
-        if address and not ((found := HOST_AND_PORT.fullmatch(address)) and 0 < int(found["port"]) < 1 << 16):
+        if address and not is_address(address):
             raise CommandError(f'{option}: "{address}" is no host with a port: use a form such as eu.example.org:7403')
 
 

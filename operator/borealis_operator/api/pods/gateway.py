@@ -1,11 +1,10 @@
 """Parse `spec.global`: the cluster's place in a global database, and its gateway."""
 
-import re
 from dataclasses import dataclass
 from typing import Any, Final
 
 from borealis_engine.contract.mandates import MoveRequest
-from borealis_engine.contract.regions import MAX_SECONDARIES, PeerRegion
+from borealis_engine.contract.regions import MAX_SECONDARIES, REGION, PeerRegion, is_address
 from cryptography import x509
 
 from borealis_operator.api.errors import ConfigInvalid
@@ -15,8 +14,6 @@ from borealis_operator.api.shapes import USER_ANNOTATIONS, one_of, shaped
 
 FIELD: Final = "spec.global"
 PEERS: Final = f"{FIELD}.peers"
-REGION: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
-ADDRESS: Final = re.compile(r"(?:[A-Za-z0-9][-A-Za-z0-9.]*|\[[0-9A-Fa-f:.]+\]):([0-9]{1,5})")
 MAX_TERM: Final = 1_000_000_000
 _NAME_REMEDY: Final = "use lower case letters, digits and '-', such as eu-west"
 
@@ -42,10 +39,10 @@ def parse_global(spec: Raw, *, is_new: bool) -> GlobalSpec | None:
     given = subsection(spec, "global")
     if not given:
         return None
-    region = text(given, "region", f"{FIELD}.region", pattern=REGION, remedy=_NAME_REMEDY)
+    region = text(given, "region", f"{FIELD}.region", pattern=REGION.pattern, remedy=_NAME_REMEDY)
     if not region:
         raise ConfigInvalid(f"{FIELD}.region", "is missing", "name this cluster's region, such as eu-west")
-    primary = text(given, "primary", f"{FIELD}.primary", pattern=REGION, remedy=_NAME_REMEDY) or region
+    primary = text(given, "primary", f"{FIELD}.primary", pattern=REGION.pattern, remedy=_NAME_REMEDY) or region
     term = number(given, "term", f"{FIELD}.term", default=1, low=1, high=MAX_TERM)
     lossy = number(given, "allowDataLossInTerm", f"{FIELD}.allowDataLossInTerm", default=0, low=0, high=MAX_TERM)
     gateway, rpo = subsection(spec, "global", "gateway"), given.get("maxRpo")
@@ -80,9 +77,9 @@ def _parse_peers(given: Any, own: str) -> tuple[PeerRegion, ...]:
 
 def _parse_peer(given: Raw) -> PeerRegion:
     name, address, certificate = (text(given, key, PEERS).strip() for key in ("region", "address", "certificate"))
-    if not re.fullmatch(REGION, name):
+    if not REGION.fullmatch(name):
         raise ConfigInvalid(PEERS, f"{name!r} is no name of a region", _NAME_REMEDY)
-    if not (found := ADDRESS.fullmatch(address)) or not 0 < int(found[1]) < 1 << 16:
+    if not is_address(address):
         raise ConfigInvalid(PEERS, f"the address of {name}, {address!r}, is none", "use a form such as 10.0.0.7:7403")
     try:
         x509.load_pem_x509_certificates(certificate.encode())
