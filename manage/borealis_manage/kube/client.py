@@ -129,7 +129,8 @@ class ApiClient:
         if code == 401:
             message = f"{self.place} does not accept your credentials: log in again, or renew the kubeconfig"
         elif code == 403 and NOT_ALLOWED.search(message):
-            message = f"{message}: ask an administrator for that right, or choose another --namespace or --context"
+            remedy = f"ask an administrator for that right in {self.place}, or choose another --namespace or --context"
+            message = f"{message}: {remedy}"
         return RequestFailed(code, message)
 
     def is_up(self) -> bool:

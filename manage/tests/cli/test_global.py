@@ -11,10 +11,10 @@ from unittest.mock import Mock
 import pytest
 from borealis_engine.contract.regions import GatewayStatus, Mandate, PeerStatus, RegionReport, RelayState, Tip
 from borealis_manage.cli.regions import view
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import CommandError, RequestFailed
 from borealis_manage.operations import backups, clusters, creation, waiting
 from borealis_manage.operations.inheritance import inherit
-from borealis_manage.operations.regions import joining, members, standing, switchovers
+from borealis_manage.operations.regions import joining, members, standing, switchovers, takeovers
 
 pytestmark = pytest.mark.slow
 READY = {"type": "Ready", "status": "True", "reason": "Serving", "message": ""}
@@ -396,6 +396,43 @@ def test_a_lost_region_is_forgotten_with_the_old_request_that_names_it(run, eu, 
     eu.report("eu", 3)
     assert "has no peer now" in run("global", "remove", "shop", "--region", "us").stderr
     assert (eu.peers(), request_of(eu), set(us.peers())) == ({}, ("eu", 3), {"eu"})
+
+
+@pytest.fixture
+def read_only(us, monkeypatch):
+    """Take away the right to change the DBCluster of `us`."""
+    change = clusters.change_cluster
+
+    def refuse(client, cluster, **parts):
+        if cluster["metadata"]["namespace"] == us.name:
+            raise RequestFailed(403, "forbidden")
+        return change(client, cluster, **parts)
+
+    monkeypatch.setattr(clusters, "change_cluster", refuse)
+
+
+def test_a_switchover_that_has_happened_never_reads_as_one_that_has_not(run, eu, us, read_only, meanwhile):
+    words = ("global", "switchover", "shop", "--to-namespace", us.name)
+    run(*words, "--no-wait")
+    eu.obey()
+    said = run(*words, "--timeout", "0", code=1).stderr
+    assert ("Region us stays the primary" in said, "--cancel" in said) == (True, False)
+    meanwhile(lambda: us.report("us", 2))
+    assert "does no harm: forbidden" in run(*words).stderr
+
+
+def test_a_region_that_cannot_be_changed_is_not_forgotten(eu, us, read_only):
+    leaver, other = (members.read_member(each.client, "shop") for each in (us, eu))
+    with pytest.raises(RequestFailed):
+        takeovers.remove(takeovers.plan_removal(leaver, [other], ""), Mock(), 0)
+    assert set(eu.peers()) == {"us"}
+
+
+def test_add_warns_that_a_bound_holds_commits_until_the_first_secondary_follows(add, eu, new_region):
+    eu.change(**{"global": {"region": "eu", "maxRpo": "20s"}})
+    eu.obey()
+    assert "commits will wait until us follows" in add(new_region(), "us").stderr
+    assert "commits will wait" not in add(new_region(), "ap").stderr
 
 
 def test_the_status_prefers_the_figures_of_the_gateway(run, eu, us, capsys):

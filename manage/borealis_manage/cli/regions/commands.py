@@ -21,7 +21,7 @@ from borealis_manage.cli.options import (
 )
 from borealis_manage.cli.regions import view
 from borealis_manage.cli.regions.options import Destination, GatewayOptions, PeersOption, SecondaryOptions, read_peers
-from borealis_manage.errors import CommandError, TimedOut
+from borealis_manage.errors import CommandError, RequestFailed, TimedOut, Unreachable
 from borealis_manage.operations.regions import joining, members, standing, switchovers, takeovers
 from borealis_manage.operations.regions.joining import JoinRequest, Side
 from borealis_manage.operations.regions.members import Member
@@ -93,6 +93,8 @@ def _announce(plan: joining.JoinPlan) -> None:
     output.note(f"secondary: region {new}, {plan.client.locate(f'DBCluster {plan.secondary.name}')}{age}")
     if plan.secondary.left_out:
         output.note(f"not inherited: {', '.join(plan.secondary.left_out)}")
+    if "maxRpo" in plan.primary.asked and not plan.primary.peers:
+        output.note(f"warning: commits will wait until {new} follows, unless you remove spec.global.maxRpo of {own}")
     if plan.unnamed:
         output.note(
             f"warning: {', '.join(plan.unnamed)} will not learn of {new}, so neither could follow the other as a "
@@ -121,6 +123,8 @@ def _in_steps() -> Iterator[Progress]:
         raise
     except TimedOut as error:
         raise TimedOut(f"{error}\nThe same command goes on from here") from error
+    except (RequestFailed, Unreachable) as error:
+        raise CommandError(f"{error}\nThe steps before stay done, and the same command goes on from here") from error
 
 
 def _read_named(target: Target, cluster: str) -> Member:
@@ -200,10 +204,25 @@ def _switch_over(
     undo = target.spell(f"global switchover {member.name} --cancel")
     try:
         with output.awaiting(FOR_THE_OPERATOR, undo=undo) as progress:
-            member = switchovers.await_switchover(member, to, successor, progress, seconds)
+            member = switchovers.await_handover(member, to, progress, seconds)
     except TimedOut as error:
         raise TimedOut(f"{error}\nUntil {member.region} has handed over, `{undo}` withdraws the request") from error
+    member = _await_takeover(member, to, successor, seconds)
     return member, f"region {to} is the primary of {member.name}, in term {member.term}"
+
+
+def _await_takeover(member: Member, to: str, successor: Member | None, seconds: float) -> Member:
+    """The writer has moved, so no error may read as if it had not."""
+    try:
+        successor = successor and switchovers.align_spec(successor, member.term)
+    except CommandError as error:
+        output.note(f"warning: the spec.global of {to} still names the old primary, which does no harm: {error}")
+    try:
+        with output.awaiting(FOR_THE_OPERATOR) as progress:
+            return switchovers.await_takeover(member, to, successor, progress, seconds)
+    except CommandError as error:
+        back = f"with its --context, `borealis global switchover {member.name}` moves the writer away"
+        raise CommandError(f"{error}\nRegion {to} stays the primary: {back}") from error
 
 
 def _cancel(member: Member, seconds: float | None) -> tuple[Member, str]:
@@ -254,6 +273,8 @@ def failover(
 
 def _warn_of_loss(seen: standing.Standing, *, allowed: bool) -> None:
     output.note(view.describe_stake(seen))
+    for finding in seen.findings:
+        output.note(f"! {finding}")
     if seen.hears_primary:
         switchover = f"borealis global switchover {seen.name} --to {seen.region}"
         output.note(f"region {seen.primary} answers: with its --context, `{switchover}` loses nothing")

@@ -17,7 +17,7 @@ def show_standing(standing: Standing) -> None:
     output.say(f"{standing.name} in region {standing.region} is {role} in term {standing.term}{moving}\n")
     output.show_columns(COLUMNS, [_render_row(each, standing.region) for each in standing.regions])
     output.say(f"\nAt stake: {describe_stake(standing)}")
-    if standing.max_rpo and standing.primary == standing.region:
+    if standing.max_rpo and standing.primary == standing.region and len(standing.regions) > 1:
         output.say(f"Commits wait while all secondaries lag more than {standing.max_rpo}")
     messages = {each.message: each.region for each in standing.regions if each.message}
     for message, region in messages.items():

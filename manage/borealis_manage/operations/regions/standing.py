@@ -16,7 +16,8 @@ from borealis_manage.operations.regions.members import Member
 
 UNREACHABLE: Final = "unreachable"
 UNPARTED: Final = (RelayState.FOLLOWING, RelayState.DISCONNECTED)  # its log may be a prefix of the primary's
-CONDITIONS: Final = ("GlobalRole", "GlobalReplication", "Reconciled")  # the last one names a wrong field
+# `Reconciled` names a wrong field, and the last three say why this region could not write
+CONDITIONS: Final = ("GlobalRole", "GlobalReplication", "Reconciled", "Ready", "StorageSpace", "TasksRunning")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,8 +3,6 @@
 A request gets a new term only if none for that region is open or granted. So a repeat joins the first one.
 """
 
-from functools import partial
-
 from borealis_engine.contract.regions import RelayState
 
 from borealis_manage.errors import CommandError
@@ -53,8 +51,8 @@ def request_switchover(member: Member, to: str, successor: Member | None) -> Mem
     return members.amend(member, decide)
 
 
-def await_switchover(member: Member, to: str, successor: Member | None, progress: Progress, seconds: float) -> Member:
-    """Return the old primary once `to` writes; CommandError if the switchover is given up or taken back."""
+def await_handover(member: Member, to: str, progress: Progress, seconds: float) -> Member:
+    """Return the old primary once `to` may write; CommandError if the switchover is given up or taken back."""
     wait = Wait(progress, seconds, f"region {to} has not taken over")
     while (member := member.reread(wait)).primary != to:
         if member.moving_to != to:
@@ -64,18 +62,24 @@ def await_switchover(member: Member, to: str, successor: Member | None, progress
             )
         why = member.explain("GlobalRole") or FOR_THE_OPERATOR
         wait.pause(f"{member.region}: {why}", noticed=clusters.is_observed(member.cluster))
+    return member
+
+
+def align_spec(successor: Member, term: int) -> Member:
+    """Have the new primary's spec say what has been decided, unless it has a later request. Nothing waits for that."""
+    request = members.render_request(successor.region, term)
+    return members.amend(successor, lambda live: request if live.asked.get("term", 1) < term else {})
+
+
+def await_takeover(member: Member, to: str, successor: Member | None, progress: Progress, seconds: float) -> Member:
+    """Return the old primary, which has handed over, once `to` writes."""
+    wait = Wait(progress, seconds, f"region {to} is the primary, but has no writer")
     if successor:
-        successor = members.amend(successor, partial(_agree, to, member.term))
-        members.await_writer(successor, Wait(progress, seconds, f"region {to} is the primary, but has no writer"))
+        members.await_writer(successor, wait)
     while not successor and to != member.region and member.find_state(to) != RelayState.PRIMARY:
         wait.pause(f"{to} has the right to write, and {member.region} waits to hear that it does")
         member = member.reread(wait)
     return member
-
-
-def _agree(primary: str, term: int, member: Member) -> Object:
-    """Return the fields by which a spec says what has been decided, unless it has a later request."""
-    return members.render_request(primary, term) if member.asked.get("term", 1) < term else {}
 
 
 def cancel_switchover(member: Member) -> tuple[Member, bool]:

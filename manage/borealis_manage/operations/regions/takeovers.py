@@ -86,6 +86,8 @@ def plan_removal(member: Member, others: Sequence[Member], region: str) -> Remov
 
 def remove(plan: RemovalPlan, progress: Progress, seconds: float) -> list[Member]:
     """Have the others forget a region, and make it a cluster of its own. Return the clusters, the leaver first."""
+    if plan.leaver:  # an empty change, so that a missing right shows before the others stop sending their log
+        clusters.change_cluster(plan.leaver.client, plan.leaver.cluster)
     others = [members.amend(each, partial(_forget, plan.region)) for each in plan.others]
     if plan.leaver is None:
         return others
