@@ -57,7 +57,8 @@ conditions:
         Outdated: The primary was backtracked, or has dropped log that this region lacks. The volume is built anew.
         Diverged: This region may have commits that the primary lacks. They become a Snapshot, and the volume is built anew.
         Rebuilding: The pods are replaced for a volume that begins anew.
-        PeerBehind: A region is not heard, or does not follow.
+        PeerBehind: A region is not heard, does not follow, or could not write if it took over.
+        NoStorage: The storage nodes of this secondary are full, or fewer than four work.
         CommitsHeld: Commits wait, because all other regions lag more than `spec.global.maxRpo`.
         NoGateway: The gateway's pod does not answer.
     KeyAvailable:

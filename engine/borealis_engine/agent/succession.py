@@ -57,11 +57,11 @@ class Succession:
         keep_value(self._kept, Turn() if regions and regions.peers else self.turn)
 
     def find_ailment(self) -> str:
-        """Say why this reader would probably not last as the writer; empty if nothing is known, or it is no reader.
+        """Say why this instance would probably not last as the writer; empty if nothing is known, or it is that.
 
         It is promoted all the same if no other one is: a server that ends leaves the disk to a fresh replica.
         """
-        if self._attachment.state.role is Role.READER and DiskSpace.of(self._data).free < WRITER_MIB << 20:
+        if self._attachment.state.role is not Role.WRITER and DiskSpace.of(self._data).free < WRITER_MIB << 20:
             return f"would fail, so other readers take over first: its disk has less than {WRITER_MIB} MiB free"
         return ""
 

@@ -123,7 +123,8 @@ def find_obstacle(known: GlobalConfig, target: str, seen: GatewayStatus | None) 
         return f"region {target} does not follow yet: it is {peer.report.state.value}"
     if seen is not None and peer.report.tip.end > seen.tip.end:  # after a failover, until the new writer has begun
         return f"region {target} has log that this one lacks"
-    return "" if peer.lag_s is not None and peer.lag_s < NEAR_S else f"region {target} lags {NEAR_S:g} s or more"
+    is_near = peer.lag_s is not None and peer.lag_s < NEAR_S
+    return peer.unfit or ("" if is_near else f"region {target} lags {NEAR_S:g} s or more")
 
 
 def _decide_grant(known: GlobalConfig, handover: Handover, seen: GatewayStatus | None, now: float) -> Move | Stay:
@@ -131,12 +132,12 @@ def _decide_grant(known: GlobalConfig, handover: Handover, seen: GatewayStatus |
     peer = seen.find_peer(handover.to) if seen else None
     is_fixed = seen is not None and seen.elected_under >= handover.generation
     report = peer.report if peer and is_fixed and not peer.trouble else None  # a lost region would never write
-    if seen and report and report.tip.matches(seen.tip) and report.state is RelayState.FOLLOWING:
+    if seen and report and report.tip.matches(seen.tip) and report.state is RelayState.FOLLOWING and not report.unfit:
         mandate = replace(known.mandate, term=known.heeded, primary=handover.to)
         message = f"region {handover.to} has all of the log, and is the primary in term {mandate.term}"
         return Move(kind=MoveKind.GRANTED, config=replace(known, mandate=mandate, handover=None), message=message)
     lack = f"region {handover.to} " + ("is not heard" if peer and peer.trouble else "lacks the end of the log")
-    lack = lack if is_fixed else "the gateway has not ended the log"
+    lack = ((peer and peer.unfit) or lack) if is_fixed else "the gateway has not ended the log"
     if now - handover.since > HANDOVER_S:
         return _give_up(known, MoveKind.ABANDONED, f"after {HANDOVER_S:g} s {lack}; ask again with a higher term")
     return Stay(waits_for=lack)

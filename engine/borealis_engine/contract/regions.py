@@ -68,6 +68,7 @@ class GlobalConfig(JsonValue):
     peers: tuple[PeerRegion, ...] = ()
     max_rpo: float = 0.0  # seconds by which all secondaries may lag before commits wait; 0: they never wait
     gateway: str = ""  # address of the gateway's pod
+    unfit: str = ""  # why this secondary could not write if it took over; empty if it could
     rebuilds: int = 0  # how often the volume has begun anew. No running process adopts another number
     rebuilt_after: int = 0  # the highest epoch before the last rebuild
     keep: Mapping[str, int] = field(default_factory=dict, hash=False)  # LSN by Snapshot that has to outlive a rebuild
@@ -125,6 +126,7 @@ class RegionReport(JsonValue):
     architecture: str = ""  # of the gateway's processor
     system_identifier: int = 0  # of the database; 0 while the volume is empty
     tip: Tip = Tip()  # of the log that is durable there
+    unfit: str = ""  # see `GlobalConfig.unfit`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,6 +141,12 @@ class PeerStatus(JsonValue):
     lag_bytes: int | None = None
     lag_s: float | None = None
     reached: int = 0  # it has every whole record of the gateway's volume up to here; 0: it has other log, or none
+
+    @property
+    def unfit(self) -> str:
+        """A sentence on why it could not write; empty if it could, or is not heard."""
+        why = self.report.unfit if self.report and not self.trouble else ""
+        return why and f"region {self.name} could not write: {why}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -110,5 +110,5 @@ class Gateway:
         return RegionReport(
             region=own.config.region, mandate=own.config.mandate, state=self._relay.state, engine=engine.name,
             major=engine.major, encrypted=own.members.config.encrypted, architecture=platform.machine(), tip=own.tip,
-            system_identifier=own.description.system_identifier if own.description else 0,
+            system_identifier=own.description.system_identifier if own.description else 0, unfit=own.config.unfit,
         )  # fmt: skip

@@ -8,6 +8,7 @@ import logging
 import time
 from collections.abc import Callable
 from contextlib import aclosing
+from dataclasses import replace
 from typing import Final
 
 from borealis_engine.agent.replay.lag import Lag
@@ -111,7 +112,7 @@ class PeerWatch:
         heard.report, heard.at = None if mismatch or is_hearsay else report, time.monotonic()
         self._note_trouble(heard, mismatch)
         is_urgent = config.handover is not None or config.max_rpo > 0  # these wait for its position
-        same = before is not None and (before.mandate, before.state) == (report.mandate, report.state)
+        same = before is not None and replace(before, tip=report.tip) == report
         if heard.report != before and (is_urgent or not same):
             self._on_change()
 

@@ -214,3 +214,12 @@ async def test_only_a_mandate_from_this_database_reaches_the_operator(us: Region
         assert watch.statuses[0].report == (theirs if counts else None)
     finally:
         await stop_tasks(listening)
+
+
+async def test_a_region_tells_its_peers_why_it_could_not_write(eu: Region, us: Region) -> None:
+    listening = asyncio.create_task(us.gateway._peers.run())
+    try:
+        await eu.change(unfit="its disks are full")
+        await us.shows(lambda seen: seen.peers[0].unfit == "region eu could not write: its disks are full")
+    finally:
+        await stop_tasks(listening)

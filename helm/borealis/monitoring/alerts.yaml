@@ -265,7 +265,7 @@ groups:
           runbook_url: RUNBOOKS/BorealisGlobalLag.md
       - alert: BorealisGlobalDisconnected
         expr: >-
-          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Disconnected|NoGateway"}) == 0
+          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Disconnected|NoGateway|NoStorage"}) == 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -279,7 +279,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A secondary of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} does not follow"
-          description: The primary does not hear a region, or that region does not follow; condition GlobalReplication says which.
+          description: The primary does not hear a region, or that region does not follow or could not write; condition GlobalReplication says which.
           runbook_url: RUNBOOKS/BorealisGlobalPeerBehind.md
       - alert: BorealisGlobalRebuildStuck
         expr: >-

@@ -16,7 +16,7 @@ import aiohttp
 from borealis_engine.contract.names import CONTROL_PORT, STATUS
 from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.regions import GatewayStatus, RelayState
-from borealis_engine.contract.status import BacktrackStage, InstanceStatus, Role, StorageStatus
+from borealis_engine.contract.status import WRITING, BacktrackStage, InstanceStatus, Role, StorageStatus
 from borealis_engine.service.status_stream import read_statuses
 
 from borealis_operator.observe.clock import RunningClock
@@ -219,8 +219,9 @@ def _of_gateway(seen: GatewayStatus) -> tuple[object, ...]:
         (p.name, p.trouble, p.report and (p.report.mandate, p.report.state, awaited and p.report.tip.matches(awaited)))
         for p in seen.peers
     ]
+    unfit = [p.unfit for p in seen.peers]
     message = "" if seen.state is RelayState.SEEDING else seen.message
-    return seen.state, seen.elected_under, seen.seeded, seen.asking, seen.kept, message, peers
+    return seen.state, seen.elected_under, seen.seeded, seen.asking, seen.kept, message, peers, unfit
 
 
 def essence(status: PodStatus | None) -> tuple[object, ...]:
@@ -231,7 +232,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
         security = (status.tls, status.certificates, status.login_faults, status.key)
         backup = status.backup and (status.backup.snapshots, status.backup.verified_at, status.backup.key_version)
         copy = (status.fetch_error, status.replay_error, status.differing, status.compared_at > 0, status.warming)
-        regions = (status.held, status.gateway and _of_gateway(status.gateway))
+        regions = (status.held, WRITING in status.faults, status.gateway and _of_gateway(status.gateway))
         return (status.role, status.ready, status.backtrack, copy, backup, regions, *known, *parameters, *security)
     if isinstance(status, StorageStatus):
         loan = ({image.borrows for image in status.images} - {""}, status.bytes_borrowed > 0)

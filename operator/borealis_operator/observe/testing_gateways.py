@@ -49,7 +49,7 @@ class FakeGateway:
         )  # fmt: skip
         self.told = RegionReport(
             region=known.region, mandate=known.mandate, state=state, tip=seen.tip, engine="postgresql", major="17",
-            encrypted=config.encrypted,
+            encrypted=config.encrypted, unfit=known.unfit,
         )  # fmt: skip
         return replace(status, gateway=seen, durable_lsn=self.end)
 

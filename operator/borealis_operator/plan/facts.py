@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from borealis_engine.contract.logins import KubernetesIssuer
 from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.regions import GatewayStatus
-from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
+from borealis_engine.contract.status import WRITING, InstanceStatus, Role, StorageStatus
 from borealis_engine.contract.volume import MemberId, OriginVolume, VolumeConfig
 
 from borealis_operator.api.backtrack import Backtrack
@@ -126,6 +126,11 @@ class Pod:
     def replay_error(self) -> str:
         """Why its replay has stopped at a transaction; empty if it has not, or its agent does not answer."""
         return self.instance_status.replay_error if self.instance_status else ""
+
+    @property
+    def cannot_write(self) -> bool:
+        """Whether its agent says that it would fail as the writer."""
+        return bool(self.replay_error) or (self.instance_status is not None and WRITING in self.instance_status.faults)
 
     @property
     def answers(self) -> bool:

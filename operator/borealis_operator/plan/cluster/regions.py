@@ -15,6 +15,7 @@ from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.gateway import wants_gateway
+from borealis_operator.plan.storage.regions import NO_QUORUM, NO_ROOM
 from borealis_operator.render.objects import rfc3339
 
 ROLE: Final = "GlobalRole"
@@ -133,11 +134,7 @@ def _describe_role(facts: Facts, known: GlobalConfig) -> Condition:
 
 def _judge_secondaries(facts: Facts, seen: GatewayStatus) -> Condition:
     writer = facts.writer.instance_status if facts.writer else None
-    behind = [
-        peer.trouble or f"region {peer.name} is {peer.report.state.value if peer.report else UNREACHABLE}"
-        for peer in seen.peers
-        if peer.trouble or peer.report is None or peer.report.state is not RelayState.FOLLOWING
-    ]
+    behind = list(filter(None, map(_find_fault, seen.peers)))
     if writer is not None and writer.held:
         remedy = "to let them pass, raise or remove spec.global.maxRpo"
         return condition(
@@ -150,14 +147,22 @@ def _judge_secondaries(facts: Facts, seen: GatewayStatus) -> Condition:
     return condition(REPLICATION, True, "Replicating", f"the log reaches {', '.join(p.name for p in seen.peers)}")
 
 
+def _find_fault(peer: PeerStatus) -> str:
+    if peer.report and peer.report.state is RelayState.FOLLOWING:
+        return peer.trouble or peer.unfit
+    return peer.trouble or f"region {peer.name} is {peer.report.state.value if peer.report else UNREACHABLE}"
+
+
 def _judge_relay(known: GlobalConfig, seen: GatewayStatus, rebuild: str) -> Condition:
     anew = f"{seen.message}; the volume is built anew" + (f" once {rebuild}" if rebuild else "")
-    if seen.state is RelayState.FOLLOWING:
-        return condition(REPLICATION, True, "Following", f"the log of region {known.mandate.primary} arrives")
     if seen.state is RelayState.DIVERGED:
         return condition(REPLICATION, False, "Diverged", anew)
     if seen.state is RelayState.OUTDATED:
         return condition(REPLICATION, False, "Outdated", anew)
+    if known.unfit in (NO_ROOM, NO_QUORUM):
+        return condition(REPLICATION, False, "NoStorage", f"this region cannot keep up: {known.unfit}")
+    if seen.state is RelayState.FOLLOWING:
+        return condition(REPLICATION, True, "Following", f"the log of region {known.mandate.primary} arrives")
     if seen.state is RelayState.SEEDING:
         return condition(REPLICATION, False, "Seeding", seen.message or "the image of the primary is being copied")
     return condition(REPLICATION, False, "Disconnected", seen.message or "the relay connects")

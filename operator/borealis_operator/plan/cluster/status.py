@@ -212,7 +212,8 @@ def _ready_condition(a: Assessment, writer: Condition) -> Condition:
     if a.facts.is_secondary and any(p.serves(Role.READER) for p in a.facts.instance_pods):
         return condition("Ready", True, "Secondary", "the reader endpoint takes connections")
     if a.facts.is_secondary:
-        return condition("Ready", False, "NoReader", f"no instance of this secondary serves yet; see {REPLICATION}")
+        where = f"{REPLICATION}, and `borealis status {a.facts.cluster.name}`"
+        return condition("Ready", False, "NoReader", f"no instance of this secondary serves yet; see {where}")
     if writer["status"] == "False":
         return condition("Ready", False, writer["reason"], writer["message"])
     was_up = a.facts.cluster.status.phase in (AVAILABLE, *OUTAGES, *PAUSES, DELETING)

@@ -10,7 +10,7 @@ from typing import Final
 
 from borealis_engine.contract.encryption import KeyState
 from borealis_engine.contract.mandates import find_highest_mandate
-from borealis_engine.contract.status import WRITING, BacktrackStage, Role
+from borealis_engine.contract.status import BacktrackStage, Role
 
 from borealis_operator.plan.facts import Asked, Facts, Pod
 
@@ -93,7 +93,7 @@ def decide_promotion(
     chosen = waiting or min(
         candidates,
         key=lambda p: (
-            _is_unable(p),
+            p.cannot_write,
             p.name == vain,
             _differs(p),
             not p.serves(Role.READER),
@@ -107,7 +107,7 @@ def decide_promotion(
 
 def is_sound_reader(pod: Pod) -> bool:
     """Whether a pod is a ready reader with the writer's rows, of which nothing is known that fails a promotion."""
-    troubled = _is_unable(pod) or _differs(pod) or _describe_missing_key(pod)
+    troubled = pod.cannot_write or _differs(pod) or _describe_missing_key(pod)
     return pod.serves(Role.READER) and not pod.terminating and not troubled
 
 
@@ -117,10 +117,6 @@ def _describe_missing_key(pod: Pod) -> str:
     if key is None or (key.unwrapped and key.state is not KeyState.REFUSED):
         return ""
     return key.message or "no instance has unwrapped the key ring yet"
-
-
-def _is_unable(pod: Pod) -> bool:
-    return bool(pod.replay_error) or (pod.instance_status is not None and WRITING in pod.instance_status.faults)
 
 
 def _differs(pod: Pod) -> bool:

@@ -56,7 +56,7 @@ def _advance_volume(
         config = replace(grown, revision=max(config.revision, volume.config.revision + 1))
     if not volume.config.sealed:
         return _write_next(facts, volume, config, decision)
-    regions = plan_regions(facts, config)
+    regions = plan_regions(facts, config, space)
     placed = apply_regions(config, regions.config, before=volume.config)
     if placed.generation == config.generation:
         plan = _write_next(facts, volume, placed, decision)

@@ -10,8 +10,9 @@ from typing import Final
 
 from borealis_engine.contract.mandates import Move, MoveKind, MoveRequest, Stay, decide_move
 from borealis_engine.contract.regions import GlobalConfig, Mandate, RelayState
+from borealis_engine.contract.status import Role
 from borealis_engine.contract.versions import Level
-from borealis_engine.contract.volume import Generation, Lsn, Pin, VolumeConfig
+from borealis_engine.contract.volume import WRITE_QUORUM, Generation, Lsn, Pin, VolumeConfig
 
 from borealis_operator.api.pods.gateway import FIELD, GlobalSpec
 from borealis_operator.plan.actions import Action, Announce
@@ -21,9 +22,14 @@ from borealis_operator.plan.restarts import find_outdated
 from borealis_operator.plan.storage.configuration import later_generations
 from borealis_operator.plan.storage.pages import judge_pages
 from borealis_operator.plan.storage.rebuild import plan_rebuild
+from borealis_operator.plan.storage.space import ACKS, Space
 
 LOG_SHARE: Final = 4  # log for an absent region may take a quarter of the smallest claim
 WARNINGS: Final = (MoveKind.ABANDONED, MoveKind.FAILED_OVER, MoveKind.REFUSED)
+# Why a secondary is unfit. They have no details, because each change costs a revision
+NO_ROOM: Final = "its storage nodes are full; see its condition StorageSpace"
+NO_QUORUM: Final = f"fewer than {WRITE_QUORUM} of its storage nodes work; see its condition StorageHealthy"
+NO_SUCCESSOR: Final = "it has no reader that serves and could become the writer; see `borealis status` there"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,17 +64,33 @@ def begin_regions(asked: GlobalSpec, *, joins: bool) -> GlobalConfig:
     return GlobalConfig(region=asked.region, mandate=mandate, heeded=request.term, seeded=not joins, peers=asked.peers)
 
 
-def plan_regions(facts: Facts, config: VolumeConfig) -> RegionsPlan:
+def plan_regions(facts: Facts, config: VolumeConfig, space: Space) -> RegionsPlan:
     """Decide the next step of a sealed volume."""
     asked, known = read_global(facts), config.regions
     if known is None:
         return RegionsPlan(config=None) if asked is None else _admit(facts, asked)
+    known = replace(known, unfit=_judge_fitness(facts, known, space))
     if asked is not None and asked.region != known.region:  # it asks for nothing, and other regions are still heard
         plan = _plan_move(facts, config, _follow_gateway(facts, known), None)
         remedy = f"remove {FIELD}, and add it again with region {known.region}"  # the CRD refuses a direct change
         return replace(plan, refusal=f"{FIELD}.region cannot change: {remedy}")
     known = _follow_gateway(facts, _follow_spec(facts, known, asked))
     return _plan_move(facts, config, known, asked.request if asked else None)
+
+
+def _judge_fitness(facts: Facts, known: GlobalConfig, space: Space) -> str:
+    """Say why a secondary could not write. An operator that has only begun to listen keeps the last verdict."""
+    if known.mandate.primary == known.region:
+        return ""
+    if space.full:
+        return NO_ROOM
+    if sum(1 for pod in facts.member_pods if pod.storage_status and pod.storage_status.state in ACKS) < WRITE_QUORUM:
+        why, pods = NO_QUORUM, facts.member_pods
+    elif not any(pod.serves(Role.READER) and not pod.cannot_write for pod in facts.instance_pods):
+        why, pods = NO_SUCCESSOR, facts.instance_pods
+    else:
+        return ""
+    return known.unfit if any(pod.phase == "Running" and pod.agent.unheard for pod in pods) else why
 
 
 def _plan_move(facts: Facts, config: VolumeConfig, known: GlobalConfig, request: MoveRequest | None) -> RegionsPlan:

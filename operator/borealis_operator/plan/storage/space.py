@@ -84,9 +84,10 @@ def judge_space(facts: Facts) -> Space:
 def space_condition(space: Space, writer: Pod | None) -> Condition:
     """Say whether the storage nodes have room, which do not, and what to do."""
     if space.full:
+        names = _names(space.members, FULL_BACK) or "see StorageHealthy"
         message = (
             f"fewer than {WRITE_QUORUM} storage nodes have room, so the database is read-only: "
-            f"{_names(space.members, FULL_BACK)}; {_outlook(space)}; it can be written again below {FULL_BACK:.0%}"
+            f"{names}; {_outlook(space)}; it can be written again below {FULL_BACK:.0%}"
         )
         return condition(SPACE, False, "Full", message)
     if writer and (status := writer.instance_status) and status.full:

@@ -1,12 +1,15 @@
 """Switchover and failover between two regions. `Linked.exchange` checks after each pass that only one writes."""
 
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 from borealis_engine.contract.mandates import HANDOVER_S
 from borealis_engine.contract.regions import Mandate, RelayState
+from borealis_engine.contract.status import WRITING, InstanceStatus, StorageState, StorageStatus
 from borealis_operator.kube.testing import Crash, copied
 from borealis_operator.kube.turns import HASTE
+from borealis_operator.observe.link import essence
 from borealis_operator.plan.instances.failover import GATEWAY_S
 
 from ..cluster.test_backtracks import ask as ask_backtrack
@@ -95,6 +98,43 @@ async def test_the_writer_stays_while_the_target_does_not_follow(eu: Stage, stat
     await eu.settle()
     assert (judged(eu, "GlobalRole"), judged(eu, "GlobalReplication")[1]) == (("False", "Waiting"), "PeerBehind")
     assert (eu.world.writers(), volume_of(eu).generation) == (writer, 1)
+
+
+AILMENTS = {
+    "instances-full": (InstanceStatus, {"faults": {WRITING: "would fail"}}, "borealis status", "Following"),
+    "no-reader-serves": (InstanceStatus, {"ready": False}, "borealis status", "Following"),
+    "storage-full": (StorageStatus, {"bytes_used": 1 << 30, "bytes_free": 0}, "StorageSpace", "NoStorage"),
+    "storage-fails": (StorageStatus, {"state": StorageState.FAILED}, "StorageHealthy", "NoStorage"),
+}
+
+
+@pytest.mark.parametrize("begun", [False, True], ids=["before", "meanwhile"])
+@pytest.mark.parametrize("ailment", AILMENTS)
+async def test_a_region_that_could_not_write_gets_no_mandate(both: Linked, ailment: str, begun: bool) -> None:
+    (kind, fields, remedy, reason), eu, us = AILMENTS[ailment], both.eu, both.us
+    if begun:
+        await begin(both)
+    well = {uid: it for uid, it in us.world.statuses.items() if isinstance(it, kind) and uid != gateway_uid(us)}
+    us.world.statuses |= {uid: replace(status, **fields) for uid, status in well.items()}
+    await both.settle()
+    us.world.gateway.relays = True
+    ask(eu, primary="us", term=2)
+    await both.settle()
+    assert (place(eu).mandate.primary, bool(eu.world.writers())) == ("eu", not begun)
+    assert remedy in told(eu)["GlobalRole"]["message"]
+    assert [judged(each, "GlobalReplication")[1] for each in (eu, us)] == ["PeerBehind", reason]
+    assert begun or await is_idle(us)  # otherwise the position of the log has moved
+    room = {"bytes_free": 1 << 30} if kind is StorageStatus else {}
+    us.world.statuses |= {uid: replace(status, **room) for uid, status in well.items()}
+    await both.settle()
+    assert_writes(us, eu, term=2)
+
+
+def test_news_of_who_could_not_write_call_for_a_pass(both: Linked) -> None:
+    well = both.eu.world.statuses[gateway_uid(both.eu)]
+    peers = tuple(replace(each, report=replace(each.report, unfit="full")) for each in well.gateway.peers)
+    assert essence(replace(well, gateway=replace(well.gateway, peers=peers))) != essence(well)
+    assert essence(replace(well, faults={WRITING: "would fail"})) != essence(well)
 
 
 async def test_a_switchover_is_taken_back(both: Linked) -> None:
