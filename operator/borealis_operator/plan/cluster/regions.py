@@ -21,6 +21,7 @@ from borealis_operator.render.objects import rfc3339
 ROLE: Final = "GlobalRole"
 REPLICATION: Final = "GlobalReplication"
 UNREACHABLE: Final = "unreachable"
+NO_STORAGE: Final = (NO_ROOM, NO_QUORUM)
 
 
 def _find_config(facts: Facts) -> VolumeConfig | None:
@@ -148,7 +149,7 @@ def _judge_secondaries(facts: Facts, seen: GatewayStatus) -> Condition:
 
 
 def _find_fault(peer: PeerStatus) -> str:
-    if peer.report and peer.report.state is RelayState.FOLLOWING:
+    if peer.report and (peer.report.state is RelayState.FOLLOWING or peer.report.unfit in NO_STORAGE):
         return peer.trouble or peer.unfit
     return peer.trouble or f"region {peer.name} is {peer.report.state.value if peer.report else UNREACHABLE}"
 
@@ -159,7 +160,7 @@ def _judge_relay(known: GlobalConfig, seen: GatewayStatus, rebuild: str) -> Cond
         return condition(REPLICATION, False, "Diverged", anew)
     if seen.state is RelayState.OUTDATED:
         return condition(REPLICATION, False, "Outdated", anew)
-    if known.unfit in (NO_ROOM, NO_QUORUM):
+    if known.unfit in NO_STORAGE:
         return condition(REPLICATION, False, "NoStorage", f"this region cannot keep up: {known.unfit}")
     if seen.state is RelayState.FOLLOWING:
         return condition(REPLICATION, True, "Following", f"the log of region {known.mandate.primary} arrives")
