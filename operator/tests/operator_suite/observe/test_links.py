@@ -25,7 +25,7 @@ from borealis_operator.observe.clock import MOST_S, RunningClock
 from borealis_operator.observe.event_stream import LINE_BYTES, read_events
 from borealis_operator.observe.link import PAUSE_S, SHORTEST_S, decide_pause
 from borealis_operator.observe.links import AgentLinks
-from borealis_operator.observe.peer_identity import DISBELIEVED
+from borealis_operator.observe.peer_identity import DISBELIEVED, make_context
 from borealis_operator.observe.port import Credentials, PodAddress
 from borealis_operator.observe.read_buffer import READ_BYTES
 
@@ -184,10 +184,8 @@ async def test_a_status_may_be_far_longer_than_the_buffer(agent: Agent, links: L
     assert await link.read_status("u1") == agent.status
 
 
-async def test_a_line_without_an_end_is_not_kept(agent: Agent, authority: Pair, tmp_path: Path) -> None:
-    context = ssl.create_default_context(cadata=authority.certificate.pem)
-    context.check_hostname = False
-    context.load_cert_chain(tmp_path / "leaf.pem")
+async def test_a_line_without_an_end_is_not_kept(agent: Agent, authority: Pair) -> None:
+    context = make_context(credentials(authority))
     agent.says = b"x" * 2 * LINE_BYTES
     with pytest.raises(ValueError, match=f"more than {LINE_BYTES} bytes"):
         await anext(read_events(PLACE, context, connect_s=30, silence_s=30))
