@@ -46,7 +46,7 @@ async def address(request: pytest.FixtureRequest, folder: Path) -> AsyncIterator
         os.environ if request.param == "installed" else {"PG_BIN": str(find_programs(request.param))}
     )
     image = make_image(binaries, folder / "scratch", choose_account())
-    async with primary(binaries, image, folder, 20000 + os.getpid() % 10000) as found:
+    async with primary(binaries, image, folder) as found:
         yield found
 
 

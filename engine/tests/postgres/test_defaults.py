@@ -1,6 +1,5 @@
 """A new database behaves like a stock one: initdb's choices stay unless there is a reason against them."""
 
-import os
 import re
 from pathlib import Path
 from typing import Final
@@ -35,7 +34,7 @@ async def test_what_initdb_chose_is_kept_unless_borealis_has_a_reason(
     chosen = dict(re.findall(r"^(\w+) = '?([^'#\t\n]*?)'?\s*(?:#.*)?$", text, re.M))
     assert len(chosen) > 8
     async with (
-        primary(binaries, image, folder, port=20_000 + os.getpid() % 20_000) as sql_address,
+        primary(binaries, image, folder) as sql_address,
         session(sql_address) as client,
     ):
         for name, value in chosen.items():

@@ -1,6 +1,7 @@
 """A primary without a volume, which starts in a second: for tests of the agent's SQL alone."""
 
 import asyncio
+import os
 import shutil
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -26,9 +27,10 @@ ADDRESS: Final = "127.0.0.1"
 
 @asynccontextmanager
 async def primary(
-    binaries: Binaries, image: Image, folder: Path, port: int, parameters: Mapping[str, str] | None = None
+    binaries: Binaries, image: Image, folder: Path, parameters: Mapping[str, str] | None = None
 ) -> AsyncIterator[SqlAddress]:
     """Start an image as a primary without a synchronous standby, and return the address of its private socket."""
+    port = 20_000 + os.getpid() % 10_000  # below 32768, from where Linux gives ports to outgoing connections
     account, data, sockets = choose_account(), folder / "primary", folder / "sockets"
     for each in (data, sockets):
         make_private(each, account)

@@ -1,7 +1,6 @@
 """What ends, hangs or keeps failing in an instance shows in its status."""
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
@@ -95,7 +94,7 @@ async def test_a_statement_that_hangs_is_named(
     binaries: Binaries, image: Image, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sql, "expect_within", lambda name: tasks.expect_within(name, -1.0))
-    async with primary(binaries, image, folder, 20000 + os.getpid() % 10000) as address:
+    async with primary(binaries, image, folder) as address:
         async with sql.session(address) as holder, sql.session(address) as waiter:
             await holder.execute("select pg_advisory_lock(1)")
             waiting = tasks.start_task(waiter.execute("select pg_advisory_lock(1)"), "the watch")

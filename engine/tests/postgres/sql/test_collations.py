@@ -1,7 +1,6 @@
 """Collations whose recorded version is not the library's are found, and the master user can carry out the remedy."""
 
 import asyncio
-import os
 from pathlib import Path
 
 import pytest
@@ -23,7 +22,7 @@ pytestmark = pytest.mark.postgres
 async def test_outdated_collations_are_reported_until_the_remedy_is_done(
     binaries: Binaries, image: Image, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async with primary(binaries, image, folder, port=20_000 + os.getpid() % 20_000) as sql_address:
+    async with primary(binaries, image, folder) as sql_address:
         if not await run(sql_address, "select 1 from pg_collation where collname = 'de-x-icu'"):
             pytest.skip("this PostgreSQL was built without ICU")
         await apply_spec(sql_address, SPEC)

@@ -1,7 +1,6 @@
 """Master user and first database on a real PostgreSQL: created once, and the Secret's password always works."""
 
 import asyncio
-import os
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from itertools import combinations
@@ -32,7 +31,7 @@ DEADLINE_S = 30.0
 
 @pytest.fixture
 async def sql_address(binaries: Binaries, image: Image, folder: Path) -> AsyncIterator[SqlAddress]:
-    async with primary(binaries, image, folder, port=20_000 + os.getpid() % 20_000) as there:
+    async with primary(binaries, image, folder) as there:
         yield there
 
 
@@ -212,7 +211,7 @@ async def test_postgresql_gets_no_verifier_that_it_would_log_or_count(
         "log_statement": "all", "log_transaction_sample_rate": "1", "debug_print_parse": "on",
         "shared_preload_libraries": "pg_stat_statements",
     }  # fmt: skip
-    async with primary(binaries, image, folder, 20_000 + os.getpid() % 20_000, talkative) as sql_address:
+    async with primary(binaries, image, folder, talkative) as sql_address:
         await apply_spec(sql_address, SPEC)
         async with session(sql_address) as holder, holder.transaction():
             await holder.execute("alter role app connection limit 5")

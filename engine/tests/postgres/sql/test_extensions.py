@@ -58,7 +58,7 @@ def installed(binaries: Binaries, tmp_path_factory: pytest.TempPathFactory) -> I
 
 @pytest.fixture
 async def sql_address(installed: Binaries, image: Image, folder: Path) -> AsyncIterator[SqlAddress]:
-    async with primary(installed, image, folder, port=20_000 + os.getpid() % 20_000) as there:
+    async with primary(installed, image, folder) as there:
         await apply_spec(there, SPEC)
         yield there
 
@@ -177,7 +177,7 @@ async def test_where_postgresql_trusts_none_the_superuser_makes_them(
     binaries: Binaries, image: Image, folder: Path
 ) -> None:
     """Local mode uses the machine's PostgreSQL, which trusts none of them."""
-    async with primary(binaries, image, folder, port=20_000 + os.getpid() % 20_000) as sql_address:
+    async with primary(binaries, image, folder) as sql_address:
         await apply_spec(sql_address, SPEC)
         async with session(sql_address, "shop") as connection:
             if not await rows(connection, "select from pg_available_extensions where name = 'postgres_fdw'"):

@@ -1,7 +1,6 @@
 """Which roles may replicate on a real PostgreSQL, and what becomes of slots: limited on a writer, none on a reader."""
 
 import asyncio
-import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from pathlib import Path
@@ -33,8 +32,7 @@ NAMES = "select slot_name from pg_replication_slots order by slot_name"
 
 @pytest.fixture
 async def sql_address(binaries: Binaries, image: Image, folder: Path) -> AsyncIterator[SqlAddress]:
-    port = 20_000 + os.getpid() % 20_000
-    async with primary(binaries, image, folder, port, {"wal_level": "logical"}) as there:
+    async with primary(binaries, image, folder, {"wal_level": "logical"}) as there:
         await apply_spec(there, SPEC)
         yield there
 

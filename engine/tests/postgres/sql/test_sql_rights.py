@@ -37,7 +37,7 @@ SLOT = "subscriber"
 
 @pytest.fixture
 async def sql_address(binaries: Binaries, image: Image, folder: Path) -> AsyncIterator[SqlAddress]:
-    async with primary(binaries, image, folder, port=20_000 + os.getpid() % 20_000) as there:
+    async with primary(binaries, image, folder) as there:
         yield there
 
 
