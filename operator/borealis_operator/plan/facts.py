@@ -137,6 +137,11 @@ class Pod:
         """Whether the operator hears its agent."""
         return self.agent.last is not None and not self.agent.suspect
 
+    @property
+    def runs_unheard(self) -> bool:
+        """Whether it runs, and its agent has neither answered nor failed to."""
+        return self.phase == "Running" and self.agent.unheard
+
     def plays(self, role: Role) -> bool:
         """Whether its agent answers and is in `role`."""
         status = self.instance_status

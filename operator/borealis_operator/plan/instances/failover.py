@@ -40,7 +40,7 @@ def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
     """Return which pod to ask in this pass, if any; `due` are names of pods that a rollout is to restart."""
     if facts.writer or facts.is_secondary or not (facts.sealed or facts.cluster.status.epoch):
         return Hold(reason="", lost=False)
-    unheard = [p.name for p in facts.instance_pods if p.phase == "Running" and p.ip and p.agent.unheard]
+    unheard = [p.name for p in facts.instance_pods if p.ip and p.runs_unheard]
     if unheard:
         return Hold(reason=f"{unheard[0]} has not been heard yet", lost=False)
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}

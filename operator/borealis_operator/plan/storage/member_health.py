@@ -120,7 +120,7 @@ def _ailment(
 ) -> tuple[Fate, str]:
     """Say what ails a member that is not good."""
     if status is None:
-        if pod and pod.agent.unheard and pod.phase == "Running":
+        if pod and pod.runs_unheard:
             return Fate.OPEN, "has not been heard yet"
         there = not node or facts.nodes_error or any(n.name == node for n in facts.nodes)
         gone = "" if there else f": Kubernetes node {node} is gone"

@@ -90,7 +90,7 @@ def _judge_fitness(facts: Facts, known: GlobalConfig, space: Space) -> str:
         why, pods = NO_SUCCESSOR, facts.instance_pods
     else:
         return ""
-    return known.unfit if any(pod.phase == "Running" and pod.agent.unheard for pod in pods) else why
+    return known.unfit if any(pod.runs_unheard for pod in pods) else why
 
 
 def _plan_move(facts: Facts, config: VolumeConfig, known: GlobalConfig, request: MoveRequest | None) -> RegionsPlan:
@@ -117,7 +117,7 @@ def _admit(facts: Facts, asked: GlobalSpec) -> RegionsPlan:
         return RegionsPlan(config=None, refusal=refusal)
     if older := find_older(facts.pods, Level.REGIONS):
         return RegionsPlan(config=None, waits_for=f"{older[0]} is of an older release: restart the cluster's pods")
-    doubtful = [pod for pod in facts.pods if pod.phase == "Running" and pod.agent.unheard]
+    doubtful = [pod for pod in facts.pods if pod.runs_unheard]
     if unheard := [pod.name for pod in (*doubtful, *find_outdated(facts, facts.pods)) if pod.agent.status is None]:
         return RegionsPlan(config=None, waits_for=f"{unheard[0]} has not been heard yet")
     return RegionsPlan(config=begin_regions(asked, joins=False))

@@ -70,7 +70,7 @@ def judge_space(facts: Facts) -> Space:
     page_nodes = tuple(_measure(facts, [pod for pod in facts.storage_pods if pod.name in names]))
     full = sum(1 for member in members if member.share >= limit)
     roomy = sum(1 for member in members if member.share < limit and member.acks)
-    unheard = sum(1 for pod in facts.member_pods if pod.phase == "Running" and pod.ip and pod.agent.unheard)
+    unheard = sum(1 for pod in facts.member_pods if pod.ip and pod.runs_unheard)
     unknown = full + roomy < WRITE_QUORUM or roomy < WRITE_QUORUM <= roomy + unheard
     return Space(
         members=members,
