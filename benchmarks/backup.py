@@ -39,7 +39,7 @@ def measure_load(bench: PgBench, cluster: Cluster, store: Path, *, rounds: int, 
 
 def measure_restore(
     bench: PgBench, cluster: Cluster, stock: StockServer, store: Path, *, gigabytes: float, say: Say
-) -> dict[str, float]:  # fmt: skip
+) -> dict[str, float]:
     """Load both sides, and return the seconds until a restored cluster and a new standby answer."""
     scale = max(1, round(gigabytes * SCALE_OF_A_GB))
     for database in (cluster.database, stock.database):

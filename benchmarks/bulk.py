@@ -41,9 +41,7 @@ def make_image_due(database: Database) -> None:
     load(database, 1.25 * POSTGRESQL.worthwhile_log / MB)
 
 
-def measure(
-    targets: Mapping[str, Target], *, rounds: int, megabytes: float, say: Say
-) -> dict[str, Sequence[float]]:  # fmt: skip
+def measure(targets: Mapping[str, Target], *, rounds: int, megabytes: float, say: Say) -> dict[str, Sequence[float]]:
     """Return the MB/s of each configuration in each round; `megabytes` is the sum of all rounds."""
     found: dict[str, list[float]] = {name: [] for name in targets}
     for number in range(rounds):

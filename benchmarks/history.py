@@ -84,9 +84,7 @@ def measure_files(disk: Path) -> dict[str, int]:
     return found
 
 
-def measure(
-    bench: PgBench, cluster: Cluster, *, gigabytes: float, say: Say, attachments: int = ATTACHMENTS
-) -> History:  # fmt: skip
+def measure(bench: PgBench, cluster: Cluster, *, gigabytes: float, say: Say, attachments: int = ATTACHMENTS) -> History:
     """Write `gigabytes` of log, and attach so many readers on the way. The cluster has none before."""
     bench.load(cluster.database, SCALE)
     script = bench.scratch / "history.sql"

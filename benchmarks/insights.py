@@ -15,9 +15,15 @@ ASK_S: Final = 0.2
 
 
 def measure(
-    key: str, cluster: LocalCluster[Any], load: Callable[[float], float], *, pairs: int, seconds: float, idle_s: float,
+    key: str,
+    cluster: LocalCluster[Any],
+    load: Callable[[float], float],
+    *,
+    pairs: int,
+    seconds: float,
+    idle_s: float,
     say: Say,
-) -> dict[str, float]:  # fmt: skip
+) -> dict[str, float]:
     """Return the idle writer's CPU time and the ratio of the rates. `load` takes seconds, and returns a rate."""
     found = {
         f"{key}.idle_{name}_ms": _measure_idle(cluster, on=on, seconds=idle_s)

@@ -55,7 +55,7 @@ class LoadedLag:
 
 def measure(
     bench: PgBench, cluster: Cluster, stock: StockServer, *, rounds: int, seconds: float, say: Say
-) -> LoadedLag:  # fmt: skip
+) -> LoadedLag:
     """Measure with five readers, one and none. The standby takes turns with the one reader.
 
     The lowest rate has all rounds, and a higher one only the first.
@@ -101,7 +101,7 @@ def _use(bench: PgBench, cluster: Cluster, found: LoadedLag, case: str, seconds:
 
 def _lags(
     bench: PgBench, sides: tuple[Database, Database], found: LoadedLag, key: tuple[int, str], seconds: float
-) -> None:  # fmt: skip
+) -> None:
     """Measure the lag in one turn. `key` has the rate that is asked for, and the case."""
     with writing(bench, sides[0], rate=found.rates[key[0]], clients=CLIENTS):
         taken = probe(*sides, seconds=seconds)
@@ -116,9 +116,7 @@ def _at(rate: int) -> tuple[str, ...]:
 def probe(writer: Database, reader: Database, *, seconds: float) -> list[float]:
     """Return the lags of rows that are committed one after another for `seconds`. Others must commit meanwhile."""
     taken, until = list[float](), time.monotonic() + seconds
-    with (
-        writer.connect() as ours, reader.connect() as theirs, reader.connect() as watch, ThreadPoolExecutor(1) as pool
-    ):  # fmt: skip
+    with writer.connect() as ours, reader.connect() as theirs, reader.connect() as watch, ThreadPoolExecutor(1) as pool:
         for statement in PREPARE:
             ours.execute(statement.encode())
         while time.monotonic() < until:

@@ -66,9 +66,14 @@ class LocalCluster(ABC, Generic[D]):
 
     @contextmanager
     def running(
-        self, *, readers: int, parameters: Mapping[str, str], storage: Mapping[str, object] = ROOMY,
-        fields: Mapping[str, object] | None = None, objects: Sequence[Mapping[str, object]] = (),
-    ) -> Iterator[Self]:  # fmt: skip
+        self,
+        *,
+        readers: int,
+        parameters: Mapping[str, str],
+        storage: Mapping[str, object] = ROOMY,
+        fields: Mapping[str, object] | None = None,
+        objects: Sequence[Mapping[str, object]] = (),
+    ) -> Iterator[Self]:
         """Start the cluster for a block, and delete its directory afterwards."""
         try:
             self.start(readers=readers, parameters=parameters, storage=storage, fields=fields, objects=objects)
@@ -78,9 +83,14 @@ class LocalCluster(ABC, Generic[D]):
             shutil.rmtree(self.root, ignore_errors=True)
 
     def start(
-        self, *, readers: int, parameters: Mapping[str, str], storage: Mapping[str, object],
-        fields: Mapping[str, object] | None = None, objects: Sequence[Mapping[str, object]] = (),
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        readers: int,
+        parameters: Mapping[str, str],
+        storage: Mapping[str, object],
+        fields: Mapping[str, object] | None = None,
+        objects: Sequence[Mapping[str, object]] = (),
+    ) -> None:
         """Start the cluster and wait until it is available.
 
         `storage` is that of its spec, which gets further `fields`. The `objects` are created before the cluster.

@@ -75,13 +75,18 @@ class PgBench:
 
     def measure(
         self, database: Database, *, clients: int, seconds: float, script: Sequence[str] = TPCB
-    ) -> PgBenchResult:  # fmt: skip
+    ) -> PgBenchResult:
         """Run a script for `seconds` and return its result."""
         with tempfile.TemporaryDirectory(prefix="pgbench-", dir=self.scratch) as folder:
             words = (
-                *script, f"--client={clients}", f"--jobs={min(clients, 2)}", f"--time={max(1, round(seconds))}",
-                "--no-vacuum", "--log", f"--log-prefix={folder}/log",
-            )  # fmt: skip
+                *script,
+                f"--client={clients}",
+                f"--jobs={min(clients, 2)}",
+                f"--time={max(1, round(seconds))}",
+                "--no-vacuum",
+                "--log",
+                f"--log-prefix={folder}/log",
+            )
             summary = parse(self._run(database, *words))
             texts = [path.read_text() for path in Path(folder).iterdir()]
         return PgBenchResult(

@@ -42,9 +42,7 @@ class Reading:
     filling: Sequence[FillingTurn]
 
 
-def measure(
-    bench: PgBench, cluster: Cluster, stock: StockServer, *, rounds: int, seconds: float, say: Say
-) -> Reading:  # fmt: skip
+def measure(bench: PgBench, cluster: Cluster, stock: StockServer, *, rounds: int, seconds: float, say: Say) -> Reading:
     """Measure on both sides, which have the same tables. The cluster has no readers before and after."""
     cold, native = scan(cluster.instance(start_reader(cluster))), stock.database
     remove_reader(cluster)

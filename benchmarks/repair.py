@@ -93,7 +93,7 @@ def measure(
 
 def _loaded(
     cluster: Cluster, commits: Commits, victim: Member, megabytes: float, seconds: float, say: Say
-) -> LoadedReturn:  # fmt: skip
+) -> LoadedReturn:
     wait_until_current(cluster)
     until = time.monotonic() + seconds
     healthy = list[CommitSlice]()

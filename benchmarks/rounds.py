@@ -29,7 +29,7 @@ def spread(key: str, ours: Sequence[float], theirs: Sequence[float]) -> dict[str
         key: round(ratio(ours, theirs), 3),
         f"{key}.min": round(min(each), 3),
         f"{key}.max": round(max(each), 3),
-    }  # fmt: skip
+    }
 
 
 def compare(key: str, pair: tuple[T, T], measure: Callable[[T], float], pairs: int, say: Say) -> dict[str, float]:

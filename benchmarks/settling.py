@@ -41,8 +41,10 @@ def await_pages(cluster: LocalCluster[Any]) -> None:
     statuses = cluster.statuses()
     cluster.until(
         lambda: not any(each.missing_pages for each in (*statuses.instances(), *statuses.materializers())),
-        "pages stay missing", seconds=COMMAND_S, pause=ASK_S,
-    )  # fmt: skip
+        "pages stay missing",
+        seconds=COMMAND_S,
+        pause=ASK_S,
+    )
 
 
 def have_readers(cluster: LocalCluster[Any], readers: int) -> None:

@@ -47,7 +47,7 @@ def prepare(bench: PgBench, targets: Mapping[str, Target], *, scale: int, warm_s
 
 def measure(
     bench: PgBench, targets: Mapping[str, Target], *, rounds: int, seconds: float, say: Say
-) -> dict[str, Sequence[Turn]]:  # fmt: skip
+) -> dict[str, Sequence[Turn]]:
     """Return one turn for each configuration and round."""
     found: dict[str, list[Turn]] = {name: [] for name in targets}
     for number in range(rounds):

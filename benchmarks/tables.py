@@ -232,7 +232,7 @@ def processor(results: Results) -> str:
     rows = [
         (title, *(_figure(results, f"cpu.c{c}.{key}.{group}_s") for c, key in columns))
         for group, title in GROUPS.items()
-    ]  # fmt: skip
+    ]
     head = ("CPU seconds of 1,000 commits", *(f"{_clients(c)}: {key}" for c, key in columns))
     return render_table(head, rows) if columns else ""
 

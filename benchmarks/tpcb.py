@@ -39,8 +39,14 @@ Rounds = Mapping[int, Mapping[str, Sequence[Sample]]]  # clients -> configuratio
 
 
 def measure(
-    bench: PgBench, targets: Mapping[str, Target], *, clients: Sequence[int], rounds: int, seconds: float, say: Say,
-) -> dict[str, Rounds]:  # fmt: skip
+    bench: PgBench,
+    targets: Mapping[str, Target],
+    *,
+    clients: Sequence[int],
+    rounds: int,
+    seconds: float,
+    say: Say,
+) -> dict[str, Rounds]:
     """Return the samples of each script by number of clients and configuration, one for each round."""
     found: dict[str, dict[int, dict[str, list[Sample]]]] = {
         script: {count: {name: [] for name in targets} for count in clients} for script in SCRIPTS

@@ -76,8 +76,10 @@ def measure_many(cluster: Cluster, count: int) -> dict[str, float]:
     clones = [cluster.beside(f"clone-{number}", {"source": source, **SPEC}) for number in range(count)]
     cluster.until(
         lambda: all(clone.status().get("status") == "available" for clone in clones),
-        "the clones do not begin", seconds=count * WAIT_S / 4, pause=count * ASK_S,
-    )  # fmt: skip
+        "the clones do not begin",
+        seconds=count * WAIT_S / 4,
+        pause=count * ASK_S,
+    )
     took = max(_await_clone(clone, wanted) for clone in clones) - began
     with ThreadPoolExecutor(count) as pool:
         list(pool.map(lambda clone: clone.delete(pause=count * ASK_S), clones))

@@ -96,9 +96,7 @@ def parse(pid: int, stat: str, command: str) -> Process:
     """Parse a line of /proc/<pid>/stat (proc(5): ppid is field 4, utime to cstime are fields 14 to 17)."""
     fields = stat.rpartition(")")[2].split()
     own, reaped = int(fields[11]) + int(fields[12]), int(fields[13]) + int(fields[14])
-    return Process(
-        pid=pid, parent=int(fields[1]), command=command, own_s=own * TICK_S, reaped_s=reaped * TICK_S
-    )  # fmt: skip
+    return Process(pid=pid, parent=int(fields[1]), command=command, own_s=own * TICK_S, reaped_s=reaped * TICK_S)
 
 
 def command_of(pid: int) -> str:

@@ -2585,7 +2585,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: borealis
 spec:
   podSelector:
@@ -2606,7 +2606,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: borealis
 spec:
   minAvailable: 1
@@ -2624,7 +2624,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: borealis
 ---
 # Source: borealis/templates/rbac.yaml
@@ -2635,7 +2635,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: borealis
 rules:
   - apiGroups: [""]
@@ -2706,7 +2706,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: borealis
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: borealis-operator}
 subjects:
@@ -2721,7 +2721,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: borealis
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -2737,7 +2737,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: borealis
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: borealis-operator-lease}
 subjects:
@@ -2752,7 +2752,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: borealis
 spec:
   replicas: 2
@@ -2765,7 +2765,7 @@ spec:
       labels:
         app.kubernetes.io/name: borealis-operator
         app.kubernetes.io/instance: borealis
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/part-of: borealis
       annotations:
         prometheus.io/scrape: "true"
@@ -2780,7 +2780,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: operator
-          image: borealis/operator:0.2.0
+          image: borealis/operator:0.3.0
           imagePullPolicy: IfNotPresent
           command: ["borealis-operator"]
           args:
@@ -2797,7 +2797,7 @@ spec:
             timeoutSeconds: 3
           env:
             - name: BOREALIS_ENGINE_IMAGES
-              value: "{\"17\":\"borealis/engine:17-0.2.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.2.0\"}"
+              value: "{\"17\":\"borealis/engine:17-0.3.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.3.0\"}"
             # The operator's namespace and labels, for the NetworkPolicies of clusters; without them clusters get none.
             - name: BOREALIS_OPERATOR_PEER
               value: "{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"borealis-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"borealis\",\"app.kubernetes.io/name\":\"borealis-operator\"}}}"

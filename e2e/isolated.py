@@ -60,9 +60,12 @@ def enlarge(cluster: Kind, nodes: list[str], megabytes: int) -> None:
 
 def _class() -> dict[str, Any]:
     return {
-        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": SMALL},
-        "provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer",
-    }  # fmt: skip
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": SMALL},
+        "provisioner": "kubernetes.io/no-provisioner",
+        "volumeBindingMode": "WaitForFirstConsumer",
+    }
 
 
 def _name(node: str, mode: str) -> str:
@@ -72,8 +75,11 @@ def _name(node: str, mode: str) -> str:
 def _volume(node: str, megabytes: int, mode: str) -> dict[str, Any]:
     here = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
     spec = {
-        "capacity": {"storage": f"{megabytes}Mi"}, "storageClassName": SMALL, "local": {"path": PATH},
-        "accessModes": [mode], "persistentVolumeReclaimPolicy": "Retain",
+        "capacity": {"storage": f"{megabytes}Mi"},
+        "storageClassName": SMALL,
+        "local": {"path": PATH},
+        "accessModes": [mode],
+        "persistentVolumeReclaimPolicy": "Retain",
         "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
-    }  # fmt: skip
+    }
     return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": _name(node, mode)}, "spec": spec}

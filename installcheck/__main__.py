@@ -113,10 +113,12 @@ def write_programs(place: Path, binaries: Binaries, password: str) -> Path:
             (programs / program.name).symlink_to(program)
     (programs / "initdb").write_text(
         INITDB.format(
-            initdb=shlex.quote(binaries.path("initdb")), postgres=shlex.quote(binaries.path("postgres")),
-            role=ROLE, password=password,
+            initdb=shlex.quote(binaries.path("initdb")),
+            postgres=shlex.quote(binaries.path("postgres")),
+            role=ROLE,
+            password=password,
         )
-    )  # fmt: skip
+    )
     (programs / "initdb").chmod(0o755)
     return programs
 
@@ -160,7 +162,7 @@ def _check(name: str, source: LocalCluster, binaries: Binaries, suites: Suites, 
 
 def _suite(
     name: str, local: LocalCluster, binaries: Binaries, suites: Suites, place: Path, password: str
-) -> tuple[int, int]:  # fmt: skip
+) -> tuple[int, int]:
     """Run one suite as pg_regress does against a running server; return how many tests passed and failed."""
     account = choose_account()
     output = place / f"{name}.out"
@@ -170,9 +172,17 @@ def _suite(
     own(output, account)
     command = _command(name, source, output, suites, binaries, local)
     done = subprocess.run(
-        command, cwd=output, env=_environment(output, password), timeout=SUITE_S, check=False, stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **_as(account),
-    )  # fmt: skip
+        command,
+        cwd=output,
+        env=_environment(output, password),
+        timeout=SUITE_S,
+        check=False,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        **_as(account),
+    )
     passed, failed = count(done.stdout)
     say(done.stdout if failed or done.returncode else f"{name}: {passed} passed")
     for differences in output.glob("*.diffs"):
@@ -182,17 +192,24 @@ def _suite(
 
 def _command(
     name: str, source: Path, output: Path, suites: Suites, binaries: Binaries, local: LocalCluster
-) -> Sequence[str]:  # fmt: skip
+) -> Sequence[str]:
     """Return the command line that PostgreSQL's `make installcheck-parallel` uses."""
     address = local.borealis("local", "uri", "--cluster", local.name).rpartition("@")[2].partition("/")[0]
     host, _, port = address.partition(":")
     program = "pg_regress" if name == "regress" else "pg_isolation_regress"
     schedule = "parallel_schedule" if name == "regress" else "isolation_schedule"
     return [
-        str(suites.programs / "src/test" / name / program), f"--inputdir={source}", f"--outputdir={output}",
-        f"--bindir={binaries.directory}", f"--dlpath={suites.libraries}", "--max-concurrent-tests=20",
-        f"--schedule={source / schedule}", f"--host={host}", f"--port={port}", f"--user={ROLE}",
-    ]  # fmt: skip
+        str(suites.programs / "src/test" / name / program),
+        f"--inputdir={source}",
+        f"--outputdir={output}",
+        f"--bindir={binaries.directory}",
+        f"--dlpath={suites.libraries}",
+        "--max-concurrent-tests=20",
+        f"--schedule={source / schedule}",
+        f"--host={host}",
+        f"--port={port}",
+        f"--user={ROLE}",
+    ]
 
 
 def _environment(output: Path, password: str) -> dict[str, str]:

@@ -98,9 +98,13 @@ def _apt(place: Path, package: str) -> Sequence[str]:
     if not any(parts.iterdir()):
         raise Unavailable(f"apt's lists name no archive that has {package}")
     own = {
-        "Dir::Etc::SourceList": "/dev/null", "Dir::Etc::SourceParts": parts, "Dir::State::Lists": lists,
-        "Dir::Cache::pkgcache": "", "Dir::Cache::srcpkgcache": "", "APT::Sandbox::User": "root",
-    }  # fmt: skip
+        "Dir::Etc::SourceList": "/dev/null",
+        "Dir::Etc::SourceParts": parts,
+        "Dir::State::Lists": lists,
+        "Dir::Cache::pkgcache": "",
+        "Dir::Cache::srcpkgcache": "",
+        "APT::Sandbox::User": "root",
+    }
     apt = ["apt-get", "--quiet=2", *(f"--option={key}={value}" for key, value in own.items())]
     run([*apt, "update"], place)
     return apt

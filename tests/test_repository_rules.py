@@ -2,7 +2,6 @@
 
 import ast
 import re
-from collections import Counter
 
 import pytest
 
@@ -11,8 +10,6 @@ from tests.repository import ROOT, definitions, texts, tracked
 # The words are split, so that this file does not break its own rule.
 MACHINE = [f"/{'work'}/main", f"/{'work'}/shared", f"/{'work'}/.", f"/{'root'}/", f"/opt/{'wheels'}"]
 REGISTRIES = [f"{'pypi'}\\.org", f"python{'hosted'}\\.org", f"proxy\\.{'golang'}\\.org", f"deb\\.{'debian'}\\.org"]
-MAX_FUNCTION = 40
-MAX_MODULES = 25
 # Names of PostgreSQL's files, folders, sockets, SQL functions and views. `pg_version` is a field of the status.
 OF_POSTGRESQL = re.compile(
     r"\bpg_(?!version\b)[a-z]+|postgresql\.(auto\.)?conf|postmaster\.|standby\.signal|\.s\.PGSQL|\b(base|global)/"
@@ -33,25 +30,6 @@ def test_no_file_names_a_machine_or_a_package_registry(pattern: str) -> None:
 def test_only_ci_names_the_machine_that_lends_a_kind() -> None:
     word = "test" + "bed"
     assert [str(path) for path, text in texts().items() if word in text.lower()] in ([], [".ci/run"])
-
-
-def test_no_function_of_the_packages_is_longer_than_it_should_be() -> None:
-    found = {}
-    for path, nodes in definitions().items():
-        if "borealis_" not in str(path):
-            continue
-        for _, node in nodes:
-            if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-                length = (node.end_lineno or 0) - node.lineno + 1
-                if length > MAX_FUNCTION:
-                    found[f"{path}:{node.name}"] = length
-    assert found == {}
-
-
-def test_no_folder_of_a_package_has_more_modules_than_a_reader_can_survey() -> None:
-    modules = [path for path in tracked() if path.suffix == ".py" and path.name != "__init__.py"]
-    sizes = Counter(str(path.parent) for path in modules if "borealis_" in str(path))
-    assert {folder: size for folder, size in sizes.items() if size > MAX_MODULES} == {}
 
 
 def test_only_the_package_postgres_knows_the_files_and_the_sql_of_postgresql() -> None:

@@ -43,6 +43,8 @@ class MysqlCluster(LocalCluster[Server]):
         end, statuses = self.flushed(), self.statuses()
         self.until(
             lambda: any(each.replay_lsn >= end for each in statuses.materializers()),
-            "the materializer stays behind", seconds=FOLLOW_S, pause=ASK_S,
-        )  # fmt: skip
+            "the materializer stays behind",
+            seconds=FOLLOW_S,
+            pause=ASK_S,
+        )
         await_idle(self, IDLE_S)

@@ -46,9 +46,11 @@ def measure_sharing(run: Run, course: Course) -> None:
     with MysqlCluster(root=run.scratch / "mysql").running(readers=0, parameters={}) as cluster:
         cluster.start_materializer()
         stock = StockMysql(
-            root=run.scratch / "mysql-stock", binaries=binaries, account=choose_account(MYSQL),
+            root=run.scratch / "mysql-stock",
+            binaries=binaries,
+            account=choose_account(MYSQL),
             settings=ask_alike(cluster.database),
-        )  # fmt: skip
+        )
         sides = Comparison(bench=bench, cluster=cluster, stock=stock, rounds=size.rounds, seconds=size.seconds, say=say)
         attempt("mysql-insights", partial(_measure_insights, run, bench, cluster))
         attempt("mysql-throughput", sides.against_receivers, last=False)

@@ -24,9 +24,15 @@ class Server:
     def connect(self) -> Session:
         """Open a session in autocommit mode, over TLS if the server offers it."""
         return pymysql.connect(
-            host=self.host, port=self.port, user=self.user, password=self.password, database=self.name,
-            autocommit=True, connect_timeout=10, read_timeout=COMMAND_S,
-        )  # fmt: skip
+            host=self.host,
+            port=self.port,
+            user=self.user,
+            password=self.password,
+            database=self.name,
+            autocommit=True,
+            connect_timeout=10,
+            read_timeout=COMMAND_S,
+        )
 
     def ask(self, *statements: str) -> Any:
         """Run statements in a session of their own, and return what `ask` returns for the last one."""

@@ -57,9 +57,15 @@ class Sysbench:
         return parse(run(command, cwd=self.scratch, timeout=seconds + SPARE_S))
 
     def prepare_run(
-        self, server: Server, script: str, *, seconds: float, rate: int, clients: int = CLIENTS,
+        self,
+        server: Server,
+        script: str,
+        *,
+        seconds: float,
+        rate: int,
+        clients: int = CLIENTS,
         tables: Sequence[str] = TABLES,
-    ) -> list[str]:  # fmt: skip
+    ) -> list[str]:
         """Let the server know the password, and return the command of a run."""
         options = (f"--threads={clients}", f"--time={max(1, round(seconds))}", f"--rate={rate}", "--rand-type=uniform")
         return [*self._command(server), *tables, *options, script, "run"]

@@ -97,9 +97,14 @@ def measure_encrypted(run: Run) -> dict[str, float]:
         run.running("plain", readers=0, parameters={}) as plain,
     ):
         return security.measure_encryption(
-            bench, (encrypted, plain), gigabytes=size.encrypted_gb, readers=size.encrypted_readers, pairs=size.pairs,
-            seconds=size.pair_s, say=run.say,
-        )  # fmt: skip
+            bench,
+            (encrypted, plain),
+            gigabytes=size.encrypted_gb,
+            readers=size.encrypted_readers,
+            pairs=size.pairs,
+            seconds=size.pair_s,
+            say=run.say,
+        )
 
 
 def measure_audit(run: Run) -> dict[str, float]:

@@ -32,10 +32,16 @@ def measure_capture(run: Run) -> dict[str, float]:
     make_private(root, run.account)
     notes = WriteNotes(root / "notes")
     server = StockServer(
-        name="capture", root=root, port=FIRST_PORT + PORTS.index("capture"), binaries=run.binaries,
-        account=run.account, settings=capture.SETTINGS, synchronous=False, fsync=False,
+        name="capture",
+        root=root,
+        port=FIRST_PORT + PORTS.index("capture"),
+        binaries=run.binaries,
+        account=run.account,
+        settings=capture.SETTINGS,
+        synchronous=False,
+        fsync=False,
         variables=notes.environment,
-    )  # fmt: skip
+    )
     try:
         server.start()
         run.say(f"loading scale {size.capture_scale} for images")
@@ -67,9 +73,7 @@ def measure_backup(run: Run) -> dict[str, float]:
         run.stock("fsync", settings.ask(cluster.database)) as stock,
     ):
         bench.load(cluster.database, size.scale)
-        load = backup.measure_load(
-            bench, cluster, store, rounds=size.backup_rounds, seconds=size.backup_s, say=run.say
-        )  # fmt: skip
+        load = backup.measure_load(bench, cluster, store, rounds=size.backup_rounds, seconds=size.backup_s, say=run.say)
         found = backup.summarise(load)
         for gigabytes in size.restore_gb:
             found |= backup.measure_restore(bench, cluster, stock, store, gigabytes=gigabytes, say=run.say)

@@ -41,9 +41,7 @@ def measure_lag(run: Run) -> dict[str, float]:
         run.running("lag", readers=0) as cluster,
         run.stock("fsync", settings.ask(cluster.database)) as stock,
     ):
-        found = loaded_lag.measure(
-            bench, cluster, stock, rounds=size.rounds, seconds=size.lag_s, say=run.say
-        )  # fmt: skip
+        found = loaded_lag.measure(bench, cluster, stock, rounds=size.rounds, seconds=size.lag_s, say=run.say)
     return loaded_lag.summarise(found)
 
 

@@ -38,10 +38,15 @@ class Run:
         return PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch)
 
     def running(
-        self, name: str, *, readers: int, parameters: Mapping[str, str] = settings.CHECKPOINTS,
-        storage: Mapping[str, object] = ROOMY, fields: Mapping[str, object] | None = None,
+        self,
+        name: str,
+        *,
+        readers: int,
+        parameters: Mapping[str, str] = settings.CHECKPOINTS,
+        storage: Mapping[str, object] = ROOMY,
+        fields: Mapping[str, object] | None = None,
         objects: Sequence[Mapping[str, object]] = (),
-    ) -> AbstractContextManager[Cluster]:  # fmt: skip
+    ) -> AbstractContextManager[Cluster]:
         """Run a cluster for a block; by default no checkpoint falls into it."""
         cluster = Cluster(root=self.scratch / name)
         return cluster.running(readers=readers, parameters=parameters, storage=storage, fields=fields, objects=objects)
@@ -49,7 +54,7 @@ class Run:
     @contextmanager
     def stock(
         self, name: str, ours: dict[str, str], *, checkpoints: Mapping[str, str] = settings.CHECKPOINTS
-    ) -> Iterator[StockServer]:  # fmt: skip
+    ) -> Iterator[StockServer]:
         """Run a stock server for a block. `ours` has the settings of Borealis's writer."""
         self.say(f"starting stock PostgreSQL: {name}")
         stock = StockServer(

@@ -42,8 +42,8 @@ engine:
   # Image of storage nodes and instances for each engineVersion: "15" to "18" are PostgreSQL, "8.4" is MySQL. The highest of
   # an engine is its default.
   images:
-    "17": borealis/engine:17-0.2.0
-    "8.4": borealis/engine-mysql:8.4-0.2.0
+    "17": borealis/engine:17-0.3.0
+    "8.4": borealis/engine-mysql:8.4-0.3.0
 
 # Names for sizes of instances (spec.instance.dbInstanceClass), each as db.tiny: {cpu: 250m, memory: 512Mi}.
 # Empty: db.small to db.4xlarge. A table here replaces all of those. MySQL needs 1Gi of memory at least.

@@ -64,9 +64,17 @@ class Sqlalchemy:
         server = uri.replace("mysql", f"mysql+{self.driver}", 1).partition("@")[0] + f"@{login.host}:{login.port}"
         paths = sorted({test.partition("::")[0] for test in only}) or self.paths
         command = [
-            downloads.python, "-m", "pytest", "-p", "pytest_hooks", "--maxfail=0", "-m", self.marks,
-            f"--dburi={server}/test?charset=utf8mb4", *paths,
-        ]  # fmt: skip
+            downloads.python,
+            "-m",
+            "pytest",
+            "-p",
+            "pytest_hooks",
+            "--maxfail=0",
+            "-m",
+            self.marks,
+            f"--dburi={server}/test?charset=utf8mb4",
+            *paths,
+        ]
         (wanted := downloads.place / "only.json").write_text(json.dumps(list(only)))
         variables = {**describe_login(uri), "PYTHONPATH": str(GUESTS), "ONLY_TESTS": str(wanted)}
         with databases(uri, "test", "test_schema"):
@@ -122,10 +130,21 @@ def _follow(command: Sequence[str], folder: Path, variables: Mapping[str, str], 
     outcomes, log = Outcomes(), folder / "suite.log"
     ours, theirs = socket.socketpair()
     ours.settimeout(SILENCE_S)
-    with ours, theirs, log.open("wb") as output, ours.makefile() as lines, subprocess.Popen(
-        command, cwd=folder, env={**variables, "RUNNER_SOCKET": str(theirs.fileno())}, pass_fds=[theirs.fileno()],
-        stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-    ) as process:  # fmt: skip
+    with (
+        ours,
+        theirs,
+        log.open("wb") as output,
+        ours.makefile() as lines,
+        subprocess.Popen(
+            command,
+            cwd=folder,
+            env={**variables, "RUNNER_SOCKET": str(theirs.fileno())},
+            pass_fds=[theirs.fileno()],
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+        ) as process,
+    ):
         theirs.close()
         try:
             for test, outcome, error in map(json.loads, lines):

@@ -58,8 +58,9 @@ def run_parts(place: Path, parts: Sequence[str], *, encrypted: bool) -> tuple[in
         epoch, counts = local.status()["epoch"], Counter[str]()
         judge = Judge(
             clients=Clients(binaries=binaries, writer=local.uri(), reader=local.uri(reader=True)),
-            downloads=Downloads(place), plain=cache(lambda: stack.enter_context(plain_server(binaries, place))),
-        )  # fmt: skip
+            downloads=Downloads(place),
+            plain=cache(lambda: stack.enter_context(plain_server(binaries, place))),
+        )
         for part in parts:
             counts += judge.run_part(part)
         local.until(lambda: local.healthy(READERS), "the cluster is not whole after the suites")

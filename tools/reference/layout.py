@@ -1,4 +1,4 @@
-"""Renders the layout of the source from the first line of each module's docstring, and from the import contracts."""
+"""Renders the layout of the source from the first line of each package's docstring, and from the import contracts."""
 
 import ast
 import tomllib
@@ -22,17 +22,16 @@ def render_contracts() -> str:
 
 
 def render_packages() -> str:
-    """Return a section for each package, with a row for each of its modules."""
-    return join_paragraphs(text for top in list_distributed() for text in _render_package(top, top))
+    """Return a section for each top-level package, with a row for each package in it."""
+    return join_paragraphs(text for top in list_distributed() for text in _render_package(top))
 
 
-def _render_package(folder: Path, top: Path) -> Iterator[str]:
-    yield f"## {top.relative_to(ROOT)}" if folder == top else f"### {folder.relative_to(top.parent)}"
-    yield _read_summary(folder / "__init__.py")
-    modules = sorted(path for path in folder.glob("*.py") if path.name != "__init__.py")
-    yield render_table(("module", "its job"), ((f"`{path.stem}`", _read_summary(path)) for path in modules))
-    for marker in sorted(folder.glob("*/__init__.py")):
-        yield from _render_package(marker.parent, top)
+def _render_package(top: Path) -> Iterator[str]:
+    yield f"## {top.relative_to(ROOT)}"
+    yield _read_summary(top / "__init__.py")
+    folders = sorted(marker.parent for marker in top.glob("*/**/__init__.py"))
+    rows = ((f"`{folder.relative_to(top)}`", _read_summary(folder / "__init__.py")) for folder in folders)
+    yield render_table(("package", "its job"), rows)
 
 
 def _read_summary(path: Path) -> str:

@@ -69,10 +69,17 @@ class Attachment:
     """The replica of one instance, with its image, its parameters and the tasks beside it."""
 
     def __init__(
-        self, engine: SqlEngine, setup: InstanceSetup, identity: InstanceIdentity, members: Members,
-        on_change: Callable[[], None], settings: Settings | None = None, *, purpose: Purpose = Purpose.CLIENTS,
+        self,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        identity: InstanceIdentity,
+        members: Members,
+        on_change: Callable[[], None],
+        settings: Settings | None = None,
+        *,
+        purpose: Purpose = Purpose.CLIENTS,
         created: Callable[[], Image | None] = lambda: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`created` returns image 0 if this instance has made it, so that it need not be fetched."""
         self._engine, self._setup, self._identity, self._members = engine, setup, identity, members
         self._on_change, self._created, self._has_clients = on_change, created, purpose is Purpose.CLIENTS
@@ -281,9 +288,15 @@ class Attachment:
         state.begin_step()
         state.become(Role.ATTACHING, f"from image {image.name[:12]} and the log from {format_lsn(image.log_start)} on")
         replica = self.replica = Replica(
-            engine, setup, image, self._source, history=history, durable=durable, configuration=configuration,
+            engine,
+            setup,
+            image,
+            self._source,
+            history=history,
+            durable=durable,
+            configuration=configuration,
             on_progress=partial(state.tell_progress, f"reading image {image.name[:12]}"),
-        )  # fmt: skip
+        )
         replica.records.knows_more = partial(knows_more, self._connections)
         try:
             await launch(replica)

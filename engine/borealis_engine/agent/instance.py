@@ -72,16 +72,27 @@ class Instance:
     """A reader that becomes the writer when it is asked to, or when its turn comes."""
 
     def __init__(
-        self, engine: SqlEngine, setup: InstanceSetup, identity: InstanceIdentity, members: Members,
-        on_change: Callable[[], None], settings: Settings | None = None, open_origin: OpenOrigin | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        identity: InstanceIdentity,
+        members: Members,
+        on_change: Callable[[], None],
+        settings: Settings | None = None,
+        open_origin: OpenOrigin | None = None,
+    ) -> None:
         """`open_origin` leads to what a new volume begins with; None for an empty database."""
         self._engine, self._setup, self._identity, self._members = engine, setup, identity, members
         self._on_change = on_change
         self.attachment = Attachment(
-            engine, setup, identity, members, on_change, settings,
+            engine,
+            setup,
+            identity,
+            members,
+            on_change,
+            settings,
             created=lambda: self._leadership.creation.image if self._leadership else None,
-        )  # fmt: skip
+        )
         self._state, images = self.attachment.state, self.attachment.images
         self.succession = Succession(
             self.attachment, members, setup, lease=identity.lease, stand=self.want_promotion, on_change=on_change

@@ -18,17 +18,25 @@ class Keepers:
     """Keeps free space, retention, checkpoints and the recovery point of one elected leadership."""
 
     def __init__(
-        self, attachment: Attachment, replica: Replica, leadership: Leadership, members: Members,
+        self,
+        attachment: Attachment,
+        replica: Replica,
+        leadership: Leadership,
+        members: Members,
         on_change: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._attachment, self._replica, self._leadership = attachment, replica, leadership
         self._members, self._on_change = members, on_change
         self._full = ""  # why the database is read-only, or empty
         self._recovery_point = RecoveryPoint(leadership, members, on_change)
         self._retention = RetentionKeeper(
-            leadership, attachment.images, lambda: members.config, history=leadership.elected.result().history,
-            alignment=replica.image.alignment, on_change=on_change,
-        )  # fmt: skip
+            leadership,
+            attachment.images,
+            lambda: members.config,
+            history=leadership.elected.result().history,
+            alignment=replica.image.alignment,
+            on_change=on_change,
+        )
 
     def start(self, writer: Writer) -> None:
         """Start the tasks. Those of the leadership end it if they fail."""

@@ -49,9 +49,15 @@ class KeyKeeper:
     """Stands in for a role: fills the ring of `members`, runs the role, and asks the KMS again and again."""
 
     def __init__(
-        self, role: KeyedRole, key: KmsKey, members: Members, *,
-        source: Callable[[], Awaitable[WrappedRing | None]], on_change: Callable[[], None], logs: LogSink | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        role: KeyedRole,
+        key: KmsKey,
+        members: Members,
+        *,
+        source: Callable[[], Awaitable[WrappedRing | None]],
+        on_change: Callable[[], None],
+        logs: LogSink | None = None,
+    ) -> None:
         """`source` returns the ring of the volume that a new one begins with, or raises ImageNotMade."""
         assert members.keys is not None
         self._role, self._key, self._members, self._ring = role, key, members, members.keys

@@ -42,9 +42,17 @@ class Replica:
     """A server that replays the volume's log until it is stopped or promoted."""
 
     def __init__(
-        self, engine: SqlEngine, setup: InstanceSetup, image: StartingImage, source: LogSource, *, history: History,
-        durable: Lsn, configuration: ServerConfiguration = DEFAULT, on_progress: OnProgress = lambda done, size: None,
-    ) -> None:  # fmt: skip
+        self,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        image: StartingImage,
+        source: LogSource,
+        *,
+        history: History,
+        durable: Lsn,
+        configuration: ServerConfiguration = DEFAULT,
+        on_progress: OnProgress = lambda done, size: None,
+    ) -> None:
         """`on_progress` is called while the image is extracted."""
         self.engine, self.setup, self.image, self.data = engine, setup, image, setup.fresh("data")
         self.records = RecordStream(
@@ -71,9 +79,14 @@ class Replica:
         try:
             await asyncio.to_thread(make_empty, self.data, setup.account)
             directory = await DataDirectory.extract(
-                self.image, self.data, engine.files, sockets=setup.run, working_space=self.server.working_space,
-                stays_sparse=stays_sparse, on_progress=self._on_progress,
-            )  # fmt: skip
+                self.image,
+                self.data,
+                engine.files,
+                sockets=setup.run,
+                working_space=self.server.working_space,
+                stays_sparse=stays_sparse,
+                on_progress=self._on_progress,
+            )
             await asyncio.to_thread(self.server.complete_directory)
         except OSError as error:
             raise AttachFailed(f"the data directory cannot be written: {error}") from error
@@ -81,9 +94,12 @@ class Replica:
         return directory
 
     async def start(
-        self, on_text: Callable[[str], object] = _log_text, *, environment: Mapping[str, str] | None = None,
+        self,
+        on_text: Callable[[str], object] = _log_text,
+        *,
+        environment: Mapping[str, str] | None = None,
         while_closed: WhileClosed = _keep_waiting,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Create the directory unless `lay_out` has, and start the server. `Server.start` has arguments and errors."""
         directory, program = self.directory or await self.lay_out(), self.engine.program
         for_pages = await self._stack.enter_async_context(directory.serve_pages(program, self.setup.account))

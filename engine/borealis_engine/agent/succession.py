@@ -33,9 +33,15 @@ class Succession:
     """The turn of one instance, and its watch over the writer."""
 
     def __init__(
-        self, attachment: Attachment, members: Members, setup: InstanceSetup, *, lease: float,
-        stand: Callable[[], bool], on_change: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        attachment: Attachment,
+        members: Members,
+        setup: InstanceSetup,
+        *,
+        lease: float,
+        stand: Callable[[], bool],
+        on_change: Callable[[], None],
+    ) -> None:
         """`stand` begins a candidacy, or returns False if the instance must not write."""
         self.turn = read_kept_value(setup.run / KEPT, Turn) or Turn()
         self._attachment, self._members, self._kept, self._data = attachment, members, setup.run / KEPT, setup.data

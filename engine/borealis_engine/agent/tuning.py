@@ -53,9 +53,13 @@ class Tuning:
     """
 
     def __init__(
-        self, engine: SqlEngine, setup: InstanceSetup, wanted: Settings, purpose: Purpose = Purpose.CLIENTS,
+        self,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        wanted: Settings,
+        purpose: Purpose = Purpose.CLIENTS,
         counters: LoginCounters | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`wanted` are the settings of the pod's environment. Those that an earlier container has kept come first."""
         self._wanted = read_kept_settings(setup.run) or wanted  # the latest settings from the operator
         self.logins = ClientLogins(engine, counters or LoginCounters(), setup.logs)
@@ -194,7 +198,11 @@ class Tuning:
         report = await server.review_parameters()
         self.refused = {name: why[:LONGEST] for name, why in {**vetted.refused, **report.refused}.items()}
         self.in_force, self.pending = settings, report.pending
-        log.info("parameters in force: %d, refused: %d, waiting for a restart: %d",
-                 len(vetted.accepted) - len(report.refused), len(self.refused), len(self.pending))  # fmt: skip
+        log.info(
+            "parameters in force: %d, refused: %d, waiting for a restart: %d",
+            len(vetted.accepted) - len(report.refused),
+            len(self.refused),
+            len(self.pending),
+        )
         for name, why in self.refused.items():
             log.warning("parameter %s is refused: %s", name, why)

@@ -66,9 +66,13 @@ class Backlog:
 
     def _complete(self) -> None:
         batch = Batch(
-            since=min(self._times), until=max(self._times), run=self._run, log=self._log,
-            first=self._sequence - len(self._lines) + 1, last=self._sequence,
-        )  # fmt: skip
+            since=min(self._times),
+            until=max(self._times),
+            run=self._run,
+            log=self._log,
+            first=self._sequence - len(self._lines) + 1,
+            last=self._sequence,
+        )
         packed = _pack(self._lines)
         self._batches.append((batch, packed))
         self._lines, self._times, self._length, self._size = [], [], 0, self._size + len(packed)

@@ -39,9 +39,14 @@ class LogExporter:
     """The export of one `LogTrail`."""
 
     def __init__(
-        self, trail: LogTrail, secret: Path | None, *, config: Callable[[], VolumeConfig], keys: KeyRing | None,
+        self,
+        trail: LogTrail,
+        secret: Path | None,
+        *,
+        config: Callable[[], VolumeConfig],
+        keys: KeyRing | None,
         on_change: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`secret` is the folder with the store's settings. `config` returns the volume's newest configuration."""
         self._trail, self._secret, self._config, self._keys, self._on_change = trail, secret, config, keys, on_change
         self._folder = name_folder(trail.cluster, config().cluster_uid)
@@ -102,9 +107,15 @@ class LogExporter:
     async def _write_run(self, at: float, *, closed: bool = False) -> None:
         trail = self._trail
         run = AgentRun(
-            run=trail.run, instance=trail.instance, began=render_time(trail.began), at=render_time(at), closed=closed,
-            retention_days=trail.export.retention_days, stored=dict(self._stored), key_ring=self._config().key_ring,
-        )  # fmt: skip
+            run=trail.run,
+            instance=trail.instance,
+            began=render_time(trail.began),
+            at=render_time(at),
+            closed=closed,
+            retention_days=trail.export.retention_days,
+            stored=dict(self._stored),
+            key_ring=self._config().key_ring,
+        )
         await self._put(f"{RUNS}/{trail.run}", run.to_json().encode())
         self._run_written = time.monotonic()
         self._reached.set()

@@ -82,15 +82,28 @@ def parse_batch(name: str) -> Batch | None:
 def render_record(event: LogEvent, *, log: str, cluster: str, instance: str, run: str, sequence: int) -> dict[str, Any]:
     """Return the JSON object of a record. Users' queries rely on the names."""
     rare = {
-        "class": event.statement_class, "session": event.session, "action": event.action, "truncated": event.truncated,
+        "class": event.statement_class,
+        "session": event.session,
+        "action": event.action,
+        "truncated": event.truncated,
         "missing": event.missing,
-    }  # fmt: skip
+    }
     return {
-        "time": event.time, "log": log, "kind": event.kind.value, "cluster": cluster, "instance": instance,
-        "role": event.role, "identity": event.identity, "client": event.client, "database": event.database,
-        "statement": event.statement, "message": event.message,
-        **{name: value for name, value in rare.items() if value}, "run": run, "sequence": sequence,
-    }  # fmt: skip
+        "time": event.time,
+        "log": log,
+        "kind": event.kind.value,
+        "cluster": cluster,
+        "instance": instance,
+        "role": event.role,
+        "identity": event.identity,
+        "client": event.client,
+        "database": event.database,
+        "statement": event.statement,
+        "message": event.message,
+        **{name: value for name, value in rare.items() if value},
+        "run": run,
+        "sequence": sequence,
+    }
 
 
 def seal_batch(batch: Batch, packed: bytes, keys: KeyRing | None) -> bytes:

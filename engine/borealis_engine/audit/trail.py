@@ -24,9 +24,14 @@ class LogTrail:
     """The records of one process of an agent. `sql_engine.log_sink` has the contracts."""
 
     def __init__(
-        self, export: LogExport, *, cluster: str, instance: str, print_lines: Callable[[str], object],
+        self,
+        export: LogExport,
+        *,
+        cluster: str,
+        instance: str,
+        print_lines: Callable[[str], object],
         limit: int = LIMIT,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`print_lines` writes to standard output. `limit` is that of each `Backlog`."""
         self.export, self.cluster, self.instance, self.run = export, cluster, instance, secrets.token_hex(6)
         self.began, self.status = time.time(), LogStatus()

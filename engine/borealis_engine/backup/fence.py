@@ -44,9 +44,14 @@ async def hold_log_end(
     `tell` gets the end of the log once it is fixed, and None when that no longer holds.
     """
     leadership = Leadership(
-        config=members.config, tls=identity.tls, lease=identity.lease, log=log_format,
-        make_image=_refuse_creation, keys=members.keys, office=Office(kind=LeaderKind.FENCE),
-    )  # fmt: skip
+        config=members.config,
+        tls=identity.tls,
+        lease=identity.lease,
+        log=log_format,
+        make_image=_refuse_creation,
+        keys=members.keys,
+        office=Office(kind=LeaderKind.FENCE),
+    )
     try:
         elected = await campaign(leadership, lease=identity.lease)
         log.info("the log ends at %s for good", format_lsn(elected.end), extra={"epoch": elected.epoch})

@@ -39,9 +39,15 @@ class ImageCopier:
     """The images of one backup."""
 
     def __init__(
-        self, contents: Contents, images: ImageClient, source: NearestLogSource, *, days: int,
-        describe: Callable[[Contents, StartingImage], Awaitable[None]], on_blob: Callable[[], None] = lambda: None,
-    ) -> None:  # fmt: skip
+        self,
+        contents: Contents,
+        images: ImageClient,
+        source: NearestLogSource,
+        *,
+        days: int,
+        describe: Callable[[Contents, StartingImage], Awaitable[None]],
+        on_blob: Callable[[], None] = lambda: None,
+    ) -> None:
         """`days` is how far back the backup is to reach. `describe` writes which cluster it is, if that is missing.
 
         `on_blob` is called after each blob that was copied.

@@ -71,9 +71,16 @@ class BackupMaker:
     """The maker in one process. `run` never ends, and `status` says how far the backup reaches."""
 
     def __init__(
-        self, place: BackupPlace, secret: Path | None, members: Members, engine: SqlEngine, setup: InstanceSetup,
-        identity: InstanceIdentity, *, on_change: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        place: BackupPlace,
+        secret: Path | None,
+        members: Members,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        identity: InstanceIdentity,
+        *,
+        on_change: Callable[[], None],
+    ) -> None:
         self._place, self._secret, self._members, self._identity = place, secret, members, identity
         self._status, self._on_change, zone = BackupStatus(), on_change, identity.zone
         self._verifier = Verifier(replace(place, uid=members.config.backup_uid), secret, engine, setup, members.keys)
@@ -98,10 +105,13 @@ class BackupMaker:
         """Return how far the backup reaches."""
         fixed, last = self._fixed, self._verifier.last
         return replace(
-            self._status, trouble=next((self._troubles[part] for part in Part if part in self._troubles), ""),
-            verified_at=last.ended_at, fault=last.fault, finishing=self._finishing.is_set(),
+            self._status,
+            trouble=next((self._troubles[part] for part in Part if part in self._troubles), ""),
+            verified_at=last.ended_at,
+            fault=last.fault,
+            finishing=self._finishing.is_set(),
             final=fixed is not None and (fixed is self._concluded or not fixed.history),
-        )  # fmt: skip
+        )
 
     def finish(self) -> None:
         """End the volume's log for good, and copy all of it. The status says `final` once that is done."""
@@ -162,9 +172,13 @@ class BackupMaker:
             return  # there is no volume yet
         await self._prepare_folder(contents, history)
         copier = ImageCopier(
-            contents, self._images, self._source, days=self._place.retention_days, describe=self._describe,
+            contents,
+            self._images,
+            self._source,
+            days=self._place.retention_days,
+            describe=self._describe,
             on_blob=self._note_progress,
-        )  # fmt: skip
+        )
         restorable = contents.find_restorable()
         if self._anew or not restorable:
             first = await copier.choose(history)
@@ -312,10 +326,15 @@ class BackupMaker:
             await contents.about()
             return
         about = About(
-            uid=self._members.config.backup_uid, cluster=self._place.cluster, engine=image.engine, major=image.major,
-            master_username=self._place.master_username, system_identifier=image.system_identifier,
-            began_at=time.time(), encrypted=self._members.config.encrypted,
-        )  # fmt: skip
+            uid=self._members.config.backup_uid,
+            cluster=self._place.cluster,
+            engine=image.engine,
+            major=image.major,
+            master_username=self._place.master_username,
+            system_identifier=image.system_identifier,
+            began_at=time.time(),
+            encrypted=self._members.config.encrypted,
+        )
         await contents.store.put(contents.folder + ABOUT, about.to_json())
 
     async def _keep_log(self) -> None:

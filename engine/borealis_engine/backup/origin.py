@@ -116,9 +116,16 @@ class BackupOrigin:
     is_distant = True
 
     def __init__(
-        self, point: Point, place: BackupPlace, secret: Path | None, *, own: str, borrows: bool = False,
-        keys: KeyRing | None = None, kms_key: KmsKey | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        point: Point,
+        place: BackupPlace,
+        secret: Path | None,
+        *,
+        own: str,
+        borrows: bool = False,
+        keys: KeyRing | None = None,
+        kms_key: KmsKey | None = None,
+    ) -> None:
         """`own` is the uid of the new cluster, which may make a backup in the same place.
 
         It `borrows` the pages if it may write to the store. Otherwise all of them are read before it begins. `keys` has

@@ -52,9 +52,13 @@ class Verifier:
     """The verifications of one backup."""
 
     def __init__(
-        self, place: BackupPlace, secret: Path | None, engine: SqlEngine, setup: InstanceSetup,
+        self,
+        place: BackupPlace,
+        secret: Path | None,
+        engine: SqlEngine,
+        setup: InstanceSetup,
         keys: KeyRing | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`place` names the cluster's uid."""
         self.last = Verification()
         self._place, self._secret, self._engine, self._setup, self._keys = place, secret, engine, setup, keys

@@ -75,9 +75,7 @@ class ImageClient:
         """The data keys of the images; None if the volume is plain, as the source of an encrypted one may be."""
         return self._volume.keys if self._volume.config.encrypted else None
 
-    async def list_images(
-        self, *, using: str = "", reading: str = "", enough: int = ALL
-    ) -> dict[MemberId, ImageList]:  # fmt: skip
+    async def list_images(self, *, using: str = "", reading: str = "", enough: int = ALL) -> dict[MemberId, ImageList]:
         """Return the image lists of the members that answer within a second, or of the first `enough` of them.
 
         `using` names an image that the caller attaches to, and `reading` one of which it needs only the pages. The

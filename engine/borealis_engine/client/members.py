@@ -203,9 +203,14 @@ class Members:
         return await requests.read_log_bytes(self._endpoint, self.member(id), start=start, upto=upto, epoch=epoch)
 
     def subscribe(
-        self, id: MemberId, *, start: Lsn, batched: bool = False, paced: bool = False,
+        self,
+        id: MemberId,
+        *,
+        start: Lsn,
+        batched: bool = False,
+        paced: bool = False,
         on_open: requests.OnOpen | None = None,
-    ) -> AsyncGenerator[m.Feed, None]:  # fmt: skip
+    ) -> AsyncGenerator[m.Feed, None]:
         """See requests.subscribe; wrap in contextlib.aclosing."""
         return requests.subscribe(
             self._endpoint, self.member(id), start=start, batched=batched, paced=paced, on_open=on_open

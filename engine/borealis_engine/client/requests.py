@@ -57,9 +57,14 @@ async def read_log_bytes(endpoint: Endpoint, member: Member, *, start: Lsn, upto
 
 
 async def subscribe(
-    endpoint: Endpoint, member: Member, *, start: Lsn, batched: bool = False, paced: bool = False,
+    endpoint: Endpoint,
+    member: Member,
+    *,
+    start: Lsn,
+    batched: bool = False,
+    paced: bool = False,
     on_open: OnOpen | None = None,
-) -> AsyncGenerator[m.Feed, None]:  # fmt: skip
+) -> AsyncGenerator[m.Feed, None]:
     """Follow the log from `start` up to D for as long as the caller iterates.
 
     An empty Feed comes at least each second. After a Feed with a new history the bytes may go on at a lower LSN (the

@@ -65,9 +65,14 @@ class _Demand:
 
 
 def plan_retention(
-    lists: Mapping[MemberId, ImageList], config: VolumeConfig, history: History, *, before: Retention,
-    alignment: int, now: float,
-) -> Retention:  # fmt: skip
+    lists: Mapping[MemberId, ImageList],
+    config: VolumeConfig,
+    history: History,
+    *,
+    before: Retention,
+    alignment: int,
+    now: float,
+) -> Retention:
     """Return what to keep, by the lists of the nodes that answered.
 
     Nothing changes without a write quorum of them, nor while a write quorum may know a later configuration, or if this

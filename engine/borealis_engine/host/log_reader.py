@@ -74,9 +74,12 @@ class TextLog(LogReader):
     """Reads a log of plain text. `on_text` gets pieces of whole lines, on this thread."""
 
     def __init__(
-        self, pipe: int, on_text: Callable[[str], object], marker: bytes = b"",
+        self,
+        pipe: int,
+        on_text: Callable[[str], object],
+        marker: bytes = b"",
         on_marker: Callable[[], object] = lambda: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(pipe, marker, on_marker)
         self._on_text = on_text
         self._rest = b""  # an unfinished line

@@ -43,9 +43,15 @@ class Launcher:
         return {**kept, "LC_ALL": "C.UTF-8", "TZ": "UTC", **(extra or {})}
 
     def run(
-        self, command: Sequence[str], account: Account | None, *, cwd: Path, stdin: bytes = b"", timeout: float = 60,
+        self,
+        command: Sequence[str],
+        account: Account | None,
+        *,
+        cwd: Path,
+        stdin: bytes = b"",
+        timeout: float = 60,
         variables: Mapping[str, str] | None = None,
-    ) -> str:  # fmt: skip
+    ) -> str:
         """Run a program and return its standard output. Raise CommandFailed with its error output if it fails.
 
         `timeout` is in seconds. `variables` join its environment.
@@ -65,9 +71,14 @@ class Launcher:
         return output.decode(errors="replace")
 
     def spawn(
-        self, command: Sequence[str], account: Account | None, cwd: Path, *, pipes: int = subprocess.DEVNULL,
+        self,
+        command: Sequence[str],
+        account: Account | None,
+        cwd: Path,
+        *,
+        pipes: int = subprocess.DEVNULL,
         variables: Mapping[str, str] | None = None,
-    ) -> Child:  # fmt: skip
+    ) -> Child:
         """Start a program, which is halted when the calling thread ends. The caller has to `reap` it.
 
         Its error output is a pipe. `pipes` is for its standard input and output.

@@ -50,9 +50,16 @@ class Capture:
     """Makes the images of one data directory, each from the one before."""
 
     def __init__(
-        self, data: Path, spool: Path, rules: FileRules, *, base: FileTree | None = None,
-        notes: WriteNotes | None = None, lazy: LazyFiles = COMPLETE, keys: KeyRing | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        data: Path,
+        spool: Path,
+        rules: FileRules,
+        *,
+        base: FileTree | None = None,
+        notes: WriteNotes | None = None,
+        lazy: LazyFiles = COMPLETE,
+        keys: KeyRing | None = None,
+    ) -> None:
         """Create it before the server starts in `data`, because it looks up the times of all files.
 
         `base` is the tree of the image that `data` was extracted from. Without it, the first image has every page
@@ -235,9 +242,14 @@ def _require_same(before: ImageFiles, after: ImageFiles) -> None:
 
 
 async def compare(
-    manifest: Manifest, data: Path, rules: FileRules, read: Read, wanted: Callable[[str], bool] = lambda path: True,
-    lazy: LazyFiles = COMPLETE, keys: KeyRing | None = None,
-) -> tuple[str, ...]:  # fmt: skip
+    manifest: Manifest,
+    data: Path,
+    rules: FileRules,
+    read: Read,
+    wanted: Callable[[str], bool] = lambda path: True,
+    lazy: LazyFiles = COMPLETE,
+    keys: KeyRing | None = None,
+) -> tuple[str, ...]:
     """Return the differences between an image and a directory in which nothing writes, one line for each file.
 
     The content of those files is compared whose path is `wanted`, apart from missing pages. Raise ManifestMalformed

@@ -45,9 +45,16 @@ class DataDirectory:
 
     @classmethod
     async def extract(
-        cls, image: StartingImage, path: Path, rules: FileRules, *, sockets: Path, working_space: int,
-        stays_sparse: bool = False, on_progress: OnProgress = lambda done, size: None,
-    ) -> Self:  # fmt: skip
+        cls,
+        image: StartingImage,
+        path: Path,
+        rules: FileRules,
+        *,
+        sockets: Path,
+        working_space: int,
+        stays_sparse: bool = False,
+        on_progress: OnProgress = lambda done, size: None,
+    ) -> Self:
         """Write an image into `path`, an empty directory. Raise AttachFailed if that is impossible.
 
         The server will ask for missing pages on a socket in the folder `sockets`. `working_space` is that of `fits`.

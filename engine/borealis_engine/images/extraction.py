@@ -21,9 +21,15 @@ OnProgress: TypeAlias = Callable[[int, int], None]  # gets the bytes that are wr
 
 
 async def extract_files(
-    manifest: Manifest, data: Path, read: Read, progress: OnProgress,
-    wanted: Callable[[FileEntry], bool] = lambda file: True, *, reserve: bool = True, keys: KeyRing | None = None,
-) -> FileTree:  # fmt: skip
+    manifest: Manifest,
+    data: Path,
+    read: Read,
+    progress: OnProgress,
+    wanted: Callable[[FileEntry], bool] = lambda file: True,
+    *,
+    reserve: bool = True,
+    keys: KeyRing | None = None,
+) -> FileTree:
     """Write the files and directories of an image into `data`, an empty directory. Every piece is verified.
 
     Files that are not `wanted` get their length, and no content. With `reserve`, disk space for it is reserved. `read`

@@ -31,9 +31,7 @@ class ImageReader(Protocol):
     def keys(self) -> KeyRing | None:
         """The volume's data keys; None if it is not encrypted."""
 
-    async def list_images(
-        self, *, using: str = "", reading: str = "", enough: int = ALL
-    ) -> dict[MemberId, ImageList]:  # fmt: skip
+    async def list_images(self, *, using: str = "", reading: str = "", enough: int = ALL) -> dict[MemberId, ImageList]:
         """Return the lists of the first `enough` members that answer. Members pin the named images for a while."""
 
     async def read(self, piece: Piece) -> bytes:

@@ -70,9 +70,12 @@ async def read_pieces(pieces: Iterable[Piece], read: Read, parallel: int = PARAL
 
 
 async def visit_pages(
-    tree: FileTree, read: Read, visit: Visit, progress: Callable[[int], None],
+    tree: FileTree,
+    read: Read,
+    visit: Visit,
+    progress: Callable[[int], None],
     without: Callable[[str, int], int] = lambda path, extent: 0,
-) -> None:  # fmt: skip
+) -> None:
     """Call `visit` with the content of every file, in no order and on several threads at once.
 
     `progress` gets the number of pages that were visited. `without` returns the pages to leave out, as bits.

@@ -63,10 +63,16 @@ class MemoryImages:
         point = parsed.point
         self.images.append(
             HeldImage(
-                manifest=name, epoch=point.epoch, redo=point.redo, end=point.end, made_at=point.made_at,
-                replay_rate=point.replay_rate, complete=True, unused=1e9,
+                manifest=name,
+                epoch=point.epoch,
+                redo=point.redo,
+                end=point.end,
+                made_at=point.made_at,
+                replay_rate=point.replay_rate,
+                complete=True,
+                unused=1e9,
             )
-        )  # fmt: skip
+        )
         return name
 
 

@@ -15,15 +15,24 @@ class ServerSilent(Exception):
 
 
 async def request(
-    session: aiohttp.ClientSession, url: str, *, body: str | None = None, headers: Mapping[str, str] | None = None,
+    session: aiohttp.ClientSession,
+    url: str,
+    *,
+    body: str | None = None,
+    headers: Mapping[str, str] | None = None,
     trust: ssl.SSLContext | bool = True,
-) -> tuple[int, bytes]:  # fmt: skip
+) -> tuple[int, bytes]:
     """Return status and body of a GET, or of a POST if there is a `body`. Raise ServerSilent if there are none."""
     try:
         async with session.request(
-            "GET" if body is None else "POST", url, data=body, headers=headers, ssl=trust, allow_redirects=False,
+            "GET" if body is None else "POST",
+            url,
+            data=body,
+            headers=headers,
+            ssl=trust,
+            allow_redirects=False,
             timeout=aiohttp.ClientTimeout(total=REQUEST_S),
-        ) as response:  # fmt: skip
+        ) as response:
             answer = bytearray()
             async for piece in response.content.iter_any():
                 answer += piece

@@ -25,9 +25,13 @@ def read_kms_key(environment: Environment, volume: VolumeConfig) -> KmsKey | Non
 
 
 def require_key(
-    role: KeyedRole, key: KmsKey | None, members: Members, on_change: Callable[[], None],
-    open_origin: OpenOrigin | None = None, logs: LogSink | None = None,
-) -> KeyedRole:  # fmt: skip
+    role: KeyedRole,
+    key: KmsKey | None,
+    members: Members,
+    on_change: Callable[[], None],
+    open_origin: OpenOrigin | None = None,
+    logs: LogSink | None = None,
+) -> KeyedRole:
     """Return the role so that it works only while the key may be used; as it is if there is no key."""
     if key is None:
         return role

@@ -321,10 +321,13 @@ class InstanceProgram(Generic[R]):
 def make_members(configuration: InstanceConfiguration) -> Members:
     """Return this process's view of the volume. The key ring of an encrypted one is still empty."""
     return Members(
-        tls=configuration.identity.tls, identity=secrets.token_hex(8), config=configuration.volume,
-        guests=configuration.guests, backup=configuration.borrowed,
+        tls=configuration.identity.tls,
+        identity=secrets.token_hex(8),
+        config=configuration.volume,
+        guests=configuration.guests,
+        backup=configuration.borrowed,
         keys=KeyRing() if configuration.volume.encrypted else None,
-    )  # fmt: skip
+    )
 
 
 def start_chores(stack: AsyncExitStack) -> None:

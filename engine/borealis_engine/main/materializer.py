@@ -40,9 +40,16 @@ def make(configuration: InstanceConfiguration, members: Members, on_change: Call
         backup = BackupMaker(place, secret, members, engine, setup, identity, on_change=on_change)
     rate = ReplayRate(enough=math.inf if hasty else ENOUGH, engine=ENGINES[engine.name])
     return Materializer(
-        engine, setup, identity, members, on_change, configuration.settings,
-        policy=EVERYTHING if always else IN_PARTS, rate=rate, backup=backup,
-    )  # fmt: skip
+        engine,
+        setup,
+        identity,
+        members,
+        on_change,
+        configuration.settings,
+        policy=EVERYTHING if always else IN_PARTS,
+        rate=rate,
+        backup=backup,
+    )
 
 
 async def refuse(body: bytes) -> Reply:

@@ -109,9 +109,11 @@ def main() -> None:
     """Run the program `borealis-proxy`."""
     description = "One pod of a Borealis cluster's proxy. It takes no arguments but an environment."
     argparse.ArgumentParser(
-        prog=proxy.PROXY_PROGRAM, description=description, epilog=EPILOG,
+        prog=proxy.PROXY_PROGRAM,
+        description=description,
+        epilog=EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
-    ).parse_args()  # fmt: skip
+    ).parse_args()
     raise_descriptor_limit()
     log_as_json(cluster=os.environ.get(names.ENV_CLUSTER, ""), node=os.environ.get(names.ENV_POD_NAME, ""))
     try:

@@ -12,7 +12,7 @@ Run: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, int]]
 
 def add_command(
     commands: Commands, name: str, title: str, run: Run | None = None, *, notes: str
-) -> argparse.ArgumentParser:  # fmt: skip
+) -> argparse.ArgumentParser:
     """Add a command whose help ends with `notes`. Without `run`, which returns the exit status, it is a group."""
     style = argparse.RawDescriptionHelpFormatter
     text = f"{title[0].upper()}{title[1:]}."

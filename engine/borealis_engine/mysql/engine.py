@@ -65,9 +65,14 @@ class MysqlEngine:
         return measure_working_space(setup.place, configuration.purpose)
 
     def make_server(
-        self, setup: InstanceSetup, configuration: ServerConfiguration, *, data: Path, image: StartingImage,
+        self,
+        setup: InstanceSetup,
+        configuration: ServerConfiguration,
+        *,
+        data: Path,
+        image: StartingImage,
         records: RecordStream,
-    ) -> MysqlServer:  # fmt: skip
+    ) -> MysqlServer:
         """Return a replica whose source is the agent's feed."""
         return MysqlServer(self._binaries, setup, configuration, data=data, image=image, records=records)
 

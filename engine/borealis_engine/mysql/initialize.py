@@ -41,9 +41,13 @@ def make_image(binaries: MysqlBinaries, setup: InstanceSetup) -> Image:
     start = Lsn(alignment)  # 0 stands for an unknown position
     log = render_origin(start, Epoch(1), identifier)
     description = ImageDescription(
-        system_identifier=identifier, engine=MYSQL.name, major=binaries.major, alignment=alignment, log_start=start,
+        system_identifier=identifier,
+        engine=MYSQL.name,
+        major=binaries.major,
+        alignment=alignment,
+        log_start=start,
         log_end=Lsn(start + len(log)),
-    )  # fmt: skip
+    )
     return assemble_image(description, log + archive)
 
 

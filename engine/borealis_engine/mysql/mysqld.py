@@ -50,9 +50,13 @@ class Mysqld(ServerProcess):
 
     @classmethod
     def start(
-        cls, command: list[str], data: Path, account: Account | None, variables: Mapping[str, str],
+        cls,
+        command: list[str],
+        data: Path,
+        account: Account | None,
+        variables: Mapping[str, str],
         on_text: Callable[[str], object],
-    ) -> Self:  # fmt: skip
+    ) -> Self:
         """Start it, or raise ServerDied. `on_text` gets its log in pieces of whole lines, on another thread."""
         child = LAUNCHER.spawn(command, account, data, variables=variables)
         assert child.stderr is not None

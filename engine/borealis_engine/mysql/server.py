@@ -61,9 +61,15 @@ class MysqlServer:
     """A data directory's mysqld, with its feed, its variables and its plugin."""
 
     def __init__(
-        self, binaries: MysqlBinaries, setup: InstanceSetup, configuration: ServerConfiguration, *, data: Path,
-        image: StartingImage, records: RecordStream,
-    ) -> None:  # fmt: skip
+        self,
+        binaries: MysqlBinaries,
+        setup: InstanceSetup,
+        configuration: ServerConfiguration,
+        *,
+        data: Path,
+        image: StartingImage,
+        records: RecordStream,
+    ) -> None:
         self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
         self.working_space = settings.measure_working_space(setup.place, self._purpose)
         self._folder = setup.run / "mysql"  # its sockets; the run directory may be a volume that all can enter
@@ -72,10 +78,13 @@ class MysqlServer:
         comparison = ReplicaComparison(sessions, lambda: self._purpose is Purpose.CLIENTS or has_room_for_all(data))
         self._disk = DiskSpace.of(setup.data).size
         self._feed = BinlogFeed(
-            records, sessions, start=image.end, version=binaries.version,
+            records,
+            sessions,
+            start=image.end,
+            version=binaries.version,
             window=settings.bound_log(WINDOW[self._purpose], self._disk),
             comparison=None if self._purpose is Purpose.RECOVERY else comparison,
-        )  # fmt: skip
+        )
         self._plugin = PluginHost(binaries, setup, self._folder, sessions)
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._options: dict[str, str] = {}  # empty until `complete_directory`

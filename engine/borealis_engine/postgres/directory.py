@@ -34,7 +34,7 @@ _CATALOG_VERSION_AT: Final = 12
 
 def complete(
     data: Path, *, history: History, durable: Lsn, configuration: PostgresConfiguration, binaries: Binaries
-) -> None:  # fmt: skip
+) -> None:
     """Make the files of an image in `data` a standby that follows the newest timeline at or below `durable`."""
     data.chmod(0o700)
     (data / STANDBY_SIGNAL).touch()

@@ -60,9 +60,14 @@ class PostgresEngine:
         return PostgresConfiguration(place=setup.place).with_choices(configuration).working_space
 
     def make_server(
-        self, setup: InstanceSetup, configuration: ServerConfiguration, *, data: Path, image: StartingImage,
+        self,
+        setup: InstanceSetup,
+        configuration: ServerConfiguration,
+        *,
+        data: Path,
+        image: StartingImage,
         records: RecordStream,
-    ) -> PostgresServer:  # fmt: skip
+    ) -> PostgresServer:
         """Return a hot standby whose primary is the agent's feed."""
         return PostgresServer(self._binaries, setup, configuration, data=data, image=image, records=records)
 

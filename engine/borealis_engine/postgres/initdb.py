@@ -52,9 +52,10 @@ def pack_image(binaries: Binaries, data: Path, account: Account | None) -> Image
     segment_size, checkpoint = int(control["segment"]), parse_lsn(control["checkpoint"])
     start = Lsn(checkpoint // segment_size * segment_size)
     log = b"".join(
-        path.read_bytes() for path in sorted((data / "pg_wal").glob("00000001????????????????"))
+        path.read_bytes()
+        for path in sorted((data / "pg_wal").glob("00000001????????????????"))
         if path.name >= segment_name(1, start, segment_size)
-    )  # fmt: skip
+    )
     last = next(wal.records(log, start, checkpoint, segment_size), None)
     if last is None:
         raise CommandFailed(f"the log of {data} does not hold its last checkpoint")
@@ -81,10 +82,23 @@ def run_initdb(binaries: Binaries, data: Path, account: Account | None) -> None:
     What initdb writes into postgresql.conf is in `settings.INITDB`, or is Borealis's own.
     """
     command = [
-        binaries.path("initdb"), "--pgdata", str(data), "--username", SUPERUSER, "--auth", "trust",
-        "--encoding", "UTF8", "--locale", "C.UTF-8", "--data-checksums", "--wal-segsize", str(SEGMENT_MIB),
-        "--no-sync", "--no-instructions",
-    ]  # fmt: skip
+        binaries.path("initdb"),
+        "--pgdata",
+        str(data),
+        "--username",
+        SUPERUSER,
+        "--auth",
+        "trust",
+        "--encoding",
+        "UTF8",
+        "--locale",
+        "C.UTF-8",
+        "--data-checksums",
+        "--wal-segsize",
+        str(SEGMENT_MIB),
+        "--no-sync",
+        "--no-instructions",
+    ]
     LAUNCHER.run(command, account, cwd=data.parent)
 
 

@@ -31,10 +31,17 @@ class Postmaster(ServerProcess):
 
     @classmethod
     def start(
-        cls, program: str, data: Path, account: Account | None, on_text: Callable[[str], object],
-        on_given_up: Callable[[], object] = lambda: None, *, arguments: Sequence[str] = (),
-        variables: Mapping[str, str] | None = None, on_end: Callable[[], object] = lambda: None,
-    ) -> Self:  # fmt: skip
+        cls,
+        program: str,
+        data: Path,
+        account: Account | None,
+        on_text: Callable[[str], object],
+        on_given_up: Callable[[], object] = lambda: None,
+        *,
+        arguments: Sequence[str] = (),
+        variables: Mapping[str, str] | None = None,
+        on_end: Callable[[], object] = lambda: None,
+    ) -> Self:
         """Start `postgres -D data`. `on_text` gets its log, in pieces of whole lines.
 
         `on_given_up` is called when a backend has stopped waiting for the synchronous standby. Both are called on

@@ -16,9 +16,13 @@ def relocate(data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, ma
     control = data / CONTROL
     try:
         moved = move_checkpoint(
-            control.read_bytes(), start, epoch, system_identifier=system_identifier, major=major,
+            control.read_bytes(),
+            start,
+            epoch,
+            system_identifier=system_identifier,
+            major=major,
             segment_size=log.alignment,
-        )  # fmt: skip
+        )
     except ControlMalformed as error:
         raise CommandFailed(str(error)) from error
     control.write_bytes(moved.control)

@@ -56,9 +56,15 @@ class PostgresServer:
     """A data directory's PostgreSQL, with its feed, its configuration and its replication slots."""
 
     def __init__(
-        self, binaries: Binaries, setup: InstanceSetup, configuration: ServerConfiguration, *, data: Path,
-        image: StartingImage, records: RecordStream,
-    ) -> None:  # fmt: skip
+        self,
+        binaries: Binaries,
+        setup: InstanceSetup,
+        configuration: ServerConfiguration,
+        *,
+        data: Path,
+        image: StartingImage,
+        records: RecordStream,
+    ) -> None:
         self.sql_address = SqlAddress(sockets=str(setup.run), port=setup.place.port, major=binaries.major)
         self.feed = FeedServer(records, identifier=image.system_identifier, version=binaries.version)
         first = PostgresConfiguration(place=setup.place).with_choices(configuration)
@@ -114,9 +120,12 @@ class PostgresServer:
         if self._certificate.install():
             self.file.enable_tls()
         directory.complete(
-            self._data, history=records.history, durable=records.durable, configuration=self.file.current,
+            self._data,
+            history=records.history,
+            durable=records.durable,
+            configuration=self.file.current,
             binaries=self._binaries,
-        )  # fmt: skip
+        )
         own(self._data, setup.account)
 
     async def start(
@@ -224,13 +233,26 @@ class PostgresServer:
             collector.open(setup.account)
             arguments, on_text = [*arguments, *collector.arguments], collector.pass_on_text
         self._postmaster = Postmaster.start(
-            program, self._data, setup.account, on_text, on_given_up, arguments=arguments, variables=variables,
+            program,
+            self._data,
+            setup.account,
+            on_text,
+            on_given_up,
+            arguments=arguments,
+            variables=variables,
             on_end=on_end.close,
-        )  # fmt: skip
+        )
         self._promotion = PostgresPromotion(
-            self.sql_address, self.feed, self.file, self.slots, data=self._data, account=setup.account,
-            process=self._postmaster, given_up=given_up, rules=rules,
-        )  # fmt: skip
+            self.sql_address,
+            self.feed,
+            self.file,
+            self.slots,
+            data=self._data,
+            account=setup.account,
+            process=self._postmaster,
+            given_up=given_up,
+            rules=rules,
+        )
 
     def _require_memory(self, arguments: Sequence[str]) -> None:
         """Raise ServerDied if the user's parameters need so much memory that the kernel would kill the pod."""

@@ -32,9 +32,16 @@ class PostgresWriter:
     """PostgreSQL during one leadership."""
 
     def __init__(
-        self, sql_address: SqlAddress, file: ConfigurationFile, leadership: Leadership, log_writer: LogWriter,
-        *, epoch: Epoch, given_up: asyncio.Event, rules: WriterRules | None,
-    ) -> None:  # fmt: skip
+        self,
+        sql_address: SqlAddress,
+        file: ConfigurationFile,
+        leadership: Leadership,
+        log_writer: LogWriter,
+        *,
+        epoch: Epoch,
+        given_up: asyncio.Event,
+        rules: WriterRules | None,
+    ) -> None:
         """`given_up` is set when PostgreSQL's log says that a backend has stopped waiting for the volume."""
         self.provisioner = PostgresProvisioner(sql_address)
         self._sql_address, self._file, self._epoch, self._rules = sql_address, file, epoch, rules
@@ -65,9 +72,12 @@ class PostgresWriter:
         """Adapt `max_wal_size` to the rate of replay, and make a checkpoint when the log rests."""
         leadership = self._leadership
         await CheckpointKeeper(
-            self._sql_address, self._file, durable=lambda: leadership.durable, newest=newest,
+            self._sql_address,
+            self._file,
+            durable=lambda: leadership.durable,
+            newest=newest,
             config=lambda: members.config,
-        ).run()  # fmt: skip
+        ).run()
 
     async def watch_writes(self, look: Callable[[RunningWrites], Awaitable[None]], every_s: float) -> None:
         """Look in one session, which stays open."""

@@ -107,11 +107,15 @@ def _parse_entries(raw: bytes, image: str, *, salted: bool) -> History:
         )
     return tuple(
         EpochStart(
-            epoch=Epoch(epoch), start=Lsn(start), image="" if i else image, timeline=timeline,
-            salt=salt.hex() if has_salt else "", key_id=key_id.hex() if has_key else "",
+            epoch=Epoch(epoch),
+            start=Lsn(start),
+            image="" if i else image,
+            timeline=timeline,
+            salt=salt.hex() if has_salt else "",
+            key_id=key_id.hex() if has_key else "",
         )
         for i, (epoch, start, timeline, has_salt, salt, has_key, key_id) in enumerate(_SALTED_ENTRY.iter_unpack(raw))
-    )  # fmt: skip
+    )
 
 
 def _read_marks(history: History, body: memoryview, at: int) -> tuple[History, int]:

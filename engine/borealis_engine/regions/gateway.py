@@ -33,9 +33,16 @@ class Gateway:
     """The gateway of one cluster."""
 
     def __init__(
-        self, engine: SqlEngine, setup: InstanceSetup, identity: InstanceIdentity, members: Members, changes: Changes,
-        *, host: str, certificate: Path,
-    ) -> None:  # fmt: skip
+        self,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        identity: InstanceIdentity,
+        members: Members,
+        changes: Changes,
+        *,
+        host: str,
+        certificate: Path,
+    ) -> None:
         """`certificate` is the folder with what it shows its peers. Raise TlsInvalid if that cannot be used."""
         self.ready = False  # it answers other regions
         self._engine, self._name, self._changes, self._host = engine, identity.name, changes, host
@@ -59,13 +66,22 @@ class Gateway:
         members, leader = self.own.members, self._relay.leader
         leadership, keeper = leader.leadership, leader.retention
         return InstanceStatus(
-            name=self._name, role=Role.GATEWAY, ready=self.ready, epoch=leadership.epoch if leadership else 0,
-            durable_lsn=self.own.durable, generation=members.config.generation, revision=members.config.revision,
+            name=self._name,
+            role=Role.GATEWAY,
+            ready=self.ready,
+            epoch=leadership.epoch if leadership else 0,
+            durable_lsn=self.own.durable,
+            generation=members.config.generation,
+            revision=members.config.revision,
             image_lsn=keeper.newest.redo if keeper and keeper.newest else 0,
             retained=keeper.plan.held_by if keeper else "",
-            slow=slow_members(leadership.member_health) if leadership else {}, gateway=self.gateway_status,
-            certificates=members.certificates, faults=describe_faults(), protocol=PROTOCOL, log_versions=LOG_VERSIONS,
-        )  # fmt: skip
+            slow=slow_members(leadership.member_health) if leadership else {},
+            gateway=self.gateway_status,
+            certificates=members.certificates,
+            faults=describe_faults(),
+            protocol=PROTOCOL,
+            log_versions=LOG_VERSIONS,
+        )
 
     def configure(self, config: VolumeConfig) -> VolumeConfig:
         """Store a volume configuration if it is newer than the present one. Return the newer of both."""
@@ -108,7 +124,14 @@ class Gateway:
     def _report(self) -> RegionReport:
         own, engine = self.own, self._engine
         return RegionReport(
-            region=own.config.region, mandate=own.config.mandate, state=self._relay.state, engine=engine.name,
-            major=engine.major, encrypted=own.members.config.encrypted, architecture=platform.machine(), tip=own.tip,
-            system_identifier=own.description.system_identifier if own.description else 0, unfit=own.config.unfit,
-        )  # fmt: skip
+            region=own.config.region,
+            mandate=own.config.mandate,
+            state=self._relay.state,
+            engine=engine.name,
+            major=engine.major,
+            encrypted=own.members.config.encrypted,
+            architecture=platform.machine(),
+            tip=own.tip,
+            system_identifier=own.description.system_identifier if own.description else 0,
+            unfit=own.config.unfit,
+        )

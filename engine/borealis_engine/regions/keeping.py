@@ -34,9 +34,12 @@ async def keep_position(
         size = restored.image.alignment
         start = Lsn((max(restored.lowest, own.durable) // size + 2) * size)  # nodes drop no image above the newest
         captured, log = await restored.make_image(
-            start, NOBODY, system_identifier=restored.image.system_identifier, made_at=time.time(),
+            start,
+            NOBODY,
+            system_identifier=restored.image.system_identifier,
+            made_at=time.time(),
             largest_blob=largest_blob(members.config),
-        )  # fmt: skip
+        )
         manifest = render_manifest(replace(parse_manifest(captured.manifest), log=log))
         full = "the storage nodes have no room for its pages: see spec.storage.size"
         return await own.images.publish(manifest, captured.blobs, on_full=lambda: tell(full))

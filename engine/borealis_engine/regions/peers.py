@@ -127,7 +127,12 @@ class PeerWatch:
         end = self._own.find_reached(report.tip) if report and report.state in ON_TRACK else Lsn(0)
         lag_s = heard.lag.observe(target=durable, replay=end, now=now)
         return PeerStatus(
-            name=heard.peer.name, address=heard.peer.address, report=report, trouble=heard.trouble,
+            name=heard.peer.name,
+            address=heard.peer.address,
+            report=report,
+            trouble=heard.trouble,
             silent_s=None if heard.at is None else round(now - heard.at, 3),
-            lag_bytes=durable - end if end else None, lag_s=round(lag_s, 3) if end else None, reached=end,
-        )  # fmt: skip
+            lag_bytes=durable - end if end else None,
+            lag_s=round(lag_s, 3) if end else None,
+            reached=end,
+        )

@@ -43,9 +43,15 @@ class Relay:
     """What a gateway does for its own volume. `run` never ends."""
 
     def __init__(
-        self, own: OwnVolume, links: PeerLinks, peers: PeerWatch, engine: SqlEngine, setup: InstanceSetup,
-        identity: InstanceIdentity, changes: Changes,
-    ) -> None:  # fmt: skip
+        self,
+        own: OwnVolume,
+        links: PeerLinks,
+        peers: PeerWatch,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        identity: InstanceIdentity,
+        changes: Changes,
+    ) -> None:
         self.state, self._message = RelayState.DISCONNECTED, "it starts"
         self.leader = RelayLeader(own, identity, engine.log, changes.changed)
         self._own, self._links, self._peers, self._changes = own, links, peers, changes
@@ -59,11 +65,16 @@ class Relay:
         """Return the gateway's status without the peers."""
         own, contact = self._own, self._contact if self._own.members.config.is_secondary else Contact()
         return GatewayStatus(
-            state=self.state, tip=own.tip, elected_under=self.leader.elected_under, seeded=self._seeding.is_done,
-            lag_bytes=contact.find_lag_bytes(own.durable), lag_s=contact.lag_s,
-            silent_s=contact.find_silence(time.monotonic()), message=self._message,
+            state=self.state,
+            tip=own.tip,
+            elected_under=self.leader.elected_under,
+            seeded=self._seeding.is_done,
+            lag_bytes=contact.find_lag_bytes(own.durable),
+            lag_s=contact.lag_s,
+            silent_s=contact.find_silence(time.monotonic()),
+            message=self._message,
             kept={name: image for (name, lsn), image in self._kept.items() if own.config.keep.get(name) == lsn},
-        )  # fmt: skip
+        )
 
     async def run(self) -> None:
         """Lead whenever no writer may, until cancelled."""

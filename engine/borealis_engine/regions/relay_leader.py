@@ -64,10 +64,15 @@ class RelayLeader:
         alignment = own.description.alignment if own.description else self._log.alignment
         generation = own.members.config.generation
         leadership = self._leadership = Leadership(
-            config=own.members.config, tls=identity.tls, lease=identity.lease, log=self._log.with_alignment(alignment),
-            make_image=make_image, keys=own.members.keys, eager=True,
+            config=own.members.config,
+            tls=identity.tls,
+            lease=identity.lease,
+            log=self._log.with_alignment(alignment),
+            make_image=make_image,
+            keys=own.members.keys,
+            eager=True,
             office=Office(kind=LeaderKind.RELAY, copies=copies),
-        )  # fmt: skip
+        )
         try:
             elected = await campaign(leadership, lease=identity.lease)
         except LeadershipEnded:
@@ -94,9 +99,13 @@ class RelayLeader:
         leadership.on_durable = note_durable
         leadership.ended.add_done_callback(note_end)
         self.retention = RetentionKeeper(
-            leadership, self._own.images, lambda: self._own.members.config, history=history, alignment=alignment,
+            leadership,
+            self._own.images,
+            lambda: self._own.members.config,
+            history=history,
+            alignment=alignment,
             on_change=self._on_change,
-        )  # fmt: skip
+        )
         leadership.tasks.spawn(self.retention.run(lambda: leadership.ticker.is_still))
 
     async def append(self, data: bytes) -> None:

@@ -209,7 +209,12 @@ def _lay_out(download: _Download, body: bytes) -> list[ExtentPlace]:
 def _assemble(point: ImagePoint, first: bytes) -> Image:
     """Return the image 0 that has no files, and the first records of an image's log."""
     description = ImageDescription(
-        system_identifier=point.system_identifier, engine=point.engine, major=point.major, alignment=point.alignment,
-        log_start=point.log_start, log_end=Lsn(point.log_start + len(first)), has_files=False,
-    )  # fmt: skip
+        system_identifier=point.system_identifier,
+        engine=point.engine,
+        major=point.major,
+        alignment=point.alignment,
+        log_start=point.log_start,
+        log_end=Lsn(point.log_start + len(first)),
+        has_files=False,
+    )
     return assemble_image(description, first)

@@ -32,9 +32,15 @@ class MutualTls(Protocol):
 
 @asynccontextmanager
 async def listening(
-    app: web.Application, host: str, port: int, tls: MutualTls | None = None, *, patience_s: float,
-    dropped: Callable[[Drop], None] = lambda reason: None, probes: Probes | None = None,
-) -> AsyncIterator[None]:  # fmt: skip
+    app: web.Application,
+    host: str,
+    port: int,
+    tls: MutualTls | None = None,
+    *,
+    patience_s: float,
+    dropped: Callable[[Drop], None] = lambda reason: None,
+    probes: Probes | None = None,
+) -> AsyncIterator[None]:
     """Serve an application until the block ends. Raise OSError if the address is taken.
 
     Without TLS, `probes` may name those of its routes that the kubelet asks. Most of its requests then bypass aiohttp.
@@ -68,9 +74,14 @@ class _HttpServer:
     """Hands the sockets that the limiter accepts to aiohttp."""
 
     def __init__(
-        self, app: web.Application, tls: MutualTls | None, *, patience_s: float, dropped: Callable[[Drop], None],
+        self,
+        app: web.Application,
+        tls: MutualTls | None,
+        *,
+        patience_s: float,
+        dropped: Callable[[Drop], None],
         probes: Probes | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._tls, self._probes = tls, None if tls else probes
         self._tasks: set[asyncio.Task[None]] = set()
         self._silent: dict[socket.socket, AcceptedSocket] = {}  # may be probes, and have sent nothing yet

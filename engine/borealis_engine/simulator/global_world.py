@@ -63,10 +63,12 @@ class GlobalWorld:
             self._wait(lambda: atlas.primary is followers[0], "a switchover succeeds once the faults ended")
             self._settle()
         totals = Totals(
-            switchovers=switchovers, switched=switchovers > 0, failovers=atlas.oracle.failovers,
+            switchovers=switchovers,
+            switched=switchovers > 0,
+            failovers=atlas.oracle.failovers,
             diverged=sum(each.gateway.state is RelayState.DIVERGED for each in atlas.regions),
             steps=self.clockwork.steps,
-        )  # fmt: skip
+        )
         return sum((count_totals(region.scene) for region in atlas.regions), totals)
 
     def _settle(self) -> None:

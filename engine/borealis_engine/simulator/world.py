@@ -106,9 +106,15 @@ def make_volume(
     """Return the actors of one volume, on a network of their own. In a region their names begin with its name."""
     network, at = Network(world), f"{regions.region}-" if regions else ""
     setting = Setting(
-        config=replace(_config(at), regions=regions), lease=LEASE, world=world, network=network, oracle=oracle,
-        lends=plan.lends, images=plan.images or plan.script in RETENTION, stamp=stamp,
-    )  # fmt: skip
+        config=replace(_config(at), regions=regions),
+        lease=LEASE,
+        world=world,
+        network=network,
+        oracle=oracle,
+        lends=plan.lends,
+        images=plan.images or plan.script in RETENTION,
+        stamp=stamp,
+    )
     nodes = [SimulatedNode(member=m, setting=setting) for m in setting.config.members]
     by_id = {node.id: node for node in nodes}
     for node in nodes:
@@ -124,10 +130,18 @@ def make_volume(
         makers = [SimulatedMaker(name=f"maker-{i}", setting=setting, nodes=by_id) for i in range(2)]
     operator = SimulatedOperator(setting=setting, nodes=nodes, by_id=by_id, agents=agents, readers=[*readers, *makers])
     return Scene(
-        world=world, network=network, nodes=nodes, agents=agents, operator=operator, readers=readers, keepers=keepers,
-        makers=makers, snapshots=SimulatedSnapshots(setting=setting, operator=operator, nodes=nodes, agents=agents),
-        clone=lambda: make_volume(plan, world, Oracle(oracle.keys)), setting=setting,
-    )  # fmt: skip
+        world=world,
+        network=network,
+        nodes=nodes,
+        agents=agents,
+        operator=operator,
+        readers=readers,
+        keepers=keepers,
+        makers=makers,
+        snapshots=SimulatedSnapshots(setting=setting, operator=operator, nodes=nodes, agents=agents),
+        clone=lambda: make_volume(plan, world, Oracle(oracle.keys)),
+        setting=setting,
+    )
 
 
 def _config(at: str = "") -> VolumeConfig:

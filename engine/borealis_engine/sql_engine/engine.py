@@ -82,9 +82,14 @@ class SqlEngine(Protocol):
         """Return the bytes of disk that a new server needs beside its pages, for its log and for what it caches."""
 
     def make_server(
-        self, setup: InstanceSetup, configuration: ServerConfiguration, *, data: Path, image: StartingImage,
+        self,
+        setup: InstanceSetup,
+        configuration: ServerConfiguration,
+        *,
+        data: Path,
+        image: StartingImage,
         records: RecordStream,
-    ) -> Server:  # fmt: skip
+    ) -> Server:
         """Return a server for the directory `data`, which will hold `image`. It replays `records` and no other log.
 
         This creates no file and starts no process.

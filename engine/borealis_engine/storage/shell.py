@@ -60,9 +60,15 @@ class Shell:
     """Runs a node; `store` is None for a disk that cannot be used."""
 
     def __init__(
-        self, *, node: Node, store: Store | None, tls: Tls, clock: StallFreeClock, metrics: StorageMetrics,
+        self,
+        *,
+        node: Node,
+        store: Store | None,
+        tls: Tls,
+        clock: StallFreeClock,
+        metrics: StorageMetrics,
         idle_s: float = CALM_BEAT_S,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.node = node
         self.store = store
         self.clock = clock

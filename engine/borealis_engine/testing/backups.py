@@ -31,9 +31,14 @@ class FakeBackup:
         if ring is not None:
             await keep_key_ring(self.contents, ring, (1, 1))
         about = About(
-            uid="uid", cluster="shop", master_username="app", major="17", system_identifier=1, began_at=1.0,
+            uid="uid",
+            cluster="shop",
+            master_username="app",
+            major="17",
+            system_identifier=1,
+            began_at=1.0,
             encrypted=ring is not None,
-        )  # fmt: skip
+        )
         await self.contents.store.put(f"shop/uid/{ABOUT}", about.to_json())
 
     async def blob(self, number: int, *, age: float) -> None:
@@ -47,9 +52,15 @@ class FakeBackup:
         await self.blob(number + 1, age=age)
         start = Lsn(number * SIZE)
         image = BackupImage(
-            name=f"{number:064}", initial=False, log_start=start, end=start, epoch=Epoch(1), alignment=SIZE,
-            made_at=time.time() - age * DAY_S, blobs={blob_name(each): "copier" for each in (number, number + 1)},
-        )  # fmt: skip
+            name=f"{number:064}",
+            initial=False,
+            log_start=start,
+            end=start,
+            epoch=Epoch(1),
+            alignment=SIZE,
+            made_at=time.time() - age * DAY_S,
+            blobs={blob_name(each): "copier" for each in (number, number + 1)},
+        )
         await self.contents.put_image(image)
         self.set_age(image.object_name, age)
         span = LogSpan(start=start, end=Lsn(start + SIZE))

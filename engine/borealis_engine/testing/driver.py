@@ -235,9 +235,14 @@ async def _image() -> Image:
 def make_image(key_id: str = "") -> tuple[str, bytes]:
     """Return digest and bytes of an image that holds no database. Its log claims to be encrypted with `key_id`."""
     description = ImageDescription(
-        system_identifier=secrets.randbits(63), major="15", alignment=16 << 20, log_start=WAL_START, log_end=WAL_END,
-        salt=draw_salt() if key_id else "", key_id=key_id,
-    )  # fmt: skip
+        system_identifier=secrets.randbits(63),
+        major="15",
+        alignment=16 << 20,
+        log_start=WAL_START,
+        log_end=WAL_END,
+        salt=draw_salt() if key_id else "",
+        key_id=key_id,
+    )
     blob = render_head(description) + bytes(WAL_END - WAL_START) + secrets.token_bytes(3 << 20)
     return hashlib.sha256(blob).hexdigest(), blob
 

@@ -48,10 +48,18 @@ class S3Server:
     async def start(self) -> None:
         """Start the server, and wait until it takes objects. The first object creates the bucket."""
         self._process = await asyncio.create_subprocess_exec(
-            self._weed, "mini", f"-dir={self._data}", f"-ip={self.address}", f"-ip.bind={self.address}",
-            "-admin.ui=false", "-webdav=false", "-master.telemetry=false", env=self.settings,
-            stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.DEVNULL,
-        )  # fmt: skip
+            self._weed,
+            "mini",
+            f"-dir={self._data}",
+            f"-ip={self.address}",
+            f"-ip.bind={self.address}",
+            "-admin.ui=false",
+            "-webdav=false",
+            "-master.telemetry=false",
+            env=self.settings,
+            stdout=asyncio.subprocess.DEVNULL,
+            stderr=asyncio.subprocess.DEVNULL,
+        )
         async with asyncio.timeout(START_S):
             while True:
                 try:

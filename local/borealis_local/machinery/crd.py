@@ -115,8 +115,10 @@ def served_status(crd: Object, now: str) -> dict[str, Any]:
     """Return the status of a CRD that is served; conditions that exist already stay as they are."""
     spec = crd["spec"]
     old = {c["type"]: c for c in (crd.get("status") or {}).get("conditions", [])}
-    wanted = (("NamesAccepted", "NoConflicts", "no conflicts found"),
-              ("Established", "InitialNamesAccepted", "the initial names have been accepted"))  # fmt: skip
+    wanted = (
+        ("NamesAccepted", "NoConflicts", "no conflicts found"),
+        ("Established", "InitialNamesAccepted", "the initial names have been accepted"),
+    )
     conditions = [
         old.get(t) or {"type": t, "status": "True", "reason": r, "message": m, "lastTransitionTime": now}
         for t, r, m in wanted

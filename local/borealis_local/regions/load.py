@@ -80,11 +80,16 @@ def run_ledger(database: GlobalDatabase, *, rate: int = STEADY_RATE, direct: boo
         aims += [(each.name, uri, DIRECT_S) for each in database.regions for uri in each.list_instance_uris()]
     workers = [
         clients.LedgerClient(
-            url=uri, run=ledger.run, first=first, step=len(aims), deadline=DEADLINE_S,
-            write=ledger.books[region].append, interval=interval,
+            url=uri,
+            run=ledger.run,
+            first=first,
+            step=len(aims),
+            deadline=DEADLINE_S,
+            write=ledger.books[region].append,
+            interval=interval,
         )
         for first, (region, uri, interval) in enumerate(aims)
-    ]  # fmt: skip
+    ]
     ended = Event()
     with ThreadPoolExecutor(1) as thread:
         working = thread.submit(asyncio.run, _work(workers, ended))

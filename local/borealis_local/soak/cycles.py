@@ -87,8 +87,9 @@ class Soak:
         path = clusters.cluster_path("default", name)
         self._local.until(
             lambda: is_usable(self._client, self._client.request("GET", path)),
-            f"{name} does not become whole", seconds=IMAGE_S,
-        )  # fmt: skip
+            f"{name} does not become whole",
+            seconds=IMAGE_S,
+        )
 
     def _check_cluster(self, name: str) -> None:
         """Check all tables and indexes of a cluster, once it is whole."""

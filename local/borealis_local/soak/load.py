@@ -24,7 +24,7 @@ class Load:
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:  # fmt: skip
+    ) -> None:
         if error is not None:  # what fails is not waited for
             self.ledger.process.kill()
             return

@@ -248,17 +248,24 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
     engine = parse_engine(spec, running)
     version = parse_version(spec, engine, running, catalogue)
     return ClusterSpec(
-        engine=engine, engine_version=version, image=catalogue.image(engine, version),
+        engine=engine,
+        engine_version=version,
+        image=catalogue.image(engine, version),
         readers=number(spec, "readers", "spec.readers", default=DEFAULT_READERS, low=0, high=MAX_READERS),
         storage=_storage(spec),
-        database_name=parse_database_name(spec, engine), master_username=parse_master_username(spec, engine),
+        database_name=parse_database_name(spec, engine),
+        master_username=parse_master_username(spec, engine),
         master_secret=_secret_name(spec),
-        resources=_instance_resources(spec, engine), scratch=parse_scratch(spec), instance_class=_class(spec),
+        resources=_instance_resources(spec, engine),
+        scratch=parse_scratch(spec),
+        instance_class=_class(spec),
         instance_placement=parse_placement(spec, INSTANCE),
         storage_placement=parse_placement(spec, STORAGE),
         availability_zones=parse_zones(spec),
-        writer_service=parse_service(spec, WRITER), reader_service=parse_service(spec, READER),
-        custom_endpoints=parse_custom_endpoints(spec), proxy=parse_proxy(spec, engine),
+        writer_service=parse_service(spec, WRITER),
+        reader_service=parse_service(spec, READER),
+        custom_endpoints=parse_custom_endpoints(spec),
+        proxy=parse_proxy(spec, engine),
         max_lag_s=parse_max_lag(spec),
         openshift=catalogue.openshift,
         autoscaling=parse_autoscaling(autoscaling) if autoscaling else None,
@@ -278,8 +285,9 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         log_export=parse_log_export(spec),
         snapshot_schedule=parse_snapshot_schedule(spec),
         window_s=3600.0 * number(spec, "backtrackWindow", WINDOW, default=0, low=0, high=MAX_WINDOW),
-        source=parse_source(spec, created=created), regions=parse_global(spec, is_new=not status.epoch),
-    )  # fmt: skip
+        source=parse_source(spec, created=created),
+        regions=parse_global(spec, is_new=not status.epoch),
+    )
 
 
 def _storage(spec: Raw) -> StorageSpec:
@@ -292,8 +300,12 @@ def _storage(spec: Raw) -> StorageSpec:
         size=quantity(storage, "size", "spec.storage.size", default=DEFAULT_SIZE, zero=False),
         max_size=quantity(storage, "maxSize", "spec.storage.maxSize", zero=False),
         max_nodes=number(
-            storage, "maxNodesPerZone", "spec.storage.maxNodesPerZone",
-            default=NODES_PER_ZONE, low=NODES_PER_ZONE, high=MAX_NODES_PER_ZONE,
+            storage,
+            "maxNodesPerZone",
+            "spec.storage.maxNodesPerZone",
+            default=NODES_PER_ZONE,
+            low=NODES_PER_ZONE,
+            high=MAX_NODES_PER_ZONE,
         ),
         page_copies=copies,
         replay_target_s=duration(storage, "replayTarget", "spec.storage.replayTarget", default=DEFAULT_REPLAY),
@@ -301,7 +313,7 @@ def _storage(spec: Raw) -> StorageSpec:
             storage, "replacementDelay", "spec.storage.replacementDelay", default=DEFAULT_DELAY
         ),
         resources=parse_resources(spec, STORAGE),
-    )  # fmt: skip
+    )
 
 
 def _instance_resources(spec: Raw, engine: EngineProfile) -> Resources:

@@ -109,9 +109,12 @@ def issue_server(authority: Pair, hosts: Sequence[str], validity: Validity) -> P
 
 
 def _issue(
-    authority: Pair, common: str, usages: Sequence[x509.ObjectIdentifier], names: Sequence[x509.GeneralName],
+    authority: Pair,
+    common: str,
+    usages: Sequence[x509.ObjectIdentifier],
+    names: Sequence[x509.GeneralName],
     validity: Validity,
-) -> Pair:  # fmt: skip
+) -> Pair:
     signer = serialization.load_pem_private_key(authority.key.encode(), None)
     if not isinstance(signer, ec.EllipticCurvePrivateKey):
         raise TypeError("the authority's key is not an elliptic curve key")

@@ -41,9 +41,15 @@ class Link:
     """The connection to one pod; a task keeps its status fresh until `close`."""
 
     def __init__(
-        self, session: aiohttp.ClientSession, pod: PodAddress, clock: RunningClock, on_change: Callable[[], None],
-        *, turns: asyncio.Lock, context: ssl.SSLContext,
-    ) -> None:  # fmt: skip
+        self,
+        session: aiohttp.ClientSession,
+        pod: PodAddress,
+        clock: RunningClock,
+        on_change: Callable[[], None],
+        *,
+        turns: asyncio.Lock,
+        context: ssl.SSLContext,
+    ) -> None:
         """All links share `turns`."""
         host = f"[{pod.address}]" if ":" in pod.address else pod.address
         self.pod = pod
@@ -84,9 +90,14 @@ class Link:
     ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
         """Return a block that sends one request to the pod, and has its answer."""
         return self._session.request(
-            method, self._url + path, data=body, headers={"Content-Type": "application/json"},
-            timeout=aiohttp.ClientTimeout(total=timeout_s), ssl=self.context, server_hostname=self.pod.role,
-        )  # fmt: skip
+            method,
+            self._url + path,
+            data=body,
+            headers={"Content-Type": "application/json"},
+            timeout=aiohttp.ClientTimeout(total=timeout_s),
+            ssl=self.context,
+            server_hostname=self.pod.role,
+        )
 
     async def await_change(self) -> None:
         """Return at the next change of `agent` that calls for a pass."""

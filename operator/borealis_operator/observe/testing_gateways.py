@@ -41,16 +41,25 @@ class FakeGateway:
             elected, status = config.generation, replace(status, epoch=epoch)
         state = self._relay(known)
         seen = GatewayStatus(
-            state=state, tip=Tip(end=self.end), elected_under=elected, asking=self.asking,
+            state=state,
+            tip=Tip(end=self.end),
+            elected_under=elected,
+            asking=self.asking,
             seeded=known.seeded or state is RelayState.FOLLOWING,
             peers=tuple(replace(self._describe(peer.name), address=peer.address) for peer in known.peers),
             kept={name: f"image-at-{lsn:x}" for name, lsn in known.keep.items() if self.keeps},
             message="the logs have parted" if state is self.parted else "",
-        )  # fmt: skip
+        )
         self.told = RegionReport(
-            region=known.region, mandate=known.mandate, state=state, tip=seen.tip, engine="postgresql", major="17",
-            encrypted=config.encrypted, unfit=known.unfit,
-        )  # fmt: skip
+            region=known.region,
+            mandate=known.mandate,
+            state=state,
+            tip=seen.tip,
+            engine="postgresql",
+            major="17",
+            encrypted=config.encrypted,
+            unfit=known.unfit,
+        )
         return replace(status, gateway=seen, durable_lsn=self.end)
 
     def _relay(self, known: GlobalConfig) -> RelayState:

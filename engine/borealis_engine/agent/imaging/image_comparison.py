@@ -59,10 +59,14 @@ class ImageComparison:
         parts = 1 if whole else max(1, -(-manifest.point.size // self._policy.size))
         part, self._part = self._part % parts, self._part + 1
         found = await compare(
-            manifest, self._directory.path, self._directory.rules, SpoolReader(captured.blobs, self._images).read,
-            lambda path: zlib.crc32(path.encode()) % parts == part, self._directory.lazy_files(),
+            manifest,
+            self._directory.path,
+            self._directory.rules,
+            SpoolReader(captured.blobs, self._images).read,
+            lambda path: zlib.crc32(path.encode()) % parts == part,
+            self._directory.lazy_files(),
             self._directory.image.keys,
-        )  # fmt: skip
+        )
         self._compared_at = time.monotonic()
         return found
 

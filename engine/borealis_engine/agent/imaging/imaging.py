@@ -66,10 +66,17 @@ class Imaging:
     """The images of one attachment. `make_if_due` is called again and again, and `aclose` at the end."""
 
     def __init__(
-        self, directory: DataDirectory, capture: Capture, images: ImageVolume, rate: ReplayRate,
-        config: Callable[[], VolumeConfig], counters: ImageCounters, *, policy: ComparisonPolicy,
+        self,
+        directory: DataDirectory,
+        capture: Capture,
+        images: ImageVolume,
+        rate: ReplayRate,
+        config: Callable[[], VolumeConfig],
+        counters: ImageCounters,
+        *,
+        policy: ComparisonPolicy,
         history: Callable[[], History],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`capture` is that of `directory`. `config` and `history` return those of the volume as they are now."""
         self.newest: HeldImage | None = None  # the newest image that is known to be complete
         self.trouble = ""  # why the last attempt failed; empty once an image was captured
@@ -226,9 +233,7 @@ class Imaging:
         return captured
 
     async def _capture_once(self, point: ImagePoint) -> Captured:
-        return await self._in_thread(
-            partial(self._capture.capture, point, largest_blob=largest_blob(self._config()))
-        )  # fmt: skip
+        return await self._in_thread(partial(self._capture.capture, point, largest_blob=largest_blob(self._config())))
 
     async def _differs(self, captured: Captured, *, whole: bool) -> bool:
         """Compare an image with the directory, and report every difference."""
@@ -261,9 +266,13 @@ class Imaging:
         await self.learn_newest()
         log.info(
             "published image %s: %.1f MiB changed, replay paused for %.2f s, published in %.2f s, replays %.0f MiB/s",
-            name[:12], image.size / MIB, image.paused, seconds, point.replay_rate / MIB,
+            name[:12],
+            image.size / MIB,
+            image.paused,
+            seconds,
+            point.replay_rate / MIB,
             extra={"image": name, "epoch": point.epoch, "lsn": format_lsn(point.end)},
-        )  # fmt: skip
+        )
 
 
 def _epoch_at(history: History, end: Lsn) -> Epoch:

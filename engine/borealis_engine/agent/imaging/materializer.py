@@ -68,10 +68,18 @@ class Materializer:
     member_health: tuple[MemberHealth, ...] = ()  # only a writer knows it
 
     def __init__(
-        self, engine: SqlEngine, setup: InstanceSetup, identity: InstanceIdentity, members: Members,
-        on_change: Callable[[], None], settings: Settings | None = None, *, policy: ComparisonPolicy = IN_PARTS,
-        rate: ReplayRate | None = None, backup: Backup | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        identity: InstanceIdentity,
+        members: Members,
+        on_change: Callable[[], None],
+        settings: Settings | None = None,
+        *,
+        policy: ComparisonPolicy = IN_PARTS,
+        rate: ReplayRate | None = None,
+        backup: Backup | None = None,
+    ) -> None:
         """`policy` says how much of the images is compared with the directory, and `rate` how fast replay is.
 
         `backup` is made beside the images, whatever becomes of the server.
@@ -154,14 +162,26 @@ class Materializer:
         make_private(scratch, self._setup.account)
         notes = WriteNotes(scratch / "notes")
         capture = await asyncio.to_thread(
-            Capture, files.path, scratch / "spool", files.rules, base=files.tree, notes=notes, lazy=files.lazy_files(),
+            Capture,
+            files.path,
+            scratch / "spool",
+            files.rules,
+            base=files.tree,
+            notes=notes,
+            lazy=files.lazy_files(),
             keys=self._members.keys,
-        )  # fmt: skip
+        )
         self._began, self._free_at_start = time.monotonic(), DiskSpace.of(files.path).free
         self._imaging = Imaging(
-            files, capture, self.attachment.images, self._rate, lambda: self._members.config,
-            self.attachment.counters.images, policy=self._policy, history=lambda: replica.records.history,
-        )  # fmt: skip
+            files,
+            capture,
+            self.attachment.images,
+            self._rate,
+            lambda: self._members.config,
+            self.attachment.counters.images,
+            policy=self._policy,
+            history=lambda: replica.records.history,
+        )
         return notes
 
     async def _step(self, replica: Replica, replayed: Lsn) -> None:
@@ -195,10 +215,14 @@ class Materializer:
     def _check_disk(self, imaging: Imaging) -> Remedy:
         """Return what the disk needs. Raise DirectorySpent if that is a new directory."""
         use = DiskUse(
-            disk=DiskSpace.of(self._setup.data), free_at_start=self._free_at_start,
+            disk=DiskSpace.of(self._setup.data),
+            free_at_start=self._free_at_start,
             age_s=time.monotonic() - self._began,
-            sparse=self._sparse, publishing=imaging.is_publishing, saved=imaging.saved, overflowed=imaging.overflowed,
-        )  # fmt: skip
+            sparse=self._sparse,
+            publishing=imaging.is_publishing,
+            saved=imaging.saved,
+            overflowed=imaging.overflowed,
+        )
         if use.saved:
             self._state.mark_served()
             self._disk_needed = 0

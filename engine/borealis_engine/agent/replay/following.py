@@ -62,11 +62,17 @@ class Following:
         self._replayed = (_find_end(records), now) if is_done else None
         self.stall.observe(
             ReplayState(
-                at=now, durable=records.durable, scanned=records.scanned, whole=records.whole,
-                receive=progress.receive, replay=progress.replay, connected=progress.connected, wait=progress.wait,
+                at=now,
+                durable=records.durable,
+                scanned=records.scanned,
+                whole=records.whole,
+                receive=progress.receive,
+                replay=progress.replay,
+                connected=progress.connected,
+                wait=progress.wait,
                 error=progress.error,
             )
-        )  # fmt: skip
+        )
 
 
 def _find_end(records: RecordStream) -> tuple[Epoch, Lsn, Lsn]:

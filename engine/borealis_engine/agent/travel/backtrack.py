@@ -64,9 +64,14 @@ class Backtracker:
     """The backtracks of one instance, one at a time. Each outlives the server that was asked for it."""
 
     def __init__(
-        self, engine: SqlEngine, setup: InstanceSetup, identity: InstanceIdentity, members: Members,
-        images: ImageClient, on_change: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        identity: InstanceIdentity,
+        members: Members,
+        images: ImageClient,
+        on_change: Callable[[], None],
+    ) -> None:
         self.status: BacktrackStatus | None = None  # answers the last request; `abandon` resets it
         self._engine, self._setup, self._identity, self._members = engine, setup, identity, members
         self._images, self._on_change = images, on_change
@@ -103,9 +108,15 @@ class Backtracker:
         assert prepared is not None
         mark = BacktrackMark(name=prepared.name, at=time.time())  # after the last commit: the server has stopped
         leadership = Leadership(
-            config=self._members.config, tls=self._identity.tls, lease=self._identity.lease, known=prepared.epoch,
-            log=prepared.restored.log, make_image=_refuse_creation, backtrack=mark, keys=self._members.keys,
-        )  # fmt: skip
+            config=self._members.config,
+            tls=self._identity.tls,
+            lease=self._identity.lease,
+            known=prepared.epoch,
+            log=prepared.restored.log,
+            make_image=_refuse_creation,
+            backtrack=mark,
+            keys=self._members.keys,
+        )
         try:
             async with asyncio.timeout(SWITCH_S):
                 await campaign(leadership, lease=self._identity.lease)

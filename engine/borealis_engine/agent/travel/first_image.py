@@ -41,9 +41,16 @@ INTERRUPTED: Final = "the restore was interrupted, and begins again"
 
 
 async def make_first_image(
-    open_origin: OpenOrigin | None, engine: SqlEngine, setup: InstanceSetup, members: Members, images: ImageClient,
-    *, zone: str, tell: Callable[[str], None], is_repeated: bool = False,
-) -> Image:  # fmt: skip
+    open_origin: OpenOrigin | None,
+    engine: SqlEngine,
+    setup: InstanceSetup,
+    members: Members,
+    images: ImageClient,
+    *,
+    zone: str,
+    tell: Callable[[str], None],
+    is_repeated: bool = False,
+) -> Image:
     """Return image 0 of a new volume. Raise ImageNotMade with the reason if the origin's point cannot be reached.
 
     `members` and `images` are those of the new volume. `tell` is called with the present step. The end of the server
@@ -107,7 +114,12 @@ async def _publish(
         tell("waiting until the source keeps its pages for this cluster")
         await origin.await_loan(members, loan.image)
     description = ImageDescription(
-        system_identifier=identifier, engine=restored.image.engine, major=restored.image.major, alignment=size,
-        log_start=start, log_end=manifest.point.end, has_files=False,
-    )  # fmt: skip
+        system_identifier=identifier,
+        engine=restored.image.engine,
+        major=restored.image.major,
+        alignment=size,
+        log_start=start,
+        log_end=manifest.point.end,
+        has_files=False,
+    )
     return assemble_image(description, first_log)

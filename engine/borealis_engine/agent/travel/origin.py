@@ -76,9 +76,7 @@ class _PatientImageClient(ImageClient):
     The restoration would then fail, or replay all log since image 0 and share no page.
     """
 
-    async def list_images(
-        self, *, using: str = "", reading: str = "", enough: int = ALL
-    ) -> dict[MemberId, ImageList]:  # fmt: skip
+    async def list_images(self, *, using: str = "", reading: str = "", enough: int = ALL) -> dict[MemberId, ImageList]:
         """Return the lists. If only `enough` are wanted, raise ImageNotMade unless three come within ANSWER_S."""
         until, lists = time.monotonic() + ANSWER_S, dict[MemberId, ImageList]()
         while True:
@@ -96,9 +94,14 @@ class VolumeOrigin:
     shares_blobs, is_distant = True, False
 
     def __init__(
-        self, point: Point, members: Members, *, zone: str, kms_key: KmsKey | None = None,
+        self,
+        point: Point,
+        members: Members,
+        *,
+        zone: str,
+        kms_key: KmsKey | None = None,
         connections: Connections | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`connections` are those that this process has to the volume already."""
         self.point, self._members, self.kms_key = point, members, kms_key
         self._log = NearestLogSource(self._members, zone=zone)

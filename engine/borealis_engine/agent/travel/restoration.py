@@ -74,9 +74,17 @@ class Restored:
         timeline = epoch or Epoch(1)  # an image of no epoch lies in no history
         moved = self.engine.relocate(self.data, start, timeline, system_identifier=system_identifier, log=self.log)
         point = ImagePoint(
-            system_identifier=system_identifier, engine=image.engine, major=image.major, alignment=image.alignment,
-            epoch=epoch, redo=moved.redo, end=moved.end, size=0, made_at=made_at, replay_rate=ASSUMED,
-        )  # fmt: skip
+            system_identifier=system_identifier,
+            engine=image.engine,
+            major=image.major,
+            alignment=image.alignment,
+            epoch=epoch,
+            redo=moved.redo,
+            end=moved.end,
+            size=0,
+            made_at=made_at,
+            replay_rate=ASSUMED,
+        )
         self.capture.copy_whole(*moved.changed)
         return await asyncio.to_thread(self.capture.capture, point, largest_blob=largest_blob, tidy=False), moved.log
 
@@ -93,10 +101,15 @@ async def restore_point(
     image, source = await _find(origin, engine, tell)
     beside, scratch = setup.beside("source"), setup.fresh("restoration")
     replica = Replica(
-        engine, beside, image, source, history=source.history, durable=source.end,
+        engine,
+        beside,
+        image,
+        source,
+        history=source.history,
+        durable=source.end,
         configuration=ServerConfiguration(purpose=Purpose.RECOVERY),
         on_progress=lambda done, size: tell(f"reading the source: {done // STEP * STEP // MIB} of {size // MIB} MiB"),
-    )  # fmt: skip
+    )
     try:
         for folder in (beside.run, scratch):
             make_private(folder, setup.account)
@@ -106,9 +119,14 @@ async def restore_point(
         if check:
             await replica.server.check_integrity(tell)
         yield Restored(
-            image=image, reached=source.end, lowest=await replica.server.shut_down(), engine=engine,
-            log=replica.records.log, data=replica.data, capture=capture,
-        )  # fmt: skip
+            image=image,
+            reached=source.end,
+            lowest=await replica.server.shut_down(),
+            engine=engine,
+            log=replica.records.log,
+            data=replica.data,
+            capture=capture,
+        )
     finally:
         await replica.stop()
         await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
@@ -170,9 +188,15 @@ async def _lay_out(
         return Capture(files.path, scratch / "spool", files.rules, keys=keys), {}
     files, notes = await replica.lay_out(stays_sparse=True), WriteNotes(scratch / "notes")
     capture = await asyncio.to_thread(
-        Capture, files.path, scratch / "spool", files.rules, base=files.tree, notes=notes, lazy=files.lazy_files(),
+        Capture,
+        files.path,
+        scratch / "spool",
+        files.rules,
+        base=files.tree,
+        notes=notes,
+        lazy=files.lazy_files(),
         keys=keys,
-    )  # fmt: skip
+    )
     return capture, notes.environment
 
 

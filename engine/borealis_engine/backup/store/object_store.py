@@ -74,10 +74,11 @@ class ObjectStore:
         settings = read_settings(self._secret)
         make: Any = from_url  # its types have a variant for each kind of store
         return make(
-            self.url, config={**settings.config, **more},
+            self.url,
+            config={**settings.config, **more},
             client_options={"timeout": WHOLE, "read_timeout": ANSWER, **settings.client},
             retry_config={"max_retries": settings.retries, "retry_timeout": ANSWER},
-        )  # fmt: skip
+        )
 
     async def put(self, name: str, data: bytes) -> None:
         """Write an object. One of the same name is replaced."""

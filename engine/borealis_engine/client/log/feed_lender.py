@@ -50,9 +50,14 @@ class FeedLender:
     """Lends the feed of one connection of a replica, whichever storage node it comes from."""
 
     def __init__(
-        self, library: ctypes.CDLL, follower: int, notify_fd: int, source: NearestLogSource, replica: ReplicaStream,
+        self,
+        library: ctypes.CDLL,
+        follower: int,
+        notify_fd: int,
+        source: NearestLogSource,
+        replica: ReplicaStream,
         log: LogFormat,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._library, self._follower, self._notify_fd = library, follower, notify_fd
         self._source, self._replica, self._log = source, replica, log
         self._conversation = Conversation()  # of the latest `follow_log`
@@ -100,9 +105,16 @@ class FeedLender:
         if not cutter.between_records or at < entry.start:
             return False
         self._state = layout.FollowerState(
-            wire=transport.wire.pointer, wire_fd=transport.fileno, replica_fd=self._replica.fileno, page=self._log.page,
-            alignment=self._log.alignment, first=at, passed=at, scanned=at, durable=durable,
-        )  # fmt: skip
+            wire=transport.wire.pointer,
+            wire_fd=transport.fileno,
+            replica_fd=self._replica.fileno,
+            page=self._log.page,
+            alignment=self._log.alignment,
+            first=at,
+            passed=at,
+            scanned=at,
+            durable=durable,
+        )
         key = self._source.derive_key(entry) if entry.key_id else None
         if not self._library.follower_lend(self._follower, ctypes.byref(self._state), key):
             return False

@@ -38,9 +38,16 @@ class LeaderLender:
     """Lends the leader of one `Proposer` with one log writer; call `close` before their connections end."""
 
     def __init__(
-        self, library: ctypes.CDLL, *, core: Proposer, members: Members, sender: bytes, writer: LogStream,
-        key: bytes | None, needs_python: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        library: ctypes.CDLL,
+        *,
+        core: Proposer,
+        members: Members,
+        sender: bytes,
+        writer: LogStream,
+        key: bytes | None,
+        needs_python: Callable[[], None],
+    ) -> None:
         """`key` is that of the epoch, if it is encrypted.
 
         `needs_python` is called when only the event loop can go on: it calls `take_back`, and later `lend`.

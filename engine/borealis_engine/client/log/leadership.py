@@ -76,10 +76,19 @@ class Leadership(LeadershipState):
     over."""
 
     def __init__(
-        self, *, config: VolumeConfig, tls: Tls, lease: float, log: LogFormat,
-        make_image: Callable[[], Awaitable[Image]], known: Epoch = NOBODY, backtrack: BacktrackMark | None = None,
-        keys: KeyRing | None = None, eager: bool = False, office: Office = WRITER,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        config: VolumeConfig,
+        tls: Tls,
+        lease: float,
+        log: LogFormat,
+        make_image: Callable[[], Awaitable[Image]],
+        known: Epoch = NOBODY,
+        backtrack: BacktrackMark | None = None,
+        keys: KeyRing | None = None,
+        eager: bool = False,
+        office: Office = WRITER,
+    ) -> None:
         """Raise KeyMissing if the volume is encrypted and there are no `keys`: this leader would write plain log."""
         if config.encrypted and keys is None:
             raise KeyMissing("the volume is encrypted, and the candidate has no key ring")
@@ -88,10 +97,18 @@ class Leadership(LeadershipState):
         self._members = Members(tls=tls, identity=identity, config=config, listener=self, keys=keys)
         self._cipher, self._office = LogCipher(keys), office
         self._core = Proposer(
-            config=config, owner=identity, lease=lease, scan=partial(log.find_end, may_pad=keys is None),
-            now=self._loop.time(), known=known, backtrack=backtrack, salt=draw_salt(), cipher=self._cipher, eager=eager,
+            config=config,
+            owner=identity,
+            lease=lease,
+            scan=partial(log.find_end, may_pad=keys is None),
+            now=self._loop.time(),
+            known=known,
+            backtrack=backtrack,
+            salt=draw_salt(),
+            cipher=self._cipher,
+            eager=eager,
             office=office,
-        )  # fmt: skip
+        )
         self._drain = Drain(self._core.effects, self._carry_out)
         self.elected: asyncio.Future[fx.Elected] = self._loop.create_future()
         self.ended: asyncio.Future[None] = self._loop.create_future()

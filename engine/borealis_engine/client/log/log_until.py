@@ -39,6 +39,8 @@ class LogUntil:
 
     def _cut(self, feed: Feed) -> Feed:
         return replace(
-            feed, durable=min(feed.durable, self.end), data=feed.data[: max(0, self.end - feed.lsn)],
+            feed,
+            durable=min(feed.durable, self.end),
+            data=feed.data[: max(0, self.end - feed.lsn)],
             history=None if feed.history is None else self.history,
-        )  # fmt: skip
+        )

@@ -42,9 +42,15 @@ class RetentionKeeper:
     """Keeps the retention of one leadership. `on_change` is called when the plan has changed."""
 
     def __init__(
-        self, leadership: RetainingLeader, images: ImageLister, config: Callable[[], VolumeConfig], *,
-        history: History, alignment: int, on_change: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        leadership: RetainingLeader,
+        images: ImageLister,
+        config: Callable[[], VolumeConfig],
+        *,
+        history: History,
+        alignment: int,
+        on_change: Callable[[], None],
+    ) -> None:
         self.plan = Retention()  # the plan that the members were told last
         self.newest: HeldImage | None = None  # the newest image that counts; None while none does
         self._leadership, self._images, self._config = leadership, images, config

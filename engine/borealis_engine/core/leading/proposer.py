@@ -36,10 +36,21 @@ class Proposer(ProposerState):
     """A candidate, later the leader of an epoch. All times are seconds of one monotonic clock."""
 
     def __init__(
-        self, *, config: VolumeConfig, owner: str, lease: float, scan: Scan, now: float, window: int = WINDOW,
-        known: Epoch = NOBODY, backtrack: m.BacktrackMark | None = None, salt: str = "",
-        cipher: EpochCipher | None = None, eager: bool = False, office: Office = WRITER,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        config: VolumeConfig,
+        owner: str,
+        lease: float,
+        scan: Scan,
+        now: float,
+        window: int = WINDOW,
+        known: Epoch = NOBODY,
+        backtrack: m.BacktrackMark | None = None,
+        salt: str = "",
+        cipher: EpochCipher | None = None,
+        eager: bool = False,
+        office: Office = WRITER,
+    ) -> None:
         """Begin the campaign. `scan` finds the last record end in a piece of log; `window` bounds the memory, in bytes.
 
         `lease` is in seconds. `known` is the epoch whose leader is thought dead, or 0. `backtrack` marks the new epoch.
@@ -52,9 +63,16 @@ class Proposer(ProposerState):
         self._effects = []
         emit = self._effects.append
         self._campaign = Campaign(
-            owner=owner, config=config, peers=self._peers, emit=emit, now=now, lease=lease, known=known, eager=eager,
+            owner=owner,
+            config=config,
+            peers=self._peers,
+            emit=emit,
+            now=now,
+            lease=lease,
+            known=known,
+            eager=eager,
             above=office.find_floor(config),
-        )  # fmt: skip
+        )
         self._campaign_tick = EAGER_S if eager else TICK_S
         self._recovery: Recovery | None = None
         self._leader: Leader | None = None

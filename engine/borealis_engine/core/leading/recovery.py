@@ -57,9 +57,14 @@ class Recovery:
     """
 
     def __init__(
-        self, *, donor: MemberId, position: Position, scan: Scan, cipher: EpochCipher,
+        self,
+        *,
+        donor: MemberId,
+        position: Position,
+        scan: Scan,
+        cipher: EpochCipher,
         emit: Callable[[ProposerEffect], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.donor = donor
         self.history = position.history
         self.end: LogEnd | None = None

@@ -30,9 +30,17 @@ class Node:
     """A storage node. All times are seconds of one monotonic clock."""
 
     def __init__(
-        self, *, member: MemberId, config: VolumeConfig, durable: DurableState, images: Mapping[str, fx.ImageExtent],
-        lease: float, now: float, unfit: str = "", disk_id: str | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        member: MemberId,
+        config: VolumeConfig,
+        durable: DurableState,
+        images: Mapping[str, fx.ImageExtent],
+        lease: float,
+        now: float,
+        unfit: str = "",
+        disk_id: str | None = None,
+    ) -> None:
         """Start from the state on the disk.
 
         A reason in `unfit`, such as a lost disk, makes a node that refuses everything. `lease` is in seconds. `disk_id`
@@ -66,9 +74,12 @@ class Node:
         )
         self.fast_path = self.acceptor.fast_path
         self.transfers = Transfers(
-            images=self._images, catch_up=self._catch_up, serving=self.serving, trimming=self._trimming,
+            images=self._images,
+            catch_up=self._catch_up,
+            serving=self.serving,
+            trimming=self._trimming,
             in_service=self._in_service,
-        )  # fmt: skip
+        )
 
     # --- what the shell may look at -----------------------------------------------------------------------------
 

@@ -27,9 +27,12 @@ class PageEviction:
     """Evicts pages of one attachment."""
 
     def __init__(
-        self, faults: PageFaults, working_space: Callable[[], int], on_evicted: Callable[[int], None],
+        self,
+        faults: PageFaults,
+        working_space: Callable[[], int],
+        on_evicted: Callable[[int], None],
         halt: Callable[[], Awaitable[None]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """`working_space` returns the bytes that the server may write beside the pages, and `halt` stops the server.
 
         `on_evicted` gets the number of pages of each eviction.

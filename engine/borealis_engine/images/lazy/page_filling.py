@@ -27,9 +27,15 @@ def stays_sparse(faults: PageFaults, config: VolumeConfig) -> bool:
 
 
 async def warm_up(
-    faults: PageFaults, choice: ImageChoice, members: Members, serving: asyncio.Event, *,
-    history: Callable[[], History], halt: Callable[[], Awaitable[None]], on_warm: Callable[[], None],
-) -> None:  # fmt: skip
+    faults: PageFaults,
+    choice: ImageChoice,
+    members: Members,
+    serving: asyncio.Event,
+    *,
+    history: Callable[[], History],
+    halt: Callable[[], Awaitable[None]],
+    on_warm: Callable[[], None],
+) -> None:
     """Fetch the hot pages, and then all that are missing, unless the disk is small or a clone copies on write.
 
     `on_warm` is called between the two, also if the hot pages could not be had.

@@ -129,9 +129,12 @@ class ReplicaComparison:
             await stop_tasks(self._checks.pop()[2])
 
     async def _compare(
-        self, tables: Sequence[Table], count_statements: Callable[[], int], taken: asyncio.Future[None],
+        self,
+        tables: Sequence[Table],
+        count_statements: Callable[[], int],
+        taken: asyncio.Future[None],
         theirs: asyncio.Future[dict[Table, int]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         sessions, before = self._sessions, count_statements()
         with suppress(ServerDied):  # the agent notices that by itself
             if not await asyncio.to_thread(self._is_affordable):

@@ -29,9 +29,15 @@ class BinlogFeed:
     """The feed of one mysqld, from its image's end on."""
 
     def __init__(
-        self, records: RecordStream, sessions: Sessions, *, start: Lsn, version: str, window: int,
+        self,
+        records: RecordStream,
+        sessions: Sessions,
+        *,
+        start: Lsn,
+        version: str,
+        window: int,
         comparison: ReplicaComparison | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """The feed waits while mysqld has `window` bytes to apply, which lie on its disk."""
         self.records, self.comparison, self.applier = records, comparison, Applier(sessions, start)
         self.received = start  # end of what was sent, which may lie within a transaction

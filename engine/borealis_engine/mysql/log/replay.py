@@ -17,11 +17,16 @@ async def observe_replay(
     while True:
         await applier.look()
         yield ReplayProgress(
-            receive=feed.received, replay=applier.marks.applied, epoch=feed.epoch, connected=feed.connected,
-            wait=applier.wait, effort=await _measure(sessions, process) if measure else None, error=applier.error,
+            receive=feed.received,
+            replay=applier.marks.applied,
+            epoch=feed.epoch,
+            connected=feed.connected,
+            wait=applier.wait,
+            effort=await _measure(sessions, process) if measure else None,
+            error=applier.error,
             differing=comparison.differing if comparison else (),
             compared_at=comparison.compared_at if comparison else 0,
-        )  # fmt: skip
+        )
 
 
 async def _measure(sessions: Sessions, process: Mysqld) -> ReplayEffort:

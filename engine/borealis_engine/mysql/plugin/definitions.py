@@ -56,10 +56,14 @@ def parse_table(code: Code, database: str) -> TableDefinition | None:
     columns = [_parse_column(each, was) for was, each in found if each[1:] and each[0].key not in _NO_COLUMNS]
     algorithms = [clause[-1].name.lower() for clause in split_list(rest) if clause[0].key == "algorithm"]
     return TableDefinition(
-        database=database, table=name.name, exists=exists, columns=columns, copies=algorithms[-1:] == ["copy"],
+        database=database,
+        table=name.name,
+        exists=exists,
+        columns=columns,
+        copies=algorithms[-1:] == ["copy"],
         may_change_key=any(each.primary for each in columns) or any(each.key in ("drop", "primary") for each in rest),
         checks=[_enclosed(rest, at + 1) for at, token in enumerate(rest) if token.key == "check"],
-    )  # fmt: skip
+    )
 
 
 def split_list(code: Code) -> Iterator[Code]:
@@ -92,13 +96,17 @@ def _find_altered(clauses: Code) -> Iterator[tuple[str | None, Code]]:
 
 def _parse_column(code: Code, was: str | None) -> Column:
     own = {  # the positions of its keywords
-        token.key: at for at, token in enumerate(code)
+        token.key: at
+        for at, token in enumerate(code)
         if at and token.depth == code[0].depth and (at == 1 or code[at - 1].key not in _BEFORE_NAMES)
-    }  # fmt: skip
+    }
     defaults = (_enclosed(code, at + 1) for at, token in enumerate(code) if token.key == "default")
     return Column(
-        name=code[0].name.lower(), was=was, type=code[1].key, numbered="auto_increment" in own or "serial" in own,
+        name=code[0].name.lower(),
+        was=was,
+        type=code[1].key,
+        numbered="auto_increment" in own or "serial" in own,
         primary="primary" in own or ("key" in own and code[own["key"] - 1].key != "unique"),
         default=[token for each in defaults for token in each],
         stored=_enclosed(code, own["as"] + 1) if "as" in own and "stored" in own else (),
-    )  # fmt: skip
+    )

@@ -52,10 +52,18 @@ def parse_report(content: bytes) -> PluginReport:
         field.decode(errors="backslashreplace") for field in fields
     )
     return PluginReport(
-        kind=kind, time=render_time(int(at) / 1000), connection=int(connection), error=int(error),
-        truncated=bool(cut), rest_may_read=cut == "reads", role=role, client=client, database=database, name=name,
+        kind=kind,
+        time=render_time(int(at) / 1000),
+        connection=int(connection),
+        error=int(error),
+        truncated=bool(cut),
+        rest_may_read=cut == "reads",
+        role=role,
+        client=client,
+        database=database,
+        name=name,
         text=decode_query(text, charset or "utf8mb4", "backslashreplace"),
-    )  # fmt: skip
+    )
 
 
 class ReportParser:
@@ -104,9 +112,16 @@ class ReportParser:
 
     def _make_event(self, report: PluginReport, kind: RecordKind, message: str, identity: str) -> LogEvent:
         return LogEvent(
-            time=report.time, kind=kind, message=message, role=report.role, identity=identity, client=report.client,
-            database=report.database, session=f"{self._server}.{report.connection:x}", truncated=report.truncated,
-        )  # fmt: skip
+            time=report.time,
+            kind=kind,
+            message=message,
+            role=report.role,
+            identity=identity,
+            client=report.client,
+            database=report.database,
+            session=f"{self._server}.{report.connection:x}",
+            truncated=report.truncated,
+        )
 
 
 def _also_reads(report: PluginReport) -> bool:

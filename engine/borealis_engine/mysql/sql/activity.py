@@ -71,9 +71,12 @@ class OpenWrites:
 
 
 async def watch_writes(
-    sessions: Sessions, pid: int, find_end: Callable[[], Lsn], look: Callable[[OpenWrites], Awaitable[None]],
+    sessions: Sessions,
+    pid: int,
+    find_end: Callable[[], Lsn],
+    look: Callable[[OpenWrites], Awaitable[None]],
     every_s: float,
-) -> None:  # fmt: skip
+) -> None:
     """Call `look` every `every_s` seconds until cancelled. `find_end` returns the end of the binlog as an LSN."""
     cancelled: dict[tuple[int, int], float] = {}
     while True:

@@ -125,10 +125,14 @@ class Sessions:
             async with asyncio.timeout(CONNECT_S):
                 return Session(
                     await aiomysql.connect(
-                        unix_socket=str(self.socket), user=SUPERUSER, autocommit=True, charset="utf8mb4",
-                        init_command=_OWN_WAY, program_name=AGENT,
+                        unix_socket=str(self.socket),
+                        user=SUPERUSER,
+                        autocommit=True,
+                        charset="utf8mb4",
+                        init_command=_OWN_WAY,
+                        program_name=AGENT,
                     )
-                )  # fmt: skip
+                )
         except (MySQLError, OSError) as error:  # TimeoutError is an OSError
             raise ServerDied(str(_translate(error, ServerDied))) from None
 

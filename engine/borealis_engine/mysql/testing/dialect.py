@@ -93,9 +93,15 @@ class MysqlDialect:
         """Connect over TCP as the master user; `options` are aiomysql's."""
         try:
             connection = await aiomysql.connect(
-                host=address, port=MYSQL.port, user=spec.master_username, password=spec.master_password,
-                db=spec.database_name or None, connect_timeout=5, autocommit=True, **options,
-            )  # fmt: skip
+                host=address,
+                port=MYSQL.port,
+                user=spec.master_username,
+                password=spec.master_password,
+                db=spec.database_name or None,
+                connect_timeout=5,
+                autocommit=True,
+                **options,
+            )
         except MySQLError as error:
             raise _classify(error) from error
         return MysqlClient(connection)

@@ -74,10 +74,16 @@ def describe_message(message: Message) -> LogEvent:
 def _make_event(message: Message, kind: RecordKind, text: str, **more: Any) -> LogEvent:
     stamp = message["timestamp"]  # such as "2026-05-04 03:02:01.000 UTC"
     return LogEvent(
-        time=f"{stamp[:10]}T{stamp[11:23]}Z", kind=kind, message=text, role=message.get("user", ""),
-        client=message.get("remote_host", ""), database=message.get("dbname", ""),
-        session=message.get("session_id", ""), truncated=TRUNCATED in message, **more,
-    )  # fmt: skip
+        time=f"{stamp[:10]}T{stamp[11:23]}Z",
+        kind=kind,
+        message=text,
+        role=message.get("user", ""),
+        client=message.get("remote_host", ""),
+        database=message.get("dbname", ""),
+        session=message.get("session_id", ""),
+        truncated=TRUNCATED in message,
+        **more,
+    )
 
 
 @dataclass(slots=True, kw_only=True)
@@ -150,10 +156,14 @@ class AuditParser:
             return []
         return [
             _make_event(
-                message, RecordKind.STATEMENT, " ".join(filter(None, about)), statement_class=kind.lower(),
-                statement=hide_in_statement(statement), identity=AGENT if login.of_agent else login.identity,
+                message,
+                RecordKind.STATEMENT,
+                " ".join(filter(None, about)),
+                statement_class=kind.lower(),
+                statement=hide_in_statement(statement),
+                identity=AGENT if login.of_agent else login.identity,
             )
-        ]  # fmt: skip
+        ]
 
     def _parse_failure(self, message: Message) -> list[LogEvent]:
         """Return the failed login that a fatal error means. Role and database are checked after the authorization."""

@@ -38,7 +38,7 @@ class WalReceiver:
 
     def __init__(
         self, *, user: str, name: str, slot: str, start: Lsn, timeline: Epoch, options: str = "", held: bool = False
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.phase = ReceiverPhase.STARTING
         self.position = start  # LSN of the next WAL byte
         self.backend = 0  # process id of the walsender; 0 until BackendKeyData has come

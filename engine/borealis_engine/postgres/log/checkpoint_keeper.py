@@ -27,9 +27,14 @@ class CheckpointKeeper:
     """Keeps the checkpoints of one leadership."""
 
     def __init__(
-        self, sql_address: SqlAddress, file: ConfigurationFile, *, durable: Callable[[], Lsn],
-        newest: Callable[[], HeldImage | None], config: Callable[[], VolumeConfig],
-    ) -> None:  # fmt: skip
+        self,
+        sql_address: SqlAddress,
+        file: ConfigurationFile,
+        *,
+        durable: Callable[[], Lsn],
+        newest: Callable[[], HeldImage | None],
+        config: Callable[[], VolumeConfig],
+    ) -> None:
         """`durable` returns the end of the durable log, and `newest` the newest complete image, if there is one."""
         self._sql_address, self._file = sql_address, file
         self._durable, self._newest, self._config = durable, newest, config

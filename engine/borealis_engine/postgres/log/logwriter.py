@@ -54,9 +54,15 @@ class LogWriter(asyncio.Protocol):
     """
 
     def __init__(
-        self, sink: Sink, *, start: Lsn, timeline: Epoch, options: str = "", latency: Latency | None = None,
+        self,
+        sink: Sink,
+        *,
+        start: Lsn,
+        timeline: Epoch,
+        options: str = "",
+        latency: Latency | None = None,
         held: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._receiver = WalReceiver(

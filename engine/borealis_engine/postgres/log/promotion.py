@@ -40,9 +40,18 @@ class PostgresPromotion:
     """The steps by which one standby leaves recovery."""
 
     def __init__(
-        self, sql_address: SqlAddress, feed: FeedServer, file: ConfigurationFile, slots: Slots, *, data: Path,
-        account: Account | None, process: ServerProcess, given_up: asyncio.Event, rules: WriterRules | None,
-    ) -> None:  # fmt: skip
+        self,
+        sql_address: SqlAddress,
+        feed: FeedServer,
+        file: ConfigurationFile,
+        slots: Slots,
+        *,
+        data: Path,
+        account: Account | None,
+        process: ServerProcess,
+        given_up: asyncio.Event,
+        rules: WriterRules | None,
+    ) -> None:
         """`given_up` is set when a backend has stopped waiting for the volume. Without a lease there are no `rules`."""
         self.rules = rules
         self.begun = False  # PostgreSQL was told to leave recovery; never reset
@@ -79,9 +88,14 @@ class PostgresPromotion:
         with sql_errors(PromotionFailed):
             log_writer = await take_first_place(self._sql_address, connect)
         return PostgresWriter(
-            self._sql_address, self._file, leadership, log_writer, epoch=epoch, given_up=self._given_up,
+            self._sql_address,
+            self._file,
+            leadership,
+            log_writer,
+            epoch=epoch,
+            given_up=self._given_up,
             rules=self.rules,
-        )  # fmt: skip
+        )
 
     async def end_recovery(self, epoch: Epoch, end: Lsn) -> None:
         """Promote PostgreSQL to timeline `epoch`, which forks off at E. Raise PromotionFailed if it does not."""

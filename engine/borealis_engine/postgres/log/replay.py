@@ -31,9 +31,13 @@ async def observe_replay(
                     waits = await rows(connection, _WAIT) if before == seen.replay < feed.records.durable else []
                     effort, before = await measure_replay(connection) if measure else None, seen.replay
                     yield ReplayProgress(
-                        receive=seen.receive, replay=seen.replay, epoch=feed.timeline, connected=feed.connected,
-                        wait=parse_wait(*waits[0]) if waits else Wait.OTHER, effort=effort,
-                    )  # fmt: skip
+                        receive=seen.receive,
+                        replay=seen.replay,
+                        epoch=feed.timeline,
+                        connected=feed.connected,
+                        wait=parse_wait(*waits[0]) if waits else Wait.OTHER,
+                        effort=effort,
+                    )
         await asyncio.sleep(POLL_S)
 
 

@@ -193,9 +193,16 @@ async def _open_console(place: ProxyPlace, process: ServerProcess, password: str
     while True:
         try:
             return await psycopg.AsyncConnection.connect(
-                host=sockets, port=POSTGRESQL.port, dbname="pgbouncer", user=PROXY_ROLE, password=password,
-                client_encoding="UTF8", autocommit=True, prepare_threshold=None, row_factory=dict_row,
-            )  # fmt: skip
+                host=sockets,
+                port=POSTGRESQL.port,
+                dbname="pgbouncer",
+                user=PROXY_ROLE,
+                password=password,
+                client_encoding="UTF8",
+                autocommit=True,
+                prepare_threshold=None,
+                row_factory=dict_row,
+            )
         except psycopg.OperationalError as error:
             if not process.alive or loop.time() > deadline:
                 raise ServerDied(f"PgBouncer does not start; its log says why ({error})") from error

@@ -93,8 +93,10 @@ async def keep_master(sql_address: SqlAddress, spec: DatabaseSpec, verified: str
                 "or rename one to that name, or have applications name another"
             )
         if admits != (True,):
-            raise SpecInvalid(f"database {database} does not let {spec.master_username} in: GRANT CONNECT, or "
-                              "ALTER DATABASE ... ALLOW_CONNECTIONS true CONNECTION LIMIT -1")  # fmt: skip
+            raise SpecInvalid(
+                f"database {database} does not let {spec.master_username} in: GRANT CONNECT, or "
+                "ALTER DATABASE ... ALLOW_CONNECTIONS true CONNECTION LIMIT -1"
+            )
         if barriers := [name for at, name in await find_barriers(connection, None) if at == database]:
             raise SpecInvalid(
                 f"no session can begin in database {database}: connect to {HOME}, and ALTER DATABASE ... RESET "

@@ -87,11 +87,21 @@ async def try_lookup(address: str, password: str, authorities: Path) -> str:
     """Log in at a writer as the proxy does, and call the function. Return why that fails; empty if it works."""
     try:
         async with await psycopg.AsyncConnection.connect(
-            host=address, port=POSTGRESQL.port, dbname=DATABASE, user=PROXY_ROLE, password=password, autocommit=True,
-            sslmode="verify-ca", sslrootcert=str(authorities), connect_timeout=5, tcp_user_timeout=5000,
-            keepalives_idle=5, keepalives_interval=1, application_name="borealis proxy",
+            host=address,
+            port=POSTGRESQL.port,
+            dbname=DATABASE,
+            user=PROXY_ROLE,
+            password=password,
+            autocommit=True,
+            sslmode="verify-ca",
+            sslrootcert=str(authorities),
+            connect_timeout=5,
+            tcp_user_timeout=5000,
+            keepalives_idle=5,
+            keepalives_interval=1,
+            application_name="borealis proxy",
             options="-c statement_timeout=5s",
-        ) as connection:  # fmt: skip
+        ) as connection:
             await connection.execute(f"select from {LOOKUP}('')".encode())
     except psycopg.Error as error:
         return " ".join(str(error).split())[:400] or type(error).__name__

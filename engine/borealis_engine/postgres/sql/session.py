@@ -90,9 +90,14 @@ class SqlAddress:
     def conninfo(self, database: str = "postgres") -> str:
         """Return libpq's connection string."""
         return psycopg.conninfo.make_conninfo(
-            host=self.sockets, port=self.port, user=SUPERUSER, dbname=database, connect_timeout=5,
-            application_name=AGENT, options=self.options,
-        )  # fmt: skip
+            host=self.sockets,
+            port=self.port,
+            user=SUPERUSER,
+            dbname=database,
+            connect_timeout=5,
+            application_name=AGENT,
+            options=self.options,
+        )
 
 
 class _WatchedCursor(psycopg.AsyncCursor[tuple[object, ...]]):

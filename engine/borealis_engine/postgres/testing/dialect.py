@@ -35,9 +35,14 @@ class PostgresDialect:
     async def connect(self, address: str, spec: DatabaseSpec, **options: str) -> psycopg.AsyncConnection[TupleRow]:
         """Connect over TCP as the master user; `options` are libpq's."""
         conninfo = psycopg.conninfo.make_conninfo(
-            hostaddr=address, port=POSTGRESQL.port, user=spec.master_username, password=spec.master_password,
-            dbname=spec.database_name or POSTGRESQL.default_database, connect_timeout=5, **options,
-        )  # fmt: skip
+            hostaddr=address,
+            port=POSTGRESQL.port,
+            user=spec.master_username,
+            password=spec.master_password,
+            dbname=spec.database_name or POSTGRESQL.default_database,
+            connect_timeout=5,
+            **options,
+        )
         return await psycopg.AsyncConnection.connect(conninfo, autocommit=True)
 
     def prepare(self, name: str, statement: str) -> tuple[str, ...]:

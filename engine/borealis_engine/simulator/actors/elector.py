@@ -15,9 +15,15 @@ class SimulatedElector:
     """Watches for `agent`, and knows the log that `reader` has."""
 
     def __init__(
-        self, agent: SimulatedAgent, reader: SimulatedReader, *, turn: Turn, lease: float, network: Network,
+        self,
+        agent: SimulatedAgent,
+        reader: SimulatedReader,
+        *,
+        turn: Turn,
+        lease: float,
+        network: Network,
         nodes: list[SimulatedNode],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.name, self.agent, self.turn = agent.name, agent, turn
         self.lag_s = 0.0
         self.stopped_until = 0.0  # its process does not run before this time of the world

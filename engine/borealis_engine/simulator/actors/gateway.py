@@ -67,9 +67,14 @@ class SimulatedGateway:
             relay.promote()
         self._fetch(regions)
         report = RegionReport(
-            region=regions.region, mandate=regions.mandate, state=self.state, engine="", major="", encrypted=False,
+            region=regions.region,
+            mandate=regions.mandate,
+            state=self.state,
+            engine="",
+            major="",
+            encrypted=False,
             tip=self._find_tip(),
-        )  # fmt: skip
+        )
         for name, peer in self.peers.items():
             self._distance.send(regions.region, name, peer.hear_report, report)
 
@@ -139,10 +144,14 @@ class SimulatedGateway:
             history = member.node.feed_history
             connection.reached = min(member.node.readable, self._oracle.end)  # D may lie in a record that is cut off
             shipment = Shipment(
-                source=regions.region, mandate=connection.mandate, known=connection.known, history=history,
-                image=self._oracle.content(history[:1], wal.BASE, history[1].start), start=start,
+                source=regions.region,
+                mandate=connection.mandate,
+                known=connection.known,
+                history=history,
+                image=self._oracle.content(history[:1], wal.BASE, history[1].start),
+                start=start,
                 data=member.disk.written(start, min(self.find_limit(member), start + SHIPPED)),
-            )  # fmt: skip
+            )
         self._distance.send(regions.region, asker.regions.region, asker.hear_answer, connection, shipment)
 
     @staticmethod

@@ -23,9 +23,14 @@ class SimulatedMover:
     """Carries out `spec.global` of one region."""
 
     def __init__(
-        self, *, world: Clockwork, operator: SimulatedOperator, gateway: SimulatedGateway,
-        instances: list[SimulatedAgent], whole: GlobalOracle,
-    ) -> None:  # fmt: skip
+        self,
+        *,
+        world: Clockwork,
+        operator: SimulatedOperator,
+        gateway: SimulatedGateway,
+        instances: list[SimulatedAgent],
+        whole: GlobalOracle,
+    ) -> None:
         self.request: MoveRequest | None = None  # what the spec says
         self.instances = instances  # those that it may promote
         self.pace = world.random.choice((SLOW_PACE, 20.0))  # seconds of its clock in each of the world

@@ -56,9 +56,11 @@ def draw_kinds(can: Mishaps, dice: Random) -> list[Fault]:
     """Return the kinds of crashes and of faults of the network that a schedule may have."""
     crashes: list[Fault] = [can.node, can.node, can.zone, can.outage, can.quick_restart]
     classes: list[list[Fault]] = [
-        [can.power], [can.agent, can.agent, can.hand_over, can.rival],
-        [can.partition, can.isolate], [can.freeze, can.freeze_owner],
-    ]  # fmt: skip
+        [can.power],
+        [can.agent, can.agent, can.hand_over, can.rival],
+        [can.partition, can.isolate],
+        [can.freeze, can.freeze_owner],
+    ]
     kinds = sum((kinds for kinds in classes if dice.random() < SHARE), crashes if dice.random() < SHARE else [])
     return kinds or crashes
 

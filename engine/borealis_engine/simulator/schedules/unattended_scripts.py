@@ -28,11 +28,15 @@ def _begin(scene: Scene) -> tuple[SimulatedAgent, list[SimulatedElector]]:
     random, (writer, _) = scene.world.random, calm(scene)
     electors = [
         SimulatedElector(
-            agent, random.choice(scene.readers), lease=LEASE, network=scene.network, nodes=scene.nodes,
+            agent,
+            random.choice(scene.readers),
+            lease=LEASE,
+            network=scene.network,
+            nodes=scene.nodes,
             turn=Turn(allowed=True, tier=place, place=place, last_of_tier=place, places=3),
         )
         for place, agent in enumerate([*random.sample(scene.agents[1:], 2), writer])
-    ]  # fmt: skip
+    ]
     writer.promote()
     scene.world.at(0.4, setattr, writer, "busy", random.random() < 0.5)
     scene.world.at(NEVER, setattr, writer, "busy", True)

@@ -155,11 +155,14 @@ class BinlogParser:
         rows = list[Row]()
         while reader.at < len(reader.data):
             nulls = reader.little(size)
-            rows.append([
-                None if nulls >> place & 1
-                else values.read_value(reader, *types[place], unsigned=each.unsigned, binary=each.kind == "binary")
-                for place, each in enumerate(table.columns)
-            ])  # fmt: skip
+            rows.append(
+                [
+                    None
+                    if nulls >> place & 1
+                    else values.read_value(reader, *types[place], unsigned=each.unsigned, binary=each.kind == "binary")
+                    for place, each in enumerate(table.columns)
+                ]
+            )
         checks = not flags & _NO_FOREIGN_KEY_CHECKS
         yield RowChanges(table=table, kind=_ROWS[kind], rows=rows, checks_keys=checks, end=self._end)
 

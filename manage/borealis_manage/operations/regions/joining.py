@@ -82,10 +82,14 @@ def plan_join(primary: Member, client: ApiClient, others: Sequence[Member], requ
         planned = _plan_secondary(primary, request.spec, {"region": new.region})
         _try_creation(client, planned)
     return JoinPlan(
-        primary=primary, client=client, secondary=planned, sides=(own, new), others=tuple(others),
+        primary=primary,
+        client=client,
+        secondary=planned,
+        sides=(own, new),
+        others=tuple(others),
         service_type=request.service_type,
         exposed=client.server != primary.client.server and not (client.local and primary.client.local),
-    )  # fmt: skip
+    )
 
 
 def _check_primary(primary: Member, client: ApiClient, request: JoinRequest) -> None:

@@ -82,16 +82,25 @@ def assess(member: Member, gateway: GatewayStatus | None, now: datetime) -> Stan
         own, at_stake = _measure_secondary(own, member, gateway, now)
         nearest = own
     return Standing(
-        name=member.name, namespace=member.client.namespace,
-        region=member.region, role=member.known.get("role") or own.role, primary=member.primary, term=member.term,
-        switching_to=member.known.get("switchingTo", ""), state=state,
-        lag_seconds=nearest.lag_seconds, lag_bytes=nearest.lag_bytes, at_stake_seconds=at_stake,
-        max_rpo=member.asked.get("maxRpo", ""), fresh=gateway is not None,
-        regions=(own, *peers), ahead=_list_ahead(member, gateway) if gateway and not leads else (),
+        name=member.name,
+        namespace=member.client.namespace,
+        region=member.region,
+        role=member.known.get("role") or own.role,
+        primary=member.primary,
+        term=member.term,
+        switching_to=member.known.get("switchingTo", ""),
+        state=state,
+        lag_seconds=nearest.lag_seconds,
+        lag_bytes=nearest.lag_bytes,
+        at_stake_seconds=at_stake,
+        max_rpo=member.asked.get("maxRpo", ""),
+        fresh=gateway is not None,
+        regions=(own, *peers),
+        ahead=_list_ahead(member, gateway) if gateway and not leads else (),
         findings=tuple(
             each.get("message", "") for each in problems.list_abnormal(member.cluster) if each["type"] in CONDITIONS
         ),
-    )  # fmt: skip
+    )
 
 
 def _list_ahead(member: Member, gateway: GatewayStatus) -> tuple[str, ...]:

@@ -47,9 +47,11 @@ def assemble(seen: Observation) -> Overview:
     phase = "deleting" if clusters.is_deleted(seen.cluster) else status.get("status") or "new"
     engine, known = spec.get("engine") or DEFAULT_ENGINE.name, clusters.global_status(seen.cluster)
     return Overview(
-        name=seen.cluster["metadata"]["name"], namespace=seen.cluster["metadata"]["namespace"],
+        name=seen.cluster["metadata"]["name"],
+        namespace=seen.cluster["metadata"]["namespace"],
         time=render_time(seen.now.replace(microsecond=0)),
-        status=phase, health=_judge(phase, findings),
+        status=phase,
+        health=_judge(phase, findings),
         engine=ENGINES[engine].title if engine in ENGINES else engine,
         engine_version=status.get("engineVersion") or spec.get("engineVersion") or "",
         endpoint=_add_port(seen, status.get("endpoint") or ""),
@@ -57,9 +59,13 @@ def assemble(seen: Observation) -> Overview:
         proxy_endpoint=_add_port(seen, status.get("proxyEndpoint") or ""),
         proxy_state=next((c["reason"] for c in status.get("conditions") or () if c["type"] == "ProxyReady"), ""),
         custom_endpoints=_list_custom_endpoints(seen),
-        region=known.get("region", ""), role=known.get("role", ""), primary_region=known.get("primary", ""),
-        writer=status.get("writer") or "", epoch=status.get("epoch") or 0,
-        readers=status.get("readers") or 0, readers_wanted=clusters.wanted_readers(seen.cluster),
+        region=known.get("region", ""),
+        role=known.get("role", ""),
+        primary_region=known.get("primary", ""),
+        writer=status.get("writer") or "",
+        epoch=status.get("epoch") or 0,
+        readers=status.get("readers") or 0,
+        readers_wanted=clusters.wanted_readers(seen.cluster),
         readers_lagging=tuple(each["pod"] for each in status.get("laggingReaders") or ()),
         zones=zones,
         quorum=quorum,
@@ -77,7 +83,7 @@ def assemble(seen: Observation) -> Overview:
         pending_maintenance=_list_restarts(seen),
         findings=findings,
         notes=seen.notes,
-    )  # fmt: skip
+    )
 
 
 def _judge(phase: str, findings: Sequence[Finding]) -> Health:

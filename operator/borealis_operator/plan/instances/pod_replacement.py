@@ -48,9 +48,15 @@ class PodReplacement:
 
 
 def plan_replacement(
-    pods: Sequence[Pod], instances: Sequence[Instance], nodes: Sequence[Node], *, now: float, cut_off: bool,
-    vacant: bool = False, in_service: bool = True,
-) -> PodReplacement:  # fmt: skip
+    pods: Sequence[Pod],
+    instances: Sequence[Instance],
+    nodes: Sequence[Node],
+    *,
+    now: float,
+    cut_off: bool,
+    vacant: bool = False,
+    in_service: bool = True,
+) -> PodReplacement:
     """Decide which instance pods to delete, and which DBInstances need a new one.
 
     `now` is in seconds since 1970. `cut_off` means that the operator hears fewer than four storage nodes: then silence

@@ -22,9 +22,13 @@ PLAIN: Final = Settings()
 
 
 def render_settings(
-    engine: EngineProfile, parameters: Mapping[str, str], *, read_only: bool, logins: LoginPolicy | None = None,
+    engine: EngineProfile,
+    parameters: Mapping[str, str],
+    *,
+    read_only: bool,
+    logins: LoginPolicy | None = None,
     insights: bool = True,
-) -> Settings:  # fmt: skip
+) -> Settings:
     """Return what every instance should have in force; the digest is empty if that is nothing but the defaults."""
     allowed = {name: value for name, value in sorted(parameters.items()) if name not in engine.own_parameters}
     plain = Settings(parameters=allowed, read_only=read_only, logins=logins, insights=insights)

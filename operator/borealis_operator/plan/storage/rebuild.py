@@ -86,13 +86,18 @@ def _keep_snapshots(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> R
         return None
     taken = {each.name: lsn for each in resting if each.restorable and (lsn := pinned_position(each)) is not None}
     steps = tuple(
-        Patch(kind="Snapshot", name=each.name, status=True, body={
-            "metadata": {"resourceVersion": each.version},
-            "status": {"image": seen.kept[each.name], "logStart": None, "logBytes": None},
-        })
+        Patch(
+            kind="Snapshot",
+            name=each.name,
+            status=True,
+            body={
+                "metadata": {"resourceVersion": each.version},
+                "status": {"image": seen.kept[each.name], "logStart": None, "logBytes": None},
+            },
+        )
         for each in resting
         if each.name in seen.kept and known.keep == taken and _is_gateway_current(facts)
-    )  # fmt: skip
+    )
     waits_for = f"Snapshot {resting[0].name} has an image of its own"
     return RebuildPlan(config=replace(known, keep=dict(taken)), steps=steps, waits_for=waits_for)
 
