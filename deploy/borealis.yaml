@@ -2842,6 +2842,7 @@ spec:
 # the operator is down. A deletion of the namespace still deletes everything else in it: protect namespaces by RBAC.
 # It also refuses a deletion in the foreground while clones, Snapshots or the backup need the volume: the garbage collector
 # would delete pods and disks at once, whatever finalizers the DBCluster has (docs/design/decisions/053).
+# It refuses to orphan the dependents, because no other DBCluster can adopt them.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -2864,6 +2865,11 @@ spec:
       expression: >-
         has(request.options.propagationPolicy) ? (request.options.propagationPolicy == "Foreground")
         : (has(oldObject.metadata.finalizers) && "foregroundDeletion" in oldObject.metadata.finalizers)
+    - name: orphaning
+      expression: >-
+        has(request.options.propagationPolicy) ? (request.options.propagationPolicy == "Orphan")
+        : (has(request.options.orphanDependents) ? (request.options.orphanDependents == true)
+        : (has(oldObject.metadata.finalizers) && "orphan" in oldObject.metadata.finalizers))
     - name: needed   # the operator writes no empty lists
       expression: >-
         has(oldObject.status) && (has(oldObject.status.clones) || has(oldObject.status.snapshots))
@@ -2897,6 +2903,12 @@ spec:
         a deletion in the foreground would destroy this cluster's disks before spec.backup has the last commits; use
         --cascade=background (Argo CD: propagation policy background), which waits for the backup, or give those commits
         up with the annotation borealis.dev/skip-final-backup=true
+    - expression: >-
+        !variables.orphaning
+      reason: Forbidden
+      message: >-
+        --cascade=orphan would leave pods and disks that no other DBCluster can adopt; to keep the data under a new
+        DBCluster, create that one as a clone (spec.source), then delete this one without --cascade=orphan
 ---
 # Source: borealis/templates/deletionprotection.yaml
 apiVersion: admissionregistration.k8s.io/v1

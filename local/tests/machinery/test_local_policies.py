@@ -254,6 +254,18 @@ def test_the_garbage_collector_gets_no_disk_before_the_backup(epoch, skip, propa
         api.remove("DBCluster", "q", api=version, propagation=propagation)
 
 
+@pytest.mark.parametrize(
+    ("finalizers", "propagation", "allowed"),
+    [([], "Orphan", False), (["orphan"], "", False), (["orphan"], "Background", True)],
+)
+def test_dependents_cannot_be_orphaned(finalizers: list[str], propagation: str, allowed: bool) -> None:
+    api, version = protecting(), "borealis.dev/v1alpha1"
+    api.make("DBCluster", "q", api=version, spec={}, metadata={"finalizers": finalizers})
+    with nullcontext() if allowed else pytest.raises(ApiError, match="--cascade=orphan"):
+        api.remove("DBCluster", "q", api=version, propagation=propagation)
+    assert (api.find("DBCluster", "q", api=version) is None) == allowed
+
+
 async def test_a_namespace_waits_for_what_a_policy_protects() -> None:
     api = protecting()
     space = api.kind("v1", "Namespace")

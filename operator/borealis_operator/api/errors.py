@@ -42,11 +42,9 @@ class StateBroken(OperatorError):
 class NameTaken(OperatorError):
     """An object under a name that the cluster needs is not this cluster's: it is neither used nor taken over."""
 
-    def __init__(self, kind: str, name: str) -> None:
-        super().__init__(
-            f"{kind} {name!r} exists already and is not this cluster's; if it is not being deleted, remove or rename "
-            "it, or give the DBCluster another name"
-        )
+    def __init__(self, kind: str, name: str, remedy: str = "") -> None:
+        remedy = remedy or "if it is not being deleted, remove or rename it, or give the DBCluster another name"
+        super().__init__(f"{kind} {name!r} exists already and is not this cluster's; {remedy}")
 
 
 class KubeError(OperatorError):

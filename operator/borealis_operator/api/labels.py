@@ -42,6 +42,14 @@ def is_owned(live: Mapping[str, Any], uid: str) -> bool:
     return any(o.get("kind") == "DBCluster" and o.get("uid") == uid for o in owners)
 
 
+def find_foreign_disks(objects: Mapping[tuple[str, str], Mapping[str, Any]], uid: str) -> list[str]:
+    """Return the claims among `objects`, if the DBCluster of that uid owns neither one of them nor their ConfigMap."""
+    volume = (live for (kind, _), live in objects.items() if kind in ("PersistentVolumeClaim", "ConfigMap"))
+    if any(is_owned(live, uid) for live in volume):
+        return []
+    return sorted(name for kind, name in objects if kind == "PersistentVolumeClaim")
+
+
 def _labels(live: Mapping[str, Any], cluster: str) -> Iterator[tuple[str, str]]:
     kind, name = live["kind"], live["metadata"]["name"]
     yield LABEL_MANAGED, SELECTING if kind == "Service" and not has_own_slice(cluster, name) else MANAGER

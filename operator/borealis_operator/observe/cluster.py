@@ -17,7 +17,7 @@ from borealis_operator.api.cluster import Cluster, ClusterKey
 from borealis_operator.api.errors import AgentError, KubeDown, KubeError, NameTaken, NotFound
 from borealis_operator.api.fields import Object, section
 from borealis_operator.api.forgiving import Faults
-from borealis_operator.api.labels import SELECTING, is_owned
+from borealis_operator.api.labels import SELECTING, find_foreign_disks, is_owned
 from borealis_operator.api.live import read_secret
 from borealis_operator.api.names import (
     LABEL_CLUSTER,
@@ -50,6 +50,10 @@ from borealis_operator.render.autoscaling import AUTOSCALER
 from borealis_operator.render.budgets import BUDGET
 from borealis_operator.render.policies import POLICY
 
+ORPHANED: Final = (
+    "it is part of the volume of an earlier DBCluster, which cannot be adopted and is left untouched: give this "
+    "DBCluster another name, or delete the earlier cluster's objects if you no longer need its data"
+)
 USERS_KINDS: Final = ("DBInstance", "Snapshot", "Backtrack", "DBCluster")
 OWN_KINDS: Final = (
     "Pod",
@@ -149,6 +153,12 @@ async def _list_own(kube: Kube, cluster: Cluster) -> Objects:
         owners = live["metadata"].get("ownerReferences") or ()
         if any(o.get("kind") == "DBCluster" and o.get("uid") != cluster.uid for o in owners):
             raise NameTaken(kind, name)
+    stored = objects.get(("ConfigMap", volume_name(cluster.name)))
+    volume = read_volume(stored) if stored and not is_owned(stored, cluster.uid) else None
+    if volume and volume.config.cluster_uid != cluster.uid:
+        raise NameTaken("ConfigMap", volume_name(cluster.name), ORPHANED)
+    if volume is None and (disks := find_foreign_disks(objects, cluster.uid)):
+        raise NameTaken("PersistentVolumeClaim", disks[0], ORPHANED)
     return objects
 
 

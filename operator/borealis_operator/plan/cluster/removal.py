@@ -2,19 +2,46 @@
 
 The DBCluster itself goes only when its last pod and claim are gone. A pod ends only once its Kubernetes node says so,
 so a condition names what the removal has been waiting for longer than usual.
+
+Invariant: a pod or claim is deleted only if the DBCluster owns it. Its labels may be those of an earlier cluster.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
+from borealis_engine.contract.volume import MEMBERS
+
 from borealis_operator.api.fields import Manifest, section, timestamp
+from borealis_operator.api.labels import find_foreign_disks
 from borealis_operator.api.names import GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
+from borealis_operator.plan.cluster.deletion import begin_removal
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.render.objects import rfc3339
 
 PATIENCE_S: Final = 5.0  # since the deletion, for a pod on a node that is not ready
 LATE_S: Final = 10.0  # since the end of its grace period, for any other pod or claim
+
+
+def keeps_dependents(live: Manifest, objects: Mapping[tuple[str, str], Manifest]) -> bool:
+    """Return whether the objects with a DBCluster's labels must stay, as after `kubectl delete --cascade=orphan`.
+
+    The garbage collector removes the owner references and then its finalizer, so read `live` before `objects`.
+    """
+    metadata = live["metadata"]
+    if not metadata.get("deletionTimestamp"):  # a successor of the deleted DBCluster
+        return True
+    return "orphan" in (metadata.get("finalizers") or ()) or bool(find_foreign_disks(objects, metadata["uid"]))
+
+
+def render_removal_status(live: Manifest, *, now: float) -> dict[str, object]:
+    """Return the status fields to write before the first deletion. No pass follows that could refresh the old ones."""
+    status, message = section(live, "status"), "the cluster's pods and disks are being deleted"
+    before, generation = status.get("conditions") or (), int(live["metadata"].get("generation", 1))
+    ended = [condition(kind, False, "Deleting", message) for kind in ("Ready", "WriterAvailable")]
+    kept = [c for c in before if c["type"] == "Reconciled"]
+    conditions = [*stamp_conditions(ended, before, generation=generation, now=rfc3339(now)), *kept]
+    return {**begin_removal(status), "writer": "", "readers": 0, "storage": f"0/{MEMBERS}", "conditions": conditions}
 
 
 def plan_removal(objects: Mapping[tuple[str, str], Manifest], instances: Sequence[Manifest]) -> list[Delete] | None:

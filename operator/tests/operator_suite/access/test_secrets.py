@@ -154,6 +154,7 @@ async def test_a_secret_of_the_user_is_neither_owned_nor_changed_nor_deleted(sta
     theirs = dict(stage.kube.objects["Secret", KEY.namespace, "mine"])
     stage.declare({"readers": 1, "masterUserSecret": {"name": "mine"}})
     await stage.settle()
+    stage.kube.objects["DBCluster", KEY.namespace, KEY.name]["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z"
     remover = Remover(kube=stage.kube, agents=stage.world)
     for _ in range(5):
         if await remover.once(KEY):

@@ -232,6 +232,7 @@ async def test_a_lost_volume_configuration_is_never_made_up(running: Stage) -> N
 
 async def test_deletion_leaves_nothing(running: Stage) -> None:
     running.kube.put({"kind": "Secret", "metadata": {"name": "mine", "namespace": KEY.namespace}, "data": {}})
+    running.kube.objects["DBCluster", KEY.namespace, KEY.name]["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z"
     remover = Remover(kube=running.kube, agents=running.world)
     for _ in range(5):
         if await remover.once(KEY):
