@@ -136,6 +136,12 @@ spec:
                     masterUsername:
                       description: The user who owns the tables. A cluster that begins with the Snapshot needs the same.
                       type: string
+                    uid:
+                      description: The uid of a backup that consists of this Snapshot alone. Absent if it is part of its cluster's continuous backup.
+                      type: string
+                    keyVersion:
+                      description: The version of the KMS key that the backup needed when its cluster last checked. Absent without encryption.
+                      type: string
                     only:
                       description: True if only the object store keeps it, as with scheduled Snapshots. The volume then keeps no log for it.
                       type: boolean
@@ -147,7 +153,7 @@ spec:
                   type: integer
                   format: int64
                 restorable:
-                  description: Whether a cluster can be made from it.
+                  description: Whether a cluster can be made from it. False also if only the object store keeps it, and condition Stored is not True.
                   type: boolean
                 conditions:
                   description: Ready; Stored if its DBCluster has spec.backup; Restorable, which is deprecated and repeats status.restorable.

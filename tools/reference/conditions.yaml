@@ -414,12 +414,18 @@ conditions:
       false:
         Copying: It is not in the store yet.
         BeforeBackup: It is older than the backup, so only the volume keeps it.
+        ObjectsMissing: The store had it, and now lacks objects that it needs.
+      unknown:
+        EarlierKeyVersion: The KMS key was rotated, and the backup that keeps it is not known to have followed.
     Restorable:
       means: Deprecated. It repeats `status.restorable`.
       true:
         Available: A new cluster can begin with it.
       false:
         NotAvailable: It has not been taken.
+        ObjectsMissing: Only the store kept it. See `Stored`.
+      unknown:
+        EarlierKeyVersion: Only the store keeps it. See `Stored`.
   Backtrack:
     Complete:
       means: The database is at the point.

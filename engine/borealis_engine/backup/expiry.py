@@ -8,12 +8,13 @@ needed again after its removal gets a new object. So a copier that was frozen an
 nothing that another one has written since.
 """
 
-from collections.abc import Iterable, Set
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Final
 
-from borealis_engine.backup.store.contents import Contents
+from borealis_engine.backup.store.contents import ABOUT, MARKS, Contents
 from borealis_engine.backup.store.holds import find_images, list_holds
 from borealis_engine.backup.store.loans import find_lent
+from borealis_engine.backup.store.stored_log import ENDLESS
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.proto.backup import BLOBS, IMAGES, BackupImage, LogSpan
 
@@ -30,20 +31,51 @@ async def expire(contents: Contents, *, days: int) -> None:
         await contents.read()
         images, blobs = await _list_times(contents, IMAGES), await _list_times(contents, BLOBS)
         now = max((*images.values(), *blobs.values()), default=0.0)
-        old = [name for name in contents.images if name in images and images[name] <= now - days * DAY_S][:-1]
-        held = await _find_held(contents, blobs.keys())
-        spared = {image.object_name for image, _ in held}
-        expired = [await contents.forget_image(name) for name in old if name not in spared]
-        needed = {place for image in contents.images.values() for place in image.places}
-        needed |= await find_lent(contents, now=now)  # only now that the descriptions are gone: see `store.loans`
-        needless = {place for image in expired for place in image.places}
-        needless |= {name for name, at in blobs.items() if at < now - ORPHANED_S}
-        await contents.store.delete([contents.folder + name for name in sorted(needless - needed)])
-        if old:
-            below = min(image.log_start for name, image in contents.images.items() if name not in old)
-            await contents.log.trim(below, lambda span: _is_held(span, held))
-            await contents.delete_marks(below)
-            await contents.delete_histories()
+        await _remove(contents, _find_older(contents, images, now - days * DAY_S)[:-1], blobs, now=now)
+
+
+async def expire_ended(contents: Contents, *, days: int, now: float) -> bool:
+    """Expire a backup that was read, and gets no more log. Return whether nothing in it is needed any more.
+
+    Its last image stays until its last commit has left the retention period.
+    """
+    images, blobs = await _list_times(contents, IMAGES), await _list_times(contents, BLOBS)
+    last = [
+        await contents.store.describe(contents.folder + each.name) for each in await contents.log.list(contents.end - 1)
+    ]
+    times = [*images.values(), *(await _list_times(contents, MARKS)).values(), *(each.written_at for each in last)]
+    cutoff = now - days * DAY_S
+    old, is_over = _find_older(contents, images, cutoff), max(times, default=0.0) <= cutoff
+    await _remove(contents, old if is_over else old[:-1], blobs, now=now)
+    return is_over and not (contents.images or await list_holds(contents) or await find_lent(contents, now=now))
+
+
+async def remove_backup(contents: Contents) -> None:
+    """Delete a whole folder. Its description goes first, so that no reader takes the rest for a damaged backup."""
+    await contents.store.delete([contents.folder + ABOUT])
+    async for page in contents.store.scan(contents.folder):
+        await contents.store.delete([each.name for each in page])
+
+
+def _find_older(contents: Contents, times: Mapping[str, float], cutoff: float) -> list[str]:
+    return [name for name in contents.images if name in times and times[name] <= cutoff]
+
+
+async def _remove(contents: Contents, old: Sequence[str], blobs: Mapping[str, float], *, now: float) -> None:
+    """Remove the `old` images with their blobs and log, but for what Snapshots and restored clusters need."""
+    held = await _find_held(contents, blobs.keys())
+    spared = {image.object_name for image, _ in held}
+    expired = [await contents.forget_image(name) for name in old if name not in spared]
+    needed = {place for image in contents.images.values() for place in image.places}
+    needed |= await find_lent(contents, now=now)  # only now that the descriptions are gone: see `store.loans`
+    needless = {place for image in expired for place in image.places}
+    needless |= {name for name, at in blobs.items() if at < now - ORPHANED_S}
+    await contents.store.delete([contents.folder + name for name in sorted(needless - needed)])
+    if old:
+        below = min((image.log_start for name, image in contents.images.items() if name not in old), default=ENDLESS)
+        await contents.delete_marks(below)  # first: a mark beyond the log's end is a sign of damage
+        await contents.log.trim(below, lambda span: _is_held(span, held))
+        await contents.delete_histories()
 
 
 async def _list_times(contents: Contents, folder: str) -> dict[str, float]:

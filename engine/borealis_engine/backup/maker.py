@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from borealis_engine.agent.attachment import InstanceIdentity
+from borealis_engine.backup.earlier_backups import EarlierBackups
 from borealis_engine.backup.fence import FinalEnd, hold_log_end
 from borealis_engine.backup.image_copier import LOOK_S, ImageCopier
 from borealis_engine.backup.log_copier import LogCopier
@@ -35,7 +36,7 @@ from borealis_engine.client.log.committed_end import find_committed_end
 from borealis_engine.client.log.log_source import NearestLogSource
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.client.members import Members
-from borealis_engine.contract.backup import BackupPlace
+from borealis_engine.contract.backup import SNAPSHOT_COPY, BackupPlace
 from borealis_engine.contract.status import BackupStatus
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.attachable import by_age, find_attachable
@@ -64,6 +65,7 @@ class Part(Enum):
     KEY_RING = auto()
     IMAGES = auto()
     SNAPSHOTS = auto()
+    EARLIER = auto()
     VERIFICATION = auto()
 
 
@@ -82,7 +84,7 @@ class BackupMaker:
         on_change: Callable[[], None],
     ) -> None:
         self._place, self._secret, self._members, self._identity = place, secret, members, identity
-        self._status, self._on_change, zone = BackupStatus(), on_change, identity.zone
+        self._status, self._on_change, zone = BackupStatus(keeps_earlier=True), on_change, identity.zone
         self._verifier = Verifier(replace(place, uid=members.config.backup_uid), secret, engine, setup, members.keys)
         self._log_format = engine.log
         self._source = NearestLogSource(members, zone=zone, batched=True)
@@ -191,38 +193,51 @@ class BackupMaker:
         )
         self._recover(Part.IMAGES, Part.SNAPSHOTS, Part.VERIFICATION)
         self._log, self._anew, self._settled = LogCopier(contents, records, start, self._members.keys), False, False
-        copy_images = partial(copier.run, lambda: records.history, self._settle)
-        hold_snapshots = partial(self._hold_snapshots, HoldKeeper(contents))
+        await self._copy(contents, records, self._log, copier)
+
+    async def _copy(self, contents: Contents, records: RecordStream, copier: LogCopier, images: ImageCopier) -> None:
+        members = self._members
+        earlier = EarlierBackups(self._place, contents, lambda: members.config, self._images.read_blob, members.keys)
+        copy_images = partial(images.run, lambda: records.history, self._settle)
+        hold_snapshots = partial(self._hold_snapshots, HoldKeeper(contents), earlier)
+        follow_key_ring = partial(self._follow_key_ring, contents, earlier)
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._log.look_ahead(lambda: self._find_end(records)))
-            tasks.create_task(self._copy_log(self._log, contents))
-            tasks.create_task(self._conclude(self._log, contents))
-            tasks.create_task(self._count_bytes(contents))
+            tasks.create_task(
+                copier.look_ahead(lambda: find_committed_end(self._connections, self._asked, records.durable))
+            )
+            tasks.create_task(self._copy_log(copier, contents))
+            tasks.create_task(self._conclude(copier, contents, earlier))
+            tasks.create_task(self._count_bytes(contents, earlier))
             # Their failures keep no log from the store
             tasks.create_task(self._keep_trying(Part.IMAGES, copy_images, LOOK_S))
             tasks.create_task(self._keep_trying(Part.SNAPSHOTS, hold_snapshots, AGAIN_S))
-            if self._members.config.encrypted:
-                tasks.create_task(self._keep_trying(Part.KEY_RING, partial(self._follow_key_ring, contents), AGAIN_S))
+            if members.config.rebuilds:
+                tasks.create_task(self._keep_trying(Part.EARLIER, partial(self._maintain, earlier), LOOK_S))
+            if members.config.encrypted:
+                tasks.create_task(self._keep_trying(Part.KEY_RING, follow_key_ring, AGAIN_S))
 
     async def _prepare_folder(self, contents: Contents, history: History) -> None:
         """Check that the folder is that of this volume, and write what comes before any log or image."""
         await contents.require_volume(history)
-        await self._store_key_ring(contents)
+        if (config := self._members.config).key_ring is not None:
+            await keep_key_ring(contents, config.key_ring, config.version)
         if self._place.namespace and not await contents.namespace():
             await contents.store.put(contents.folder + NAMESPACE, self._place.namespace.encode())
 
-    async def _store_key_ring(self, contents: Contents) -> None:
+    async def _store_key_ring(self, contents: Contents, earlier: EarlierBackups) -> None:
+        """Store the ring, and report its version once all backups of the cluster have it."""
         config = self._members.config
         if config.key_ring is not None:
             stored = await keep_key_ring(contents, config.key_ring, config.version)
-            self._report(replace(self._status, key_version=stored.version))
+            if await earlier.store_key_rings() <= {stored.version}:
+                self._report(replace(self._status, key_version=stored.version))
             self._recover(Part.KEY_RING)
 
-    async def _follow_key_ring(self, contents: Contents) -> None:
+    async def _follow_key_ring(self, contents: Contents, earlier: EarlierBackups) -> None:
         """Store the ring after each rotation, and look for it now and then: without it nothing can be restored."""
         while True:
             ring, until = self._members.config.key_ring, time.monotonic() + COUNT_S
-            await self._store_key_ring(contents)
+            await self._store_key_ring(contents, earlier)
             while self._members.config.key_ring == ring and time.monotonic() < until:  # noqa: ASYNC110
                 await asyncio.sleep(WATCH_S)
 
@@ -230,23 +245,33 @@ class BackupMaker:
         self._settled = True
         self._recover(Part.IMAGES)
 
-    async def _hold_snapshots(self, keeper: HoldKeeper) -> None:
+    async def _hold_snapshots(self, keeper: HoldKeeper, earlier: EarlierBackups) -> None:
         """Keep the Snapshots of the configuration in the store."""
         while True:
             try:
                 await keeper.follow_pins(self._members.config)
             finally:
-                self._report(replace(self._status, snapshots=keeper.stored))
+                found = earlier.stored.items()
+                stored = (*keeper.stored, *(name for name, uid in found if uid))
+                missing = (*keeper.missing, *(name for name, uid in found if not uid))
+                copied = tuple(name for name, uid in found if SNAPSHOT_COPY in uid)
+                self._report(replace(self._status, snapshots=stored, missing=missing, copied=copied))
             self._recover(Part.SNAPSHOTS)
             await asyncio.sleep(WATCH_S)
 
-    async def _count_bytes(self, contents: Contents) -> None:
+    async def _maintain(self, earlier: EarlierBackups) -> None:
+        while True:
+            await earlier.maintain()
+            self._recover(Part.EARLIER)
+            await asyncio.sleep(WATCH_S)
+
+    async def _count_bytes(self, contents: Contents, earlier: EarlierBackups) -> None:
         """Report the size of the backup now and then. The copiers report a store that is away."""
         while True:
             await asyncio.sleep(AGAIN_S if self._status.size else WATCH_S)
             if contents.earliest:
                 with suppress(StoreFailed):
-                    count, size = await contents.measure()
+                    count, size = map(sum, zip(await contents.measure(), *await earlier.measure(), strict=True))
                     self._report(replace(self._status, size=size))
                     await asyncio.sleep(max(COUNT_S, count * REST_S))
 
@@ -257,9 +282,6 @@ class BackupMaker:
                 await self._verifier.verify_if_due(self._status.size)
             self._recover(Part.VERIFICATION)
             await asyncio.sleep(WATCH_S)
-
-    async def _find_end(self, records: RecordStream) -> tuple[History, Lsn]:
-        return await find_committed_end(self._connections, self._asked, records.durable)
 
     async def _copy_log(self, copier: LogCopier, contents: Contents) -> None:
         def tell(complete_at: float) -> None:
@@ -288,13 +310,13 @@ class BackupMaker:
         await self._finishing.wait()
         await hold_log_end(self._members, self._identity, self._log_format, tell)
 
-    async def _conclude(self, copier: LogCopier, contents: Contents) -> None:
+    async def _conclude(self, copier: LogCopier, contents: Contents, earlier: EarlierBackups) -> None:
         """Once the end of the log is fixed, wait until a restore reaches it."""
         await self._finishing.wait()
         while True:
             fixed = self._fixed
             if fixed is not None and fixed.history and fixed is not self._concluded:
-                await self._store_key_ring(contents)
+                await self._store_key_ring(contents, earlier)
                 await copier.conclude(fixed.history, fixed.end, fixed.at)
                 while not contents.earliest or not await self._is_restorable(contents, fixed.end):  # noqa: ASYNC110
                     await asyncio.sleep(WATCH_S)

@@ -63,7 +63,10 @@ class BackupStatus(JsonValue):
     latest: float = 0.0  # and up to then: all commits of before are in the store
     trouble: str = ""  # why the last attempt to write there failed; empty after a success
     size: int = 0  # bytes of all its objects, as last counted
-    snapshots: tuple[str, ...] = ()  # names of the configuration's `backup_pins` that can be restored, and are held
+    snapshots: tuple[str, ...] = ()  # names of the `backup_pins` and `earlier_pins` that can be restored, and are held
+    copied: tuple[str, ...] = ()  # those of them that have a backup of their own: see `name_snapshot_copy`
+    missing: tuple[str, ...] = ()  # names of the pins that cannot be restored, although no more log is due for them
+    keeps_earlier: bool = False  # this release maintains the backups from before a rebuild; `key_version` covers them
     verified_at: float = 0.0  # when the last verification ended
     fault: str = ""  # why that one failed; empty if it passed
     end_lsn: int = 0  # end of the log that a restore of `latest` has; 0 while nothing can be restored

@@ -23,6 +23,7 @@ from typing import Any, Final, NewType
 import cattrs
 from cattrs.gen import make_dict_structure_fn, make_dict_unstructure_fn, override
 
+from borealis_engine.contract.backup import name_backup
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.formats import FormatTooNew, find_unknown, parse_value, render_value
 from borealis_engine.contract.regions import GlobalConfig
@@ -132,6 +133,8 @@ class VolumeConfig:
     pins: tuple[Pin, ...] | None = ()
     # The Snapshots that the backup is to keep. They hold nothing on the volume. None: unknown, so none is released
     backup_pins: tuple[Pin, ...] | None = None
+    # The same for the history that each rebuild has ended, the first one first. Those of further ones are unknown
+    earlier_pins: tuple[tuple[Pin, ...], ...] = ()
     replay_target: float = REPLAY_TARGET_S  # seconds that it may take to replay the log since the newest image
     loans: tuple[LentImage, ...] = ()
     origins: tuple[OriginVolume, ...] = ()  # of a clone, until it has all blobs: its source, that one's source, ...
@@ -236,11 +239,6 @@ class VolumeConfig:
         return replace(config, unknown=json.dumps(kept, sort_keys=True)) if kept else config
 
 
-def name_backup(cluster_uid: str, rebuilds: int) -> str:
-    """Return the uid of a cluster's backup. A rebuilt volume has another log, and so another backup."""
-    return f"{cluster_uid}-{rebuilds}" if rebuilds else cluster_uid
-
-
 def parse(text: str) -> VolumeConfig:
     """Parse a configuration that may be damaged or written by hand. ValueError says what is wrong with it."""
     try:
@@ -295,6 +293,9 @@ def _list_objects(raw: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any], se
     for key in ("pins", "backupPins"):
         for pin in raw.get(key, ()):
             yield f"{key}/{pin['name']}", pin, {*_list_keys(Pin).values()}
+    for pins in raw.get("earlierPins", ()):
+        for pin in pins:
+            yield f"earlierPins/{pin['name']}", pin, {*_list_keys(Pin).values()}
     for loan in raw.get("loans", ()):
         yield f"loans/{loan['clone']}/{loan['image']}", loan, {*_list_keys(LentImage).values()}
     if "originBackup" in raw:

@@ -4,6 +4,7 @@ import hashlib
 import os
 import time
 from pathlib import Path
+from typing import Self
 
 from borealis_engine.backup.expiry import DAY_S
 from borealis_engine.backup.store.contents import ABOUT, About, Contents
@@ -11,6 +12,7 @@ from borealis_engine.backup.store.key_ring import keep_key_ring
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.core.messages import EpochStart
 from borealis_engine.proto.backup import BLOBS, BackupImage, LogSpan, render_log
 
 SIZE = 100  # bytes of log between two images
@@ -22,16 +24,16 @@ class FakeBackup:
     Image `n` begins at `n * SIZE`, and needs the blobs `n` and `n + 1`.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, uid: str = "uid") -> None:
         self.folder, self.url = folder, f"file://{folder}"
-        self.contents = Contents(ObjectStore(self.url, None), "shop/uid/")
+        self.contents = Contents(ObjectStore(self.url, None), f"shop/{uid}/")
 
     async def begin(self, ring: WrappedRing | None = None) -> None:
         """Write which cluster it is, and the key ring of an encrypted one."""
         if ring is not None:
             await keep_key_ring(self.contents, ring, (1, 1))
         about = About(
-            uid="uid",
+            uid=self.contents.uid,
             cluster="shop",
             master_username="app",
             major="17",
@@ -39,12 +41,12 @@ class FakeBackup:
             began_at=1.0,
             encrypted=ring is not None,
         )
-        await self.contents.store.put(f"shop/uid/{ABOUT}", about.to_json())
+        await self.contents.store.put(self.contents.folder + ABOUT, about.to_json())
 
     async def blob(self, number: int, *, age: float) -> None:
         """Add a blob. Ages are in days."""
         name = f"{BLOBS}/copier/{blob_name(number)}"
-        await self.contents.store.put(f"shop/uid/{name}", str(number).encode())
+        await self.contents.store.put(self.contents.folder + name, str(number).encode())
         self.set_age(name, age)
 
     async def image(self, number: int, *, age: float) -> None:
@@ -66,14 +68,24 @@ class FakeBackup:
         span = LogSpan(start=start, end=Lsn(start + SIZE))
         await self.contents.put_log(span, render_log(start, bytes(SIZE), complete_at=time.time() - age * DAY_S))
 
+    async def fill(self, *ages: float, ring: WrappedRing | None = None) -> Self:
+        """Make a whole backup, with one image for each age."""
+        await self.begin(ring)
+        await self.contents.put_history((EpochStart(epoch=Epoch(1), start=Lsn(0)),))
+        await self.blob(0, age=ages[0])
+        for number, age in enumerate(ages):
+            await self.image(number, age=age)
+            self.set_age(LogSpan(start=Lsn(number * SIZE), end=Lsn((number + 1) * SIZE)).name, age)
+        return self
+
     def set_age(self, name: str, age: float) -> None:
         """Have an object look as old as that."""
         at = time.time() - age * DAY_S
-        os.utime(self.folder / "shop/uid" / name, (at, at))
+        os.utime(self.folder / self.contents.folder / name, (at, at))
 
     def names(self, kind: str) -> list[str]:
         """Return the names of all objects of one kind."""
-        return sorted(path.name for path in (self.folder / "shop/uid" / kind).rglob("*") if path.is_file())
+        return sorted(path.name for path in (self.folder / self.contents.folder / kind).rglob("*") if path.is_file())
 
 
 def make_ring(kms_key_id: str = "secret://shop-key", version: str = "1", *key_ids: str) -> WrappedRing:

@@ -35,7 +35,7 @@ CONFIG = replace(
     BARE, joining=Joining(member=MEMBERS[6], replaces=MEMBERS[0].id), page_nodes=(MEMBERS[7],), page_copies=6,
     pins=(Pin(name="p", lsn=1),), backup_pins=(Pin(name="p", lsn=1),), loans=(LentImage(clone="c", image="i"),),
     origins=(OriginVolume(cluster="o", config=BARE),), origin_backup=OriginBackup(url="u", cluster="c", borrower="b"),
-    replay_target=1.0, copy_on_write=True,
+    earlier_pins=((), (Pin(name="p", lsn=1),)), replay_target=1.0, copy_on_write=True,
 )  # fmt: skip
 HISTORY = (
     EpochStart(epoch=1, start=8, image="i"),

@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from borealis_engine.contract.volume import name_backup
+from borealis_engine.contract.backup import name_backup
 
 from borealis_operator.api.backup import Backup
 from borealis_operator.api.encryption import KeyReference, parse_kms_key
@@ -54,8 +54,24 @@ class Snapshot:
         """The backup that keeps it; None if none does."""
         told = section(self.status, "backup")
         secret = str(section(told, "secret").get("name") or "")
-        uid = name_backup(self.cluster_uid, self.rebuilds)
+        uid = self.copy_uid or name_backup(self.cluster_uid, self.rebuilds)
         return Backup(url=str(told["url"]), secret=secret, uid=uid) if told.get("url") else None
+
+    @property
+    def copy_uid(self) -> str:
+        """The uid of a backup that consists of this Snapshot alone; empty if it has none."""
+        return str(section(self.status, "backup").get("uid") or "")
+
+    @property
+    def stored_reason(self) -> str:
+        """The reason of condition `Stored`; empty if there is none."""
+        return next((str(c["reason"]) for c in self.status.get("conditions") or () if c["type"] == "Stored"), "")
+
+    @property
+    def awaits_backup(self) -> bool:
+        """Whether it is taken, and a backup could still get it."""
+        pending = self.stored_reason in ("", "Copying")
+        return self.restorable and not self.deleting and self.backup is None and pending
 
     @property
     def kms_key(self) -> KeyReference | None:

@@ -103,7 +103,8 @@ async def _with_stored(
     if backup.secret:
         await _find(kube, "Secret", cluster, backup.secret, f"spec.source.snapshot needs the keys of {backup.url}")
     key = choose_source_key(source, own=cluster.spec.kms_key, theirs=snapshot.kms_key)
-    origin = Origin(cluster=snapshot.cluster, point=str(snapshot.status["lsn"]), backup=backup, kms_key=key)
+    point = "latest" if snapshot.copy_uid else str(snapshot.status["lsn"])  # a copy has a log of its own
+    origin = Origin(cluster=snapshot.cluster, point=point, backup=backup, kms_key=key)
     return _with_version(cluster, origin, version, catalogue)
 
 

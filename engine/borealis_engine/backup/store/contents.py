@@ -1,6 +1,7 @@
 """What a cluster's backup in an object store consists of, and what can be restored from it.
 
 The backup of a cluster lies in the folder `<name>/<uid>`: a cluster that was deleted and made again has another one.
+Each rebuild of its volume begins a further folder (`contract.backup.name_backup`).
 """
 
 import asyncio
@@ -101,7 +102,7 @@ class Contents:
 
     @property
     def uid(self) -> str:
-        """The uid of the cluster."""
+        """The uid of the backup."""
         return self.folder.split("/")[1]
 
     @property
@@ -167,7 +168,7 @@ class Contents:
 
     async def delete_histories(self) -> None:
         """Remove all histories but the newest one, which contains the others."""
-        epochs = self.epochs - {max(self.epochs)}
+        epochs = self.epochs - {max(self.epochs, default=0)}
         await self.store.delete([self.folder + history_name(epoch) for epoch in epochs])
         self.epochs -= epochs
 
@@ -196,6 +197,18 @@ class Contents:
         names = [each for each in await self._list(MARKS) if _parse_mark(each) < below]
         await self.store.delete([self.folder + each for each in names])
 
+    async def find_marked_end(self) -> Lsn:
+        """Return the highest position up to which a mark says that the log was copied; 0 if there is no mark."""
+        return max(map(_parse_mark, await self._list(MARKS)), default=Lsn(0))
+
+    async def exists(self) -> bool:
+        """Return whether the folder has the description of its cluster. Without it, the folder is no backup."""
+        try:
+            await self.store.describe(self.folder + ABOUT)
+        except ObjectMissing:
+            return False
+        return True
+
     async def about(self) -> About:
         """Return the description of the cluster. Raise ObjectMalformed if it cannot be read."""
         raw = await self.store.get(self.folder + ABOUT)
@@ -213,6 +226,8 @@ class Contents:
 
     async def history(self) -> History:
         """Return the newest history of epochs."""
+        if not self.epochs:
+            raise ObjectMissing(f"{self.store.url} has nothing in {self.folder}{HISTORIES}/")
         return parse_history(await self.store.get(f"{self.folder}{history_name(max(self.epochs))}"))
 
     async def require_volume(self, history: History) -> None:

@@ -5,7 +5,8 @@ only by a configuration that is newer than the one by which it was written, and 
 maker that was frozen or cut off releases no Snapshot that exists.
 """
 
-from collections.abc import Set
+import time
+from collections.abc import Iterable, Set
 from dataclasses import dataclass
 from typing import Final, Self
 
@@ -14,6 +15,7 @@ from borealis_engine.contract.volume import Lsn, Pin, VolumeConfig
 from borealis_engine.proto.backup import BackupImage, ObjectMalformed
 
 HOLDS: Final = "snapshots"  # a folder
+CHECK_S: Final = 3600.0  # seconds after which the objects of the Snapshots are listed again
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,7 +60,9 @@ class HoldKeeper:
 
     def __init__(self, contents: Contents) -> None:
         self.stored: tuple[str, ...] = ()  # names of the pins that are held and can be restored
+        self.missing: tuple[str, ...] = ()  # names of the other pins, unless their log is still to come
         self._contents = contents
+        self._checked_at = 0.0  # monotonic clock
         self._followed: object = None  # the inputs from which `stored` was last computed
 
     async def follow_pins(self, config: VolumeConfig) -> None:
@@ -67,16 +71,21 @@ class HoldKeeper:
         if pins is None:
             return
         state = (pins, [pin.lsn <= contents.end for pin in pins], list(contents.images), contents.earliest)
-        if state == self._followed:
+        if state == self._followed and time.monotonic() - self._checked_at < CHECK_S:
             return
         async with contents.expiring:
             holds = await list_holds(contents)
             blobs = await contents.list_blobs() if pins else set()
             images = find_images(contents, {pin.lsn for pin in pins}, blobs)
             reached = [pin for pin in pins if pin.lsn in images]
+            missing = tuple(pin.name for pin in pins if pin.lsn <= contents.end and pin.lsn not in images)
             for pin in set(reached) - {hold.pin for hold in holds}:
                 await contents.store.put(contents.folder + Hold(pin=pin, version=config.version).name, b"")
-        self.stored = tuple(pin.name for pin in reached)
-        gone = [hold for hold in holds if hold.pin not in pins and hold.version < config.version]
-        await contents.store.delete([contents.folder + hold.name for hold in gone])
-        self._followed = state
+        self.stored, self.missing = tuple(pin.name for pin in reached), missing
+        await release_holds(contents, [hold for hold in holds if hold.pin not in pins], config)
+        self._followed, self._checked_at = state, time.monotonic()
+
+
+async def release_holds(contents: Contents, holds: Iterable[Hold], config: VolumeConfig) -> None:
+    """Remove holds whose pins `config` lacks, unless they were written by a configuration that is at least as new."""
+    await contents.store.delete([contents.folder + hold.name for hold in holds if hold.version < config.version])

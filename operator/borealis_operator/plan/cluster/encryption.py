@@ -94,7 +94,7 @@ def _key_condition(facts: Facts, config: VolumeConfig) -> Condition:
                 message = f"{key.message} ({name} {effect})" if facts.writer else key.message
                 return condition(KEY_AVAILABLE, False, reason, message)
     if config.key_ring and any(key.unwrapped for key in list_key_statuses(facts.pods).values()):
-        return _available_condition(facts, config.key_ring)
+        return _available_condition(facts, config, config.key_ring)
     before = facts.cluster.status.condition(KEY_AVAILABLE)
     if before.get("status") == "False" and before["reason"] != KEY_PENDING:
         return condition(KEY_AVAILABLE, False, before["reason"], before["message"])
@@ -104,13 +104,14 @@ def _key_condition(facts: Facts, config: VolumeConfig) -> Condition:
     return condition(KEY_AVAILABLE, False, KEY_PENDING, message)
 
 
-def _available_condition(facts: Facts, ring: WrappedRing) -> Condition:
+def _available_condition(facts: Facts, config: VolumeConfig, ring: WrappedRing) -> Condition:
     """Say whether anything of this cluster still needs an earlier version of the key."""
     if any(key.offer for key in list_key_statuses(facts.pods).values()):
         message = f"the key has a new version, which not all pods have yet: keep version {ring.version}"
         return condition(KEY_AVAILABLE, True, "Rotating", message)
     backups = (status.backup for pod in facts.materializer_pods if (status := pod.instance_status))
-    if facts.cluster.spec.backup and not any(backup and backup.key_version == ring.version for backup in backups):
+    versions = {backup.key_version for backup in backups if backup and (backup.keeps_earlier or not config.rebuilds)}
+    if facts.cluster.spec.backup and ring.version not in versions:
         message = f"the backup is not known to have the key ring under version {ring.version}: keep earlier versions"
         return condition(KEY_AVAILABLE, True, "BackupBehind", message)
     return condition(KEY_AVAILABLE, True, "Available", f"encrypted under {ring.kms_key_id}, version {ring.version}")

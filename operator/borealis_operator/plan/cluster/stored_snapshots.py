@@ -1,11 +1,14 @@
 """Write into each Snapshot whether the backup keeps it, and where (decision 048).
 
 Invariant: a Snapshot lets go of its cluster, or of the volume, only by the write that says where else it is. That write
-follows the report of a materializer that has found its hold, its image and its log in the store.
+follows the report of a materializer that has found its hold, its image and its log in the store. A Snapshot that only
+the store keeps is restorable no longer than condition `Stored` is True.
 """
 
 from collections.abc import Iterable, Iterator
+from typing import Final
 
+from borealis_engine.contract.backup import name_snapshot_copy
 from borealis_engine.contract.status import BackupStatus
 
 from borealis_operator.api.backup import Backup
@@ -14,6 +17,7 @@ from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Patch
 from borealis_operator.plan.cluster.snapshots import (
     AVAILABLE,
+    RESTORABLE,
     SnapshotStatus,
     restorable_condition,
     write_snapshot_status,
@@ -23,59 +27,117 @@ from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.pins import backup_pin_name
 from borealis_operator.render.objects import rfc3339
 
+STORED: Final = "Stored"
+DAMAGED: Final = "ObjectsMissing"
+EARLIER_KEY: Final = "EarlierKeyVersion"
+
 
 def stored_snapshot_steps(facts: Facts, reached: BackupStatus | None) -> Iterator[Patch]:
     """Write the statuses that have changed. A Snapshot stays where it is when `spec.backup` changes or goes."""
-    asked = facts.cluster.spec.backup
     for snapshot in facts.snapshots:
-        if snapshot.deleting or snapshot.status.get("status") != AVAILABLE:
+        if snapshot.deleting or not snapshot.restorable:
             continue
-        if asked and reached and backup_pin_name(snapshot) in reached.snapshots:
-            yield from write_snapshot_status(snapshot, _render_stored(facts, snapshot, asked))
-        elif asked and reached and snapshot.backup is None and not snapshot.image:
-            yield from write_snapshot_status(snapshot, _render(facts, snapshot, _explain(snapshot, asked, reached)))
+        if status := _judge(facts, snapshot, reached or BackupStatus()):
+            yield from write_snapshot_status(snapshot, status)
         else:
             yield from restorable_steps(snapshot, now=facts.now)
 
 
 def find_unstored(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
     """Return the Snapshots that are taken, and that the backup has yet to keep."""
-    taken = (s for s in snapshots if not s.deleting and s.restorable and s.backup is None and not s.image)
-    return [s for s in taken if all(each["reason"] != "BeforeBackup" for each in s.status.get("conditions") or ())]
+    return [each for each in snapshots if each.awaits_backup]
 
 
 def restorable_steps(snapshot: Snapshot, *, now: float) -> Iterator[Patch]:
     """Write that a Snapshot which the volume or a backup keeps is restorable. An earlier release may have denied it."""
-    if not snapshot.deleting and snapshot.status.get("status") == AVAILABLE:
-        yield from write_snapshot_status(snapshot, _render_restorable(snapshot, now=now))
+    if not snapshot.deleting and snapshot.restorable and snapshot.stored_reason not in (DAMAGED, EARLIER_KEY):
+        yield from write_snapshot_status(snapshot, _render_conditions(snapshot, restorable_condition(True), now=now))
 
 
-def _render_stored(facts: Facts, snapshot: Snapshot, asked: Backup) -> SnapshotStatus:
-    only = snapshot.released or bool(snapshot.scheduled)
-    place = {"url": asked.url, "masterUsername": facts.cluster.spec.master_username, "only": only}
-    if asked.secret or section(snapshot.status, "backup", "secret"):
-        place["secret"] = {"name": asked.secret} if asked.secret else None
+def _judge(facts: Facts, snapshot: Snapshot, reached: BackupStatus) -> SnapshotStatus | None:
+    """Return the status by the materializer's report; None if that says nothing about the Snapshot."""
+    asked, place, pin = facts.cluster.spec.backup, snapshot.backup, backup_pin_name(snapshot)
+    if asked and place and asked.url == place.url and pin in reached.missing:
+        message = f"{place.url} lacks objects that it needs; `borealis backup verify {snapshot.cluster}` checks them"
+        status = _render(facts, snapshot, condition(STORED, False, DAMAGED, message))
+        return status if snapshot.released else status | {"backup": None}  # the cluster's deletion waits for it again
+    if doubt := _doubt_key(facts, snapshot, reached):
+        return _render(facts, snapshot, doubt)
+    if asked and pin in reached.snapshots:
+        return _render_stored(facts, snapshot, asked, reached)
+    if asked and place is None and snapshot.stored_reason != DAMAGED:
+        return _render(facts, snapshot, _explain(facts, snapshot, asked, reached))
+    return None
+
+
+def _doubt_key(facts: Facts, snapshot: Snapshot, reached: BackupStatus) -> Condition | None:
+    """Return condition `Stored` if the key was rotated, and the Snapshot's backup does not follow."""
+    ring, place, asked = (
+        facts.volume.config.key_ring if facts.volume else None,
+        snapshot.backup,
+        facts.cluster.spec.backup,
+    )
+    is_reported = backup_pin_name(snapshot) in reached.snapshots
+    version = (is_reported and reached.key_version) or section(snapshot.status, "backup").get("keyVersion")
+    if place is None or ring is None or not ring.rotations or version == ring.version:
+        return None
+    is_named = asked is not None and asked.url == place.url
+    if not reached.trouble and (is_reported or (is_named and not _is_from_before_rebuild(facts, snapshot))):
+        return None  # the materializer is about to store the ring
+    needed = f"version {version}" if version else "an earlier version"
+    remedy = (
+        "see condition BackupReady"
+        if is_named
+        else f"run `borealis backup rewrap {snapshot.cluster} --url {place.url}`"
+    )
+    message = f"its backup in {place.url} may need {needed} of {ring.kms_key_id}; keep that version, or {remedy}"
+    return condition(STORED, None, EARLIER_KEY, message)
+
+
+def _is_from_before_rebuild(facts: Facts, snapshot: Snapshot) -> bool:
+    return facts.volume is not None and snapshot.rebuilds < facts.volume.config.rebuilds
+
+
+def _render_stored(facts: Facts, snapshot: Snapshot, asked: Backup, reached: BackupStatus) -> SnapshotStatus:
+    pin, before = backup_pin_name(snapshot), section(snapshot.status, "backup")
+    fields = {
+        "url": asked.url,
+        "masterUsername": facts.cluster.spec.master_username,
+        "only": snapshot.released or bool(snapshot.scheduled),
+        "secret": {"name": asked.secret} if asked.secret else None,
+        "uid": name_snapshot_copy(facts.cluster.uid, pin) if pin in reached.copied else None,
+        "keyVersion": reached.key_version or before.get("keyVersion"),
+    }
+    place = {key: value for key, value in fields.items() if value is not None or key in before}
     ready = condition("Ready", True, "Available", f"a new cluster can begin at {snapshot.status.get('lsn')}")
-    stored = condition("Stored", True, "Stored", f"{asked.url} keeps it, also after the deletion of its cluster")
-    return _render(facts, snapshot, ready, stored) | {"backup": place}
+    stored = condition(STORED, True, "Stored", f"{asked.url} keeps it, also after the deletion of its cluster")
+    return _render(facts, snapshot, stored, ready) | {"backup": place}
 
 
-def _explain(snapshot: Snapshot, asked: Backup, reached: BackupStatus) -> Condition:
+def _explain(facts: Facts, snapshot: Snapshot, asked: Backup, reached: BackupStatus) -> Condition:
     """Return why a Snapshot is not in the backup."""
-    if timestamp(snapshot.status.get("time")) < int(reached.earliest):
-        message = f"it is older than what {asked.url} has, so the volume alone keeps it; take another Snapshot"
-        return condition("Stored", False, "BeforeBackup", message)
+    if not _is_from_before_rebuild(facts, snapshot):
+        if timestamp(snapshot.status.get("time")) < int(reached.earliest):
+            message = f"it is older than what {asked.url} has, so the volume alone keeps it; take another Snapshot"
+            return condition(STORED, False, "BeforeBackup", message)
+    elif reached.end_lsn and not reached.keeps_earlier:
+        message = "it is from before a rebuild, and the materializer is too old to copy it; upgrade the engine image"
+        return condition(STORED, False, "BeforeBackup", message)
     message = f"it is not in {asked.url} yet; if that lasts, see condition BackupReady of its DBCluster"
-    return condition("Stored", False, "Copying", message)
+    return condition(STORED, False, "Copying", message)
 
 
-def _render(facts: Facts, snapshot: Snapshot, *fresh: Condition) -> SnapshotStatus:
-    return _render_restorable(snapshot, *fresh, now=facts.now) | {"clusterUid": facts.cluster.uid}
+def _render(facts: Facts, snapshot: Snapshot, stored: Condition, *fresh: Condition) -> SnapshotStatus:
+    """Return a status with condition `stored`, which also decides on `Restorable` unless the volume keeps it."""
+    needs_store = snapshot.released or (facts.cluster.deleting and stored["reason"] == EARLIER_KEY)
+    is_doubtful = needs_store and stored["status"] != "True"
+    restorable = stored | {"type": RESTORABLE} if is_doubtful else restorable_condition(True)
+    return _render_conditions(snapshot, restorable, *fresh, stored, now=facts.now) | {"clusterUid": facts.cluster.uid}
 
 
-def _render_restorable(snapshot: Snapshot, *fresh: Condition, now: float) -> SnapshotStatus:
+def _render_conditions(snapshot: Snapshot, restorable: Condition, *fresh: Condition, now: float) -> SnapshotStatus:
     """Return a status with these conditions in place of the old ones of their types."""
-    before, fresh = snapshot.status.get("conditions") or (), (restorable_condition(True), *fresh)
-    stamped = stamp_conditions(fresh, before, generation=snapshot.generation, now=rfc3339(now))
+    before = snapshot.status.get("conditions") or ()
+    stamped = stamp_conditions((restorable, *fresh), before, generation=snapshot.generation, now=rfc3339(now))
     conditions = {each["type"]: each for each in (*before, *stamped)}
-    return {"status": AVAILABLE, "restorable": True, "conditions": [*conditions.values()]}
+    return {"status": AVAILABLE, "restorable": restorable["status"] == "True", "conditions": [*conditions.values()]}

@@ -40,6 +40,7 @@ class VolumeSettings:
     replay_target_s: float = REPLAY_TARGET_S
     pins: tuple[Pin, ...] = ()
     backup_pins: tuple[Pin, ...] | None = None
+    earlier_pins: tuple[tuple[Pin, ...], ...] = ()
     loans: tuple[LentImage, ...] = ()
     origins: tuple[OriginVolume, ...] = ()
     origin_backup: OriginBackup | None = None
@@ -94,7 +95,7 @@ def _essence(config: VolumeConfig) -> VolumeConfig:
     joining = config.joining and replace(config.joining, member=replace(config.joining.member, address="", weight=1))
     bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), page_copies=PAGE_COPIES)
     bare = replace(bare, loans=(), origins=(), origin_backup=None, copy_on_write=False, key_ring=None, regions=None)
-    return replace(bare, pins=None, backup_pins=None, replay_target=REPLAY_TARGET_S, unknown="")
+    return replace(bare, pins=None, backup_pins=None, earlier_pins=(), replay_target=REPLAY_TARGET_S, unknown="")
 
 
 def member_id(entropy: str, index: int) -> MemberId:
@@ -109,7 +110,8 @@ def advance_config(config: VolumeConfig, pods: Sequence[Pod], settings: VolumeSe
     """
     book = replace(_with_addresses(config, pods), replay_target=settings.replay_target_s, pins=settings.pins)
     book = replace(book, loans=settings.loans, origins=settings.origins, copy_on_write=settings.copy_on_write)
-    book = replace(book, backup_pins=settings.backup_pins, origin_backup=settings.origin_backup)
+    book = replace(book, backup_pins=settings.backup_pins, earlier_pins=settings.earlier_pins)
+    book = replace(book, origin_backup=settings.origin_backup)
     if not config.sealed:
         if not _formatted(config, pods):
             return config

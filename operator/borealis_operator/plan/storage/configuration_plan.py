@@ -58,6 +58,8 @@ def _advance_volume(
         return _write_next(facts, volume, config, decision)
     regions = plan_regions(facts, config, space)
     placed = apply_regions(config, regions.config, before=volume.config)
+    if placed.rebuilds != config.rebuilds and config.backup_pins is not None:
+        placed = replace(placed, earlier_pins=(*config.earlier_pins, config.backup_pins))
     if placed.generation == config.generation:
         plan = _write_next(facts, volume, placed, decision)
     else:
@@ -94,6 +96,7 @@ def _announce_ring(config: VolumeConfig, *, rotated: bool) -> Announce:
 
 def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSettings:
     spec, origins, backup = facts.cluster.spec, wanted_origins(facts, config), wanted_origin_backup(facts, config)
+    held = wanted_backup_pins(facts.snapshots, facts.needed_snapshots, config) if spec.backup else ()
     return VolumeSettings(
         replay_target_s=spec.storage.replay_target_s,
         pins=(
@@ -102,7 +105,8 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
             *undo_pins(facts),
             *peer_pins(facts, config),
         ),
-        backup_pins=wanted_backup_pins(facts.snapshots, facts.needed_snapshots, config) if spec.backup else None,
+        backup_pins=held[-1] if held else None,
+        earlier_pins=held[:-1],
         loans=wanted_loans(facts, config),
         origins=origins,
         origin_backup=backup,

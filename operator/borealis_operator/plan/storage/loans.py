@@ -48,7 +48,7 @@ def wanted_origins(facts: Facts, config: VolumeConfig) -> tuple[OriginVolume, ..
     if source is None or (config.origins and config.origins[0].config.cluster_uid != source.config.cluster_uid):
         return config.origins
     own = tuple(loan for loan in source.config.loans if loan.clone == config.cluster_uid)
-    bare = replace(source.config, pins=(), backup_pins=None, origins=(), loans=own)
+    bare = replace(source.config, pins=(), backup_pins=None, earlier_pins=(), origins=(), loans=own)
     regions = bare.regions and GlobalConfig(
         region=bare.regions.region, rebuilds=bare.rebuilds
     )  # all that a guest needs

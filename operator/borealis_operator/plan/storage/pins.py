@@ -43,21 +43,30 @@ def _backup_prefix(snapshot: str) -> str:
     return f"{snapshot[:100]}_"
 
 
-def wanted_backup_pins(snapshots: Sequence[Snapshot], needed: Iterable[str], config: VolumeConfig) -> tuple[Pin, ...]:
-    """Return what the backup is to keep: the Snapshots whose position is final.
+def wanted_backup_pins(
+    snapshots: Sequence[Snapshot], needed: Iterable[str], config: VolumeConfig
+) -> tuple[tuple[Pin, ...], ...]:
+    """Return what the backup is to keep of each history, the present one last: the Snapshots whose position is final.
 
     The pin of a deleted Snapshot stays while its name is among `needed`.
     """
-    taken = (each for each in snapshots if (each.restorable or each.backup) and each.rebuilds == config.rebuilds)
-    present, read = config.backup_pins or (), tuple(map(_backup_prefix, needed))
-    pins = {pin.name: pin for pin in present if pin.name.startswith(read)}
-    pins |= {pin.name: pin for pin in _find_pins(taken, present, backup_pin_name)}
-    return tuple(pins[name] for name in sorted(pins))
+    known = dict(enumerate(config.earlier_pins)) | {config.rebuilds: config.backup_pins or ()}
+    read = tuple(map(_backup_prefix, needed))
+
+    def find(rebuilds: int) -> tuple[Pin, ...]:
+        taken = (each for each in snapshots if (each.restorable or each.backup) and each.rebuilds == rebuilds)
+        present = known.get(rebuilds, ())
+        pins = {pin.name: pin for pin in present if pin.name.startswith(read)}
+        pins |= {pin.name: pin for pin in _find_pins(taken, present, backup_pin_name)}
+        return tuple(pins[name] for name in sorted(pins))
+
+    return tuple(map(find, range(config.rebuilds + 1)))
 
 
 def has_orphaned_backup_pins(snapshots: Sequence[Snapshot], config: VolumeConfig) -> bool:
     """Return whether the backup keeps a Snapshot that is deleted."""
-    return bool(set(config.backup_pins or ()) - set(wanted_backup_pins(snapshots, (), config)))
+    present = set(config.backup_pins or ()).union(*config.earlier_pins)
+    return bool(present.difference(*wanted_backup_pins(snapshots, (), config)))
 
 
 def _find_pins(

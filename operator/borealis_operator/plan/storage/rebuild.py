@@ -7,17 +7,21 @@ of its own or lies in the backup, and no clone reads the volume. It begins only 
 import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from typing import Final
 
 from borealis_engine.contract.names import ENV_VOLUME
 from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState
 from borealis_engine.contract.volume import VolumeConfig
 
+from borealis_operator.api.fields import timestamp
 from borealis_operator.api.pods.containers import read_variable
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Action, Announce, Create, Delete, Patch
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.pins import pinned_position
 from borealis_operator.render.objects import render_diverged_snapshot
+
+STORING_S: Final = 120.0  # seconds after a Snapshot was taken for which a rebuild waits for the backup to keep it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,7 +118,21 @@ def _find_obstacle(facts: Facts, config: VolumeConfig, known: GlobalConfig, seen
         return f"region {known.mandate.primary} is heard, and writes"
     if clones := [clone.name for clone in facts.own_clones if clone.reading]:
         return f"the clone {clones[0]} has copied its pages (spec.source.mode: copy), or is deleted"
+    if storing := _find_storing(facts, known):
+        return f"the backup keeps Snapshot {storing}, for {STORING_S:.0f} s at most"
     return f"storage node {config.joining.member.name} has joined" if config.joining else ""
+
+
+def _find_storing(facts: Facts, known: GlobalConfig) -> str:
+    """Return the name of a Snapshot that a working backup is about to keep, or an empty string.
+
+    The wait only saves space in the store: after the rebuild, all pages of the Snapshot are copied (decision 104).
+    """
+    backups = (status.backup for pod in facts.materializer_pods if (status := pod.instance_status))
+    if facts.cluster.spec.backup is None or any(backup and backup.trouble for backup in backups):
+        return ""
+    waiting = (each for each in facts.snapshots if each.awaits_backup and each.rebuilds == known.rebuilds)
+    return next((each.name for each in waiting if abs(facts.now - timestamp(each.status.get("time"))) < STORING_S), "")
 
 
 def outdated_pod_steps(facts: Facts, config: VolumeConfig) -> Iterator[Delete]:

@@ -1,0 +1,47 @@
+"""Copies a Snapshot's own image from the volume into the store, as a backup with one image and a few bytes of log.
+
+This is for a Snapshot whose log a rebuild has removed from the volume before the store had it (decision 104).
+"""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeAlias
+
+from borealis_engine.agent.travel.kept_log import KeptLog
+from borealis_engine.backup.store.contents import Contents
+from borealis_engine.backup.store.holds import Hold
+from borealis_engine.contract.volume import Pin
+from borealis_engine.encryption.ring import KeyRing
+from borealis_engine.proto.backup import BackupImage, LogSpan, render_log
+from borealis_engine.proto.manifest import parse_manifest
+
+COPIER: Final = "snapshot"  # the folder of the blobs. All makers share it, so each continues where another has ended
+ReadBlob: TypeAlias = Callable[[str], Awaitable[bytes]]
+
+
+async def copy_snapshot(
+    contents: Contents, name: str, read_blob: ReadBlob, *, pin: str, version: tuple[int, int], keys: KeyRing | None
+) -> None:
+    """Copy what `contents` lacks of the image `name`. The hold comes first, so that no maker removes the rest."""
+    manifest = await asyncio.to_thread(parse_manifest, await read_blob(name))
+    point, history, store = manifest.point, KeptLog(manifest).history, contents.store
+    image = BackupImage(
+        name=name,
+        initial=False,
+        log_start=point.log_start,
+        end=point.end,
+        epoch=history[0].epoch,
+        alignment=point.alignment,
+        made_at=point.made_at,
+        blobs=dict.fromkeys([name, *manifest.blobs], COPIER),
+    )
+    await store.put(contents.folder + Hold(pin=Pin(name=pin, lsn=point.end), version=version).name, b"")
+    there = await contents.list_blobs()
+    for blob in image.blobs:
+        if image.place(blob) not in there:
+            await store.put(contents.folder + image.place(blob), await read_blob(blob))
+    span = LogSpan(start=history[0].start, end=point.end)
+    await contents.put_history(history)
+    await contents.put_log(span, render_log(span.start, manifest.log, complete_at=math.ceil(point.made_at), keys=keys))
+    await contents.put_image(image)
