@@ -33,6 +33,10 @@ FROM scratch AS runtime
 COPY --from=python / /
 RUN groupadd --gid 10001 borealis && useradd --uid 10001 --gid 10001 --no-create-home --shell /usr/sbin/nologin borealis
 COPY --from=dependencies /opt/borealis /opt/borealis
+# JDBC sends names such as US/Eastern at login. From Debian 13 on, they are in a separate package.
+RUN apt-get update && apt-get install -y --no-install-recommends tzdata \
+ && { [ -e /usr/share/zoneinfo/US/Eastern ] || apt-get install -y --no-install-recommends tzdata-legacy; } \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/*
 
 FROM dependencies AS project
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libssl-dev && rm -rf /var/lib/apt/lists/*
@@ -68,6 +72,8 @@ COPY images/trust-extensions /usr/local/bin/
 RUN trust-extensions /usr/share/postgresql/$PG_MAJOR
 ENV PATH=/opt/borealis/bin:/usr/local/bin:/usr/bin:/bin PG_BIN=/usr/lib/postgresql/$PG_MAJOR/bin \
     PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+COPY images/check_engine.py /usr/local/bin/
 COPY --from=project /out /opt/borealis
+RUN python /usr/local/bin/check_engine.py
 USER 10001:10001
 CMD ["borealis-agent"]

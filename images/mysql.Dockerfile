@@ -20,7 +20,9 @@ COPY --from=fitted /out /
 ENV PATH=/opt/borealis/bin:/opt/mysql/bin:/opt/mysql/sbin:/usr/local/bin:/usr/bin:/bin TERMINFO_DIRS=/usr/share/terminfo \
     PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 RUN /sbin/ldconfig && mysqld --version && mysql --version && mysqldump --version \
- && mysql_tzinfo_to_sql /usr/share/zoneinfo/UTC UTC >/dev/null
+ && mysql_tzinfo_to_sql /usr/share/zoneinfo/US/Eastern US/Eastern >/dev/null
+COPY images/check_engine.py /usr/local/bin/
 COPY --from=project /out /opt/borealis
+RUN python /usr/local/bin/check_engine.py
 USER 10001:10001
 CMD ["borealis-agent"]

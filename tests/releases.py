@@ -17,7 +17,9 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 FIRST = "4268e71"  # speaks version 3 of the log protocol
-LAST = "8091ae9"  # the release from which users upgrade pod by pod; change it with each release
+V0_1 = "8091ae9"
+V0_2 = "46e0f9da"
+LAST = V0_2  # the release from which users upgrade pod by pod; change it with each release
 ENV_COMMAND = "BOREALIS_TEST_COMMAND"
 
 

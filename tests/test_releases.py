@@ -27,11 +27,12 @@ from borealis_local.local_cluster import COMMAND_S, LocalCluster
 from borealis_local.supervisor import IMAGE
 
 from tests import releases
-from tests.releases import FIRST, LAST, ROOT, Installation, extract
+from tests.releases import FIRST, LAST, ROOT, V0_1, V0_2, Installation, extract
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
 EVERY = range(6)
+LEVELS = {V0_1: Level.TIME_TRAVEL, V0_2: Level.REGIONS}
 ATTACHED_TO_PAGES = r"attached in \S+ s from image [0-9a-f]{12}"  # and not from image 0
 HASTY = {names.ENV_HASTY_IMAGES: "true"}
 SNAPSHOTS = "/apis/borealis.dev/v1alpha1/namespaces/default/snapshots"
@@ -43,10 +44,15 @@ def folder(binaries) -> Iterator[Path]:
         yield path
 
 
+@pytest.fixture(params=sorted({*LEVELS, LAST}))
+def release(request) -> str:
+    return request.param
+
+
 @pytest.fixture
-def old(monkeypatch) -> set[str]:
-    """Return a set for the names of the pods that start with the programs of the last release."""
-    pods, start, tree = set(), Program.start, extract(LAST)
+def old(release: str, monkeypatch) -> set[str]:
+    """Return a set for the names of the pods that start with the programs of the earlier release."""
+    pods, start, tree = set(), Program.start, extract(release)
 
     async def start_either(main, *, environment, output):
         if environment[names.ENV_POD_NAME] in pods:
@@ -106,20 +112,22 @@ async def backing_up(maker: Agent, backup: BackupPlace) -> AsyncIterator[None]:
         await maker.until(lambda status: bool(status.backup and status.backup.latest > now))
 
 
-async def restore(folder: Path, backup: BackupPlace, old: set[str], *, level: int) -> list[int]:
-    """Return the rows of a new volume whose first instance, of the release with this level, reads the backup."""
+async def restore(folder: Path, backup: BackupPlace, old: set[str], *, tree: Path) -> list[int]:
+    """Return the rows of a new volume whose first instance, of the release in `tree`, reads the backup."""
     folder.mkdir()  # noqa: ASYNC240
     async with RestoredNodes(folder, backup, "latest") as nodes:
         agent = Agent(nodes, folder, 0)
-        old.update([agent.name] if level < names.PROTOCOL else [])
+        old.update([agent.name] if tree != ROOT else [])
         async with running(agent):
             await agent.lead(SPEC)
-            assert (await agent.status()).protocol == level
+            assert maps_native(agent.process, tree)
             return await read_rows(agent)
 
 
-async def test_a_volume_goes_from_the_last_release_to_this_one_and_back(folder: Path, old: set[str]) -> None:
-    before, now = Level.TIME_TRAVEL, names.PROTOCOL
+async def test_a_volume_goes_from_an_earlier_release_to_this_one_and_back(
+    folder: Path, release: str, old: set[str]
+) -> None:
+    before, now, tree = LEVELS[release], names.PROTOCOL, extract(release)
     old_backup, new_backup = make_store(folder / "old"), make_store(folder / "new")
     nodes = StorageNodes(folder, cluster="shop")
     nodes.config = replace(nodes.config, replay_target=0.2)
@@ -142,8 +150,8 @@ async def test_a_volume_goes_from_the_last_release_to_this_one_and_back(folder: 
         await restart(nodes, first, 0, 1)
         await restart(nodes, first, 2)
         assert await levels(nodes) == [now] * 3 + [before] * 3
-        assert maps_native(first.process, extract(LAST))
-        assert (maps_native(nodes.processes[0], ROOT), maps_native(nodes.processes[5], extract(LAST))) == (True, True)
+        assert maps_native(first.process, tree)
+        assert (maps_native(nodes.processes[0], ROOT), maps_native(nodes.processes[5], tree)) == (True, True)
         await insert(first, *range(3, 20))
         async with running(second):
             await second.ready(Role.READER)
@@ -157,16 +165,18 @@ async def test_a_volume_goes_from_the_last_release_to_this_one_and_back(folder: 
             await restart(nodes, second, 3, 4)
             await restart(nodes, second, 5)
             assert await levels(nodes) == [now] * 6
+            assert all(maps_native(each, ROOT) for each in nodes.processes.values())
             async with backing_up(makers[1], old_backup):
                 await makers[1].make_image(second, SPEC)
             async with backing_up(makers[1], new_backup):
                 await insert(second, 39)
 
-        # The way back: the last release reads the disks, the image and the backup that this one has written.
+        # The way back: the earlier release reads the disks, the image and the backup that this one has written.
         old.update(storage)
         await nodes.stop(*EVERY)
         await nodes.start(*EVERY, format_disk=False)
         assert await levels(nodes) == [before] * 6
+        assert all(maps_native(each, tree) for each in nodes.processes.values())
         async with running(third):
             await third.ready(Role.READER)
             assert re.search(ATTACHED_TO_PAGES, third.log())
@@ -174,8 +184,8 @@ async def test_a_volume_goes_from_the_last_release_to_this_one_and_back(folder: 
             await third.ready(Role.WRITER)
             await insert(third, 40)
             assert await read_rows(third) == [*range(1, 41)]
-    assert await restore(folder / "by-this", old_backup, old, level=now) == [*range(1, 39)]
-    assert await restore(folder / "by-the-last", new_backup, old, level=before) == [*range(1, 40)]
+    assert await restore(folder / "by-this", old_backup, old, tree=ROOT) == [*range(1, 39)]
+    assert await restore(folder / "by-the-last", new_backup, old, tree=tree) == [*range(1, 40)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

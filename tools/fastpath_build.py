@@ -1,10 +1,14 @@
-"""Build hook of hatchling that compiles the engine's native libraries; a wheel without them works, but slower.
+"""Build hook of hatchling that compiles the engine's native libraries.
 
-Python loads them through ctypes or has a server preload them.
+If there is a C compiler, a library that does not compile fails the installation. Without a compiler, or with
+BOREALIS_NATIVE=off, the wheel has no libraries, which is enough for the command and the operator.
+
+Python loads the libraries through ctypes or has a server preload them.
 One build therefore fits every version of Python, and the wheel's tag names only the platform.
 """
 
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -20,25 +24,31 @@ LIBRARIES = {  # by the folder whose `build` compiles it
     "engine/borealis_engine/mysql/preload": "libborealis-mysql.so",
     "engine/borealis_engine/mysql/plugin": "libborealis-mysql-plugin.so",
 }
-REMEDY = "install a C compiler and OpenSSL's headers (apt-get install gcc libc6-dev libssl-dev), then Borealis again"
+REMEDY = (
+    "Install the headers of the C library and of OpenSSL (apt-get install libc6-dev libssl-dev). "
+    "If you need only the command, and not local mode, install with BOREALIS_NATIVE=off."
+)
 
 
 class NativeLibrary(BuildHookInterface):  # type: ignore[misc]  # hatchling is installed only for the build
     """Runs the `build` of each library before hatchling packs a wheel, editable or not."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        """Compile the libraries and add them to the wheel; without a compiler, go on without."""
-        if sys.platform != "linux":  # only the command runs elsewhere, and needs none of them
+        """Compile the libraries and add them to the wheel. Raise RuntimeError with the compiler's errors."""
+        is_wanted = os.environ.get("BOREALIS_NATIVE", "").lower() not in ("off", "0", "no", "false")
+        if sys.platform != "linux" or not is_wanted or not shutil.which(os.environ.get("CC") or "cc"):
+            sys.stderr.write("borealis: installing without the native libraries\n")
             return
-        environment = {**os.environ, "PYTHON": sys.executable}
-        if version != "editable":  # that is where it is developed and tested: with its assertions
-            environment["CPPFLAGS"] = f"-DNDEBUG {environment.get('CPPFLAGS', '')}"
+        environment, remedy = {**os.environ, "PYTHON": sys.executable}, REMEDY
+        if version == "editable":  # for development and tests: assertions are on, and warnings are errors
+            remedy += " To accept compiler warnings, set CPPFLAGS=-Wno-error."
+        else:
+            environment["CPPFLAGS"] = f"-DNDEBUG -Wno-error {environment.get('CPPFLAGS', '')}"
         for folder, library in LIBRARIES.items():
             build = str(Path(self.root, folder, "build"))
             done = subprocess.run(["sh", build], env=environment, capture_output=True, text=True, check=False)
             if done.returncode != 0:
-                sys.stderr.write(f"borealis: going on without {library}, slower; {REMEDY}:\n{done.stderr.strip()}\n")
-                continue
+                raise RuntimeError(f"cannot compile {library}:\n{done.stderr.strip()}\n{remedy}")
             build_data["pure_python"] = False
             build_data["tag"] = f"py3-none-{sysconfig.get_platform().replace('-', '_').replace('.', '_')}"
             build_data["artifacts"].append(f"{folder}/{library}")

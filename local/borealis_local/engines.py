@@ -79,7 +79,7 @@ def explain_unbuilt() -> str:
     if not (missing := [library.name for library in libraries if not library.exists()]):
         return ""
     return (
-        f"Borealis was installed without {', '.join(missing)}, so commits and new instances are slower: install a C "
-        "compiler (`apt-get install gcc libc6-dev libssl-dev`), then Borealis again with pip's --force-reinstall "
-        "--no-cache-dir"
+        f"Borealis was installed without {', '.join(missing)}, so a cancelled commit can become visible before it is "
+        "durable, and commits and new instances are slower: install a C compiler (`apt-get install gcc libc6-dev "
+        "libssl-dev`), then Borealis again with pip's --force-reinstall --no-cache-dir"
     )

@@ -10,26 +10,27 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from borealis_engine.agent import takeover
-from borealis_engine.agent.attachment import OBSERVE_S, Attachment, InstanceIdentity
+from borealis_engine.agent.attachment import Attachment, InstanceIdentity
 from borealis_engine.agent.keepers import Keepers
-from borealis_engine.agent.load.sampler import sample_sessions
+from borealis_engine.agent.libraries import Libraries
 from borealis_engine.agent.provision import Provision
+from borealis_engine.agent.reading import serve_as_reader, start_replica_tasks
 from borealis_engine.agent.replica import Replica
+from borealis_engine.agent.roles import Campaigning, InstanceRole, Reading, Writing
 from borealis_engine.agent.succession import Succession
 from borealis_engine.agent.supervisor import Supervisor
 from borealis_engine.agent.takeover_record import record_takeover
 from borealis_engine.agent.travel.backtrack import Backtracker
-from borealis_engine.agent.travel.first_image import make_first_image
+from borealis_engine.agent.travel.first_attempts import FirstAttempts
 from borealis_engine.agent.travel.origin import OpenOrigin
 from borealis_engine.client.borrowing import Borrower
-from borealis_engine.client.creation import ImageMaker
-from borealis_engine.client.errors import Cause, ImageNotMade, LeadershipEnded
+from borealis_engine.client.errors import Cause, LeadershipEnded
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.members import Members
 from borealis_engine.contract.settings import Settings
@@ -48,13 +49,8 @@ from borealis_engine.core.journal import NOBODY
 from borealis_engine.core.leading.fault_detection import MemberHealth, slow_members
 from borealis_engine.core.messages import History
 from borealis_engine.host.errors import PromotionFailed, StandbyClosed, WritingUnsafe
-from borealis_engine.host.shared_lease import SharedLease
-from borealis_engine.images.lazy.missing_pages import is_available
-from borealis_engine.images.lazy.page_eviction import PageEviction
-from borealis_engine.images.lazy.page_filling import warm_up
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
-from borealis_engine.sql_engine.writer import Writer
 
 log = logging.getLogger(__name__)
 DRAIN_S: Final = 2.0  # seconds; a reader serves on after SIGTERM until endpoints no longer send clients to it
@@ -63,7 +59,6 @@ SWITCHOVER_S: Final = 1.0
 # Seconds that a writer refuses connections after its end, while the writer endpoint may still lead to it. A
 # missing address would not answer at all, and a new replica would take clients that cannot write.
 LINGER_S: Final = 2.0
-CATCH_UP_S: Final = 0.03  # seconds between two looks at a new replica, which is ready once it has caught up
 RESTORE_S: Final = 5.0  # seconds until the source is read again after an error
 POLITE_S: Final = 5.0  # seconds for the server to end its sessions after DRAIN_S
 
@@ -100,21 +95,21 @@ class Instance:
         self._provision = Provision(on_change, lambda: self.where)
         self._backtracker = Backtracker(engine, setup, identity, members, images, on_change)
         self._borrower = Borrower(members, images, setup.data, on_change)
-        self._lease: SharedLease | None = None  # of the replica's server, if the library for it is there
-        self._unsafe = ""  # why this process refuses each promotion, or empty; nothing resets it
+        self._first = FirstAttempts(open_origin, engine, setup, members, self.attachment, zone=identity.zone)
+        self._libraries = Libraries(engine, setup.run)
+        self._role: InstanceRole = Reading()
+        self._wanted = asyncio.Event()  # a promotion is requested; cleared when it ends, and with the incarnation
         self._succeeds = NOBODY  # the epoch that is about to be resigned for the next candidacy, which resets it
-        self._promoted: PromotionTimes | None = None  # of the last promotion
-        self._departing = False  # see `InstanceStatus.departing`; nothing resets it
-        # `end` resets these four
-        self._wanted = asyncio.Event()  # this instance is to become the writer; cleared once it has, or has failed to
-        self._leadership: Leadership | None = None  # the present candidacy or leadership
-        self._writer: Writer | None = None  # None unless the role is WRITER
-        self._keepers: Keepers | None = None  # likewise
-        self._copies = open_origin is not None  # a new volume begins with the content of another one
-        self._again = ""  # ends the message of a further attempt to copy it: why the last one has failed
-        first = partial(make_first_image, open_origin, engine, setup, members, images, zone=identity.zone)
-        first = partial(first, tell=lambda step: self._state.become(Role.ATTACHING, step + self._again))
-        self._image_maker = ImageMaker(lambda: first(is_repeated=bool(self._again)))
+        self._unsafe = ""  # why this process refuses each promotion, or empty; nothing resets it
+
+    @property
+    def _leadership(self) -> Leadership | None:
+        return None if isinstance(self._role, Reading) else self._role.leadership
+
+    @property
+    def _writing(self) -> Writing | None:
+        """Return the writer's role; None in other roles, and while the writer's server is being stopped."""
+        return self._role if isinstance(self._role, Writing) and self._state.role is Role.WRITER else None
 
     # --- requests ---------------------------------------------------------------------------------------------
 
@@ -128,13 +123,8 @@ class Instance:
     def status(self) -> InstanceStatus:
         """Return the status for the operator."""
         (epoch, durable), status = self.where, self.attachment.status
-        status = self._keepers.describe(status) if self._keepers else status
-        if status.role is Role.WRITER:
-            status = replace(status, receive_lsn=durable, replay_lsn=durable, lag_seconds=None)
-            status = replace(status, promoted=self._promoted, departing=self._departing)
-            status = replace(status, replay_error="", differing=(), compared_at=0.0)  # its rows are the truth now
         unable = f"is refused: {self._unsafe}" if self._unsafe else self.succession.find_ailment()
-        return replace(
+        status = replace(
             status,
             epoch=epoch,
             durable_lsn=durable,
@@ -148,11 +138,12 @@ class Instance:
             backtrack=self._backtracker.status,
             turn=self.succession.turn,
         )
+        return self._writing.describe(status) if self._writing else status
 
     @property
     def member_health(self) -> tuple[MemberHealth, ...]:
         """Return the health of the volume's members as the writer sees it. It is empty on a reader."""
-        return self._leadership.member_health if self._leadership and self._state.role is Role.WRITER else ()
+        return self._writing.leadership.member_health if self._writing else ()
 
     def want_promotion(self, succeeds: Epoch = NOBODY) -> bool:
         """Ask for the writer's role. Return False if the instance is about to end, or must not write.
@@ -165,7 +156,7 @@ class Instance:
             return False
         if self._state.role not in (Role.WRITER, Role.PROMOTING):
             self._succeeds = succeeds
-        if self._state.role is not Role.WRITER:
+        if self._writing is None:
             self._wanted.set()
         return True
 
@@ -177,10 +168,9 @@ class Instance:
 
     def want_backtrack(self, request: BacktrackRequest) -> bool:
         """Ask for a backtrack, whose progress the status shows. Return False if this is not the writer."""
-        leadership, writer = self._leadership, self._writer
-        if self._state.role is not Role.WRITER or leadership is None or writer is None or leadership.ended.done():
+        if (writing := self._writing) is None or writing.leadership.ended.done():
             return False
-        self._backtracker.request(request, leadership, writer)
+        self._backtracker.request(request, writing.leadership, writing.writer)
         return True
 
     def configure(self, config: VolumeConfig) -> VolumeConfig:
@@ -193,9 +183,11 @@ class Instance:
 
     async def apply(self, spec: DatabaseSpec) -> bool:
         """Apply the operator's specification of roles and databases. Return False unless this instance commits."""
-        writer = None if self.status.held else self._writer  # a held change of an account blocks all of MySQL's logins
-        return writer is not None and await self._provision.apply(
-            writer.provisioner, spec, lambda: self._state.role is Role.WRITER and self._writer is writer
+        if self._writing is None or self.status.held:  # a held change of an account blocks all of MySQL's logins
+            return False
+        writer = self._writing.writer
+        return await self._provision.apply(
+            writer.provisioner, spec, lambda: self._writing is not None and self._writing.writer is writer
         )
 
     # --- one incarnation (`supervisor.Supervised`) ------------------------------------------------------------
@@ -212,27 +204,27 @@ class Instance:
             await self._backtracker.switch()
             owner = self._leadership if await self._become_writer() else None
             await self._backtracker.abandon(owner.elected.result().history if owner else ())
-        while self._state.role is not Role.WRITER:
+        while not isinstance(self._role, Writing):
             if attachment.replica is None:
                 # Without a history, the volume is to be created here
                 history, durable = await attachment.find_volume(self._wanted)
                 if history:
                     with suppress(StandbyClosed):  # once elected, the instance can promote it all the same
                         await self._attach(history, durable)
-                elif self._copies:
-                    await self._restore()
-            if self._wanted.is_set() and await self._become_writer():
-                break
-            if attachment.replica is not None:
-                await self._serve_as_reader(attachment.replica)
-        assert self._leadership is not None
-        await asyncio.wait({self._leadership.ended})  # unlike a plain await, a cancellation leaves `ended` as it is
-        self._leadership.ended.result()
+                elif self._first.has_source and not await self._first.restore_source():
+                    self._wanted.clear()
+                    await attachment.pause(seconds=RESTORE_S)
+            is_promoted = self._wanted.is_set() and await self._become_writer()
+            if not is_promoted and attachment.replica is not None:
+                await serve_as_reader(attachment, attachment.replica, self._wanted)
+        ended = self._role.leadership.ended
+        await asyncio.wait({ended})  # unlike a plain await, a cancellation leaves `ended` as it is
+        ended.result()
 
     async def drain(self, serving: asyncio.Task[None]) -> None:
         """Serve until no new clients come, then end the sessions. A writer serves until it is asked to resign."""
-        if self._state.role is Role.WRITER:
-            self._departing = True
+        if isinstance(self._role, Writing):
+            self._role = replace(self._role, departing=True)
             self._on_change()
             await asyncio.wait({serving}, timeout=SWITCHOVER_S)
         elif self._state.role is Role.READER and (replica := self.attachment.replica) is not None:
@@ -243,7 +235,7 @@ class Instance:
 
     async def end(self, reason: str, cause: Cause) -> None:
         """Stop the server, then resign, then delete the directory."""
-        attachment, wrote = self.attachment, self._state.role is Role.WRITER
+        attachment, wrote = self.attachment, isinstance(self._role, Writing)
         if wrote:
             attachment.counters.leaderships_ended[cause] += 1
         await attachment.halt(reason)
@@ -252,7 +244,7 @@ class Instance:
         await attachment.detach()
         if cause is not Cause.BACKTRACK:
             await self._backtracker.abandon()
-        self._leadership, self._writer, self._keepers = None, None, None
+        self._role = Reading()
         self._provision.end()
         self._wanted.clear()
         attachment.counters.latency.forget()
@@ -260,32 +252,20 @@ class Instance:
         if wrote and (is_succeeded or cause in (Cause.STOPPED, Cause.RESIGNED)):
             await asyncio.sleep(LINGER_S)
 
-    # --- as a reader ------------------------------------------------------------------------------------------
+    # --- attaching --------------------------------------------------------------------------------------------
 
     async def _attach(self, history: History, durable: Lsn) -> Replica:
-        attachment, members = self.attachment, self._members
-        replica = await attachment.attach(history, durable, self._launch)
-        server, faults = replica.server, replica.faults
-        attachment.accompany(attachment.counters.follow_sessions(server), *server.chores(members))
-        attachment.accompany(
-            sample_sessions(self._engine, server, attachment.counters.load), self.succession.watch_writer()
-        )
-        if faults is not None:
-            if faults.evicts:
-                eviction = PageEviction(faults, lambda: server.working_space, attachment.counters.evict, server.stop)
-                attachment.accompany(eviction.run())
-            warming = partial(warm_up, history=lambda: replica.records.history, halt=server.stop)
-            attachment.accompany(
-                warming(faults, attachment.choice, members, attachment.serving, on_warm=attachment.note_warm)
-            )
+        replica = await self.attachment.attach(history, durable, self._launch)
+        start_replica_tasks(self.attachment, replica, self._engine, self._members)
+        self.attachment.accompany(self.succession.watch_writer())
         return replica
 
     async def _launch(self, replica: Replica) -> None:
         """Start a server that, once it is the writer, answers only while it has the lease."""
         await replica.lay_out()
-        self._lease = SharedLease(self._setup.run) if is_available() else None
-        environment = self._lease.environment if self._lease else {}
+        environment = self._libraries.create_lease()
         await replica.start(environment=environment, while_closed=partial(self._while_closed, replica))
+        self._libraries.check_loaded()
 
     async def _while_closed(self, replica: Replica, reason: str) -> None:
         """Promote the server without a session if this instance is elected: the old writer is dead, so it never opens.
@@ -305,49 +285,12 @@ class Instance:
             takeover.halt_at_end(server, leadership, lease=self._identity.lease)
             await server.promotion.begin_without_session(elected.epoch, elected.end)
 
-    async def _serve_as_reader(self, replica: Replica) -> None:
-        """Serve until a promotion is wanted, and be ready for as long as the server replays.
-
-        A reader that is not ready keeps its role, so it can be asked to become the writer. Raise ServerDied or
-        AttachFailed if the server ends or does not follow.
-        """
-        attachment, state, following = self.attachment, self._state, self.attachment.following
-        async with aclosing(attachment.observe_replay(replica)) as looks:
-            while not self._wanted.is_set():
-                stalled = following.stall.reason
-                await anext(looks)
-                if reason := following.stall.reason:
-                    if reason != state.message:
-                        log.warning("%s", reason)
-                        state.become(state.role, reason)
-                elif not state.fit and (state.role is Role.READER or following.caught_up):
-                    kept = state.message if state.role is Role.READER and not stalled else ""  # why it was not promoted
-                    state.become(Role.READER, kept, ready=True)
-                await attachment.pause(
-                    self._wanted,
-                    seconds=OBSERVE_S if following.caught_up else CATCH_UP_S,
-                    again=lambda: following.is_at_rest(replica.records, time.monotonic()),
-                )
-                replica.require_following()
-
-    async def _restore(self) -> None:
-        """Make the first image from another volume. The operator asks no other instance while this one attaches."""
-        self._state.become(Role.ATTACHING, "reading the source" + self._again)
-        try:
-            await self._image_maker.make()
-        except ImageNotMade as error:
-            log.warning("%s", error)
-            self._wanted.clear()
-            self._again = f" again, for the last attempt has failed: {error}"
-            self._state.become(Role.STARTING, str(error))
-            await self.attachment.pause(seconds=RESTORE_S)
-
     # --- promotion --------------------------------------------------------------------------------------------
 
     async def _become_writer(self) -> bool:
         """Campaign and take over. Return False if another candidate won or the candidacy failed; the old role stays."""
         began, leadership, lease = time.monotonic(), self._new_leadership(), self._identity.lease
-        vacancy = self.succession.take_vacancy()
+        self._role, vacancy = Campaigning(leadership=leadership), self.succession.take_vacancy()
         self._state.become(Role.PROMOTING, "asking the storage nodes")
         try:
             elected = await takeover.campaign(leadership, lease=lease)
@@ -359,9 +302,10 @@ class Instance:
         except (LeadershipEnded, PromotionFailed) as error:
             await self._stand_back(leadership, error)
             return False
-        replayed, counters, preloaded = time.monotonic(), self.attachment.counters, self._share_lease(leadership)
+        replayed, counters = time.monotonic(), self.attachment.counters
+        preloaded = self._libraries.share_lease(leadership)
         try:
-            writer = self._writer = await takeover.take_over(
+            writer = await takeover.take_over(
                 replica.server, leadership, elected, lease=lease, latency=counters.latency, preloaded=preloaded
             )
         except WritingUnsafe as error:
@@ -369,34 +313,34 @@ class Instance:
             raise
         done = time.monotonic()
         log.info("writer after %.2f s", done - began, extra=where)
-        self._promoted = PromotionTimes(
+        promoted = PromotionTimes(
             election_s=won - began, replay_s=replayed - won, promotion_s=done - replayed, vacancy=vacancy
         )
         self._wanted.clear()
-        self._keepers = Keepers(self.attachment, replica, leadership, self._members, self._on_change)
-        self._keepers.start(writer)
+        keepers = Keepers(self.attachment, replica, leadership, self._members, self._on_change)
+        keepers.start(writer)
         self.attachment.accompany(self._borrower.run())
         counters.promotions += 1
-        record_takeover(self._setup.logs, elected.history, copied=self._copies)
+        record_takeover(self._setup.logs, elected.history, copied=self._first.has_source)
+        self._role = Writing(leadership=leadership, writer=writer, keepers=keepers, promoted=promoted)
         self._state.become(Role.WRITER, "", ready=True)
         return True
 
     def _new_leadership(self) -> Leadership:
         records = self.attachment.replica and self.attachment.replica.records
         succeeds, self._succeeds = self._succeeds, NOBODY
-        self._leadership = Leadership(
+        return Leadership(
             config=self._members.config,
             tls=self._identity.tls,
             lease=self._identity.lease,
             log=records.log if records else self._engine.log,
             keys=self._members.keys,
-            make_image=self._image_maker.make,
+            make_image=self._first.maker.make,
             # The request for this candidacy may be older than an election of the last seconds. It is aimed at the owner
             # before that.
             known=succeeds or (records.epoch_before(self._identity.lease) if records else NOBODY),
             eager=bool(succeeds),
         )
-        return self._leadership
 
     async def _attach_elected(self, leadership: Leadership, elected: Elected) -> Replica:
         """Return the replica to promote. Attach one if there is none, or if the election has found a backtrack.
@@ -414,19 +358,10 @@ class Instance:
             await self.attachment.detach()
             raise
 
-    def _share_lease(self, leadership: Leadership) -> bool:
-        """Let the server answer while the leadership's lease lasts. Return False if it has not loaded the library."""
-        if (shared := self._lease) is None or not shared.heeded:
-            log.warning("%s has not loaded its library: a cancelled commit may end the leadership", self._engine.title)
-            return False
-        shared.extend(leadership.lease_until)
-        leadership.ticker.on_tick = lambda: shared.extend(leadership.lease_until)
-        return True
-
     async def _stand_back(self, leadership: Leadership, error: LeadershipEnded | PromotionFailed) -> None:
         log.info("not promoted: %s", error)
         self._wanted.clear()
-        self._leadership = None
+        self._role = Reading()
         await leadership.aclose(resign=True)
         if (replica := self.attachment.replica) is not None:
             if replica.server.promotion.begun or not replica.server.process.alive:

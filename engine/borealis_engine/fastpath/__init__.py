@@ -1,7 +1,7 @@
 """The native library: the fast path of a commit in C, and TLS streams for it. Loaded if it was built.
 
 Everything here has a counterpart in Python that does the same. That one is used where the library is missing (no
-compiler or no OpenSSL headers when the project was installed), where it was built from other sources than these, or
+compiler when the project was installed), where it was built from other sources than these, or
 where BOREALIS_NATIVE=off says so. The library is called through ctypes, which releases the interpreter's lock.
 `fastpath.h` says what each function does, `layout` what memory both sides share.
 """
@@ -33,7 +33,8 @@ def library() -> ctypes.CDLL | None:
         return None
     try:
         return load(FILE)
-    except OSError:
+    except OSError as error:
+        log.warning("the native library is not used, so commits are slower: %s", error)
         return None
 
 

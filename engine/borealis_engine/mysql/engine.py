@@ -36,7 +36,7 @@ class MysqlEngine:
             )
         self.name, self.title = MYSQL.name, MYSQL.title
         self.major, self.version, self.program = binaries.major, binaries.version, binaries.path("mysqld")
-        self.log, self.files = BinlogFormat(), FILES
+        self.library, self.log, self.files = preload.LIBRARY, BinlogFormat(), FILES
         self.answer_token_checks = answer_token_checks
         self._binaries = binaries
 

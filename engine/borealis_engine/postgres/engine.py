@@ -14,6 +14,7 @@ from borealis_engine.postgres.formats.wal_format import WalFormat
 from borealis_engine.postgres.image_files import FILES
 from borealis_engine.postgres.initdb import make_image
 from borealis_engine.postgres.ldap import answer_ldap, has_ldap
+from borealis_engine.postgres.preload import LIBRARY
 from borealis_engine.postgres.relocation import relocate
 from borealis_engine.postgres.server import PostgresServer
 from borealis_engine.postgres.settings import PostgresConfiguration
@@ -30,7 +31,7 @@ class PostgresEngine:
     def __init__(self, binaries: Binaries) -> None:
         self.name, self.title = POSTGRESQL.name, POSTGRESQL.title
         self.major, self.version, self.program = str(binaries.major), binaries.version, binaries.path("postgres")
-        self.log, self.files = WalFormat(), FILES
+        self.library, self.log, self.files = LIBRARY, WalFormat(), FILES
         self.answer_token_checks = answer_ldap
         self._binaries = binaries
 

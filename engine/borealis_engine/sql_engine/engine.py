@@ -41,6 +41,10 @@ class SqlEngine(Protocol):
         """The path of the server's executable, into which the agent preloads its library."""
 
     @property
+    def library(self) -> Path:
+        """The engine's own preloaded library, which holds back commits and enforces the lease."""
+
+    @property
     def log(self) -> LogFormat:
         """The format of the log, with the alignment of a new volume."""
 

@@ -124,15 +124,15 @@ async def test_the_first_image_is_made_once_whatever_becomes_of_the_candidacy(
         return cast(Image, places[-1])
 
     monkeypatch.setattr(idle_instance._engine, "create", slow)
-    first = asyncio.create_task(idle_instance._image_maker.make())
+    first = asyncio.create_task(idle_instance._first.maker.make())
     async with asyncio.timeout(DEADLINE_S):
         while not places:  # noqa: ASYNC110 (there is no event to wait for)
             await asyncio.sleep(0.01)
     first.cancel()  # the candidacy is over, but its thread continues
     await asyncio.wait({first})
-    second = asyncio.create_task(idle_instance._image_maker.make())
+    second = asyncio.create_task(idle_instance._first.maker.make())
     await asyncio.sleep(0)
     go.set()
     made = await asyncio.wait_for(second, DEADLINE_S)
-    assert await asyncio.wait_for(idle_instance._image_maker.make(), DEADLINE_S) is made
+    assert await asyncio.wait_for(idle_instance._first.maker.make(), DEADLINE_S) is made
     assert len(places) == 1

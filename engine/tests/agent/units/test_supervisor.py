@@ -11,6 +11,7 @@ import pytest
 from borealis_engine.agent import supervisor
 from borealis_engine.agent.attachment import InstanceIdentity
 from borealis_engine.agent.instance import Instance
+from borealis_engine.agent.roles import Reading, Writing
 from borealis_engine.agent.supervisor import VAIN
 from borealis_engine.client.errors import Cause, LeadershipEnded
 from borealis_engine.client.members import Members
@@ -42,6 +43,11 @@ class ScriptedInstance(Instance):
 
     def _note(self) -> None:
         self.roles.append(self._state.role)
+
+    def become_writer(self, writer: Mock) -> None:
+        leadership, keepers = AsyncMock(epoch=2, durable=0, member_health=()), Mock(describe=lambda status: status)
+        self._role = Writing(leadership=leadership, writer=writer, keepers=keepers, promoted=NOTHING)
+        self._state.become(Role.WRITER, "", ready=True)
 
     async def serve(self) -> None:
         self.count += 1
@@ -148,8 +154,9 @@ async def test_each_incarnation_begins_with_nothing_of_the_last(tmp_path: Path) 
             None,
             False,
         )
+        assert instance._role == Reading()
         instance._provision.digest, instance.attachment.tuning.in_force = "digest", Settings(digest="x")
-        instance._state.become(Role.WRITER, "", ready=True)
+        instance.become_writer(Mock())
         instance._wanted.set()
         if number == 3:
             stopping.set()
@@ -170,10 +177,11 @@ async def test_after_sigterm_a_writer_serves_until_it_is_asked_to_resign(
     stopping = asyncio.Event()
 
     async def lead(instance: ScriptedInstance, number: int) -> None:
-        instance._state.become(Role.WRITER, "", ready=True)
+        instance.become_writer(Mock())
         stopping.set()
         await asyncio.sleep(0.05)  # the operator's time
         assert instance._state.ready
+        assert instance.status.departing
         raise LeadershipEnded("asked to resign", Cause.RESIGNED)
 
     instance = ScriptedInstance(tmp_path, lead)
@@ -189,10 +197,10 @@ async def test_a_specification_that_outlasts_its_leadership_is_not_called_true(t
         await go.wait()
 
     async def live(instance: ScriptedInstance, number: int) -> None:
-        instance._state.become(Role.WRITER if number == 1 else Role.READER, "", ready=True)
-        instance._writer = None if number > 1 else Mock(provisioner=Mock(apply_spec=slow))
         if number > 1:
+            instance._state.become(Role.READER, "", ready=True)
             await asyncio.sleep(DEADLINE_S)
+        instance.become_writer(Mock(provisioner=Mock(apply_spec=slow)))
         await begun.wait()
         raise LeadershipEnded("fenced: by another", Cause.FENCED)
 

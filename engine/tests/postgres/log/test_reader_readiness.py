@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import pytest
+from borealis_engine.agent.reading import serve_as_reader
 from borealis_engine.agent.replay import stall
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.status import Role
@@ -30,7 +31,7 @@ async def serve(
     def begin(replica: Replica) -> ScriptedInstance:
         reader = ScriptedInstance(tmp_path, lambda instance, number: asyncio.sleep(0))
         reader.attachment.replica, reader.attachment.state.role = replica, Role.ATTACHING
-        tasks.append(asyncio.create_task(reader._serve_as_reader(replica)))
+        tasks.append(asyncio.create_task(serve_as_reader(reader.attachment, replica, asyncio.Event())))
         return reader
 
     yield begin

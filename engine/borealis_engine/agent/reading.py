@@ -1,0 +1,59 @@
+"""An instance's work as a reader: the background tasks of its replica, and its readiness for clients."""
+
+import asyncio
+import logging
+import time
+from contextlib import aclosing
+from functools import partial
+from typing import Final
+
+from borealis_engine.agent.attachment import OBSERVE_S, Attachment
+from borealis_engine.agent.load.sampler import sample_sessions
+from borealis_engine.agent.replica import Replica
+from borealis_engine.client.members import Members
+from borealis_engine.contract.status import Role
+from borealis_engine.images.lazy.page_eviction import PageEviction
+from borealis_engine.images.lazy.page_filling import warm_up
+from borealis_engine.sql_engine.engine import SqlEngine
+
+log = logging.getLogger(__name__)
+CATCH_UP_S: Final = 0.03  # seconds between two looks at a new replica, which is ready once it has caught up
+
+
+def start_replica_tasks(attachment: Attachment, replica: Replica, engine: SqlEngine, members: Members) -> None:
+    """Start the tasks that run until the replica is detached, also after a promotion."""
+    server, faults, counters = replica.server, replica.faults, attachment.counters
+    attachment.accompany(counters.follow_sessions(server), *server.chores(members))
+    attachment.accompany(sample_sessions(engine, server, counters.load))
+    if faults is None:
+        return
+    if faults.evicts:
+        attachment.accompany(PageEviction(faults, lambda: server.working_space, counters.evict, server.stop).run())
+    warming = partial(warm_up, history=lambda: replica.records.history, halt=server.stop)
+    attachment.accompany(warming(faults, attachment.choice, members, attachment.serving, on_warm=attachment.note_warm))
+
+
+async def serve_as_reader(attachment: Attachment, replica: Replica, wanted: asyncio.Event) -> None:
+    """Serve until a promotion is `wanted`, and be ready for as long as the server replays.
+
+    A reader that is not ready keeps its role, so it can be asked to become the writer. Raise ServerDied or
+    AttachFailed if the server ends or does not follow.
+    """
+    state, following = attachment.state, attachment.following
+    async with aclosing(attachment.observe_replay(replica)) as looks:
+        while not wanted.is_set():
+            stalled = following.stall.reason
+            await anext(looks)
+            if reason := following.stall.reason:
+                if reason != state.message:
+                    log.warning("%s", reason)
+                    state.become(state.role, reason)
+            elif not state.fit and (state.role is Role.READER or following.caught_up):
+                kept = state.message if state.role is Role.READER and not stalled else ""  # why it was not promoted
+                state.become(Role.READER, kept, ready=True)
+            await attachment.pause(
+                wanted,
+                seconds=OBSERVE_S if following.caught_up else CATCH_UP_S,
+                again=lambda: following.is_at_rest(replica.records, time.monotonic()),
+            )
+            replica.require_following()

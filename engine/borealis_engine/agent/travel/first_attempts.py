@@ -1,0 +1,51 @@
+"""The attempts of one instance to make the first image of a new volume, and their progress in its status."""
+
+import logging
+from functools import partial
+
+from borealis_engine.agent.attachment import Attachment
+from borealis_engine.agent.travel.first_image import make_first_image
+from borealis_engine.agent.travel.origin import OpenOrigin
+from borealis_engine.client.creation import ImageMaker
+from borealis_engine.client.errors import ImageNotMade
+from borealis_engine.client.members import Members
+from borealis_engine.contract.status import Role
+from borealis_engine.sql_engine.engine import SqlEngine
+from borealis_engine.sql_engine.setup import InstanceSetup
+
+log = logging.getLogger(__name__)
+
+
+class FirstAttempts:
+    """Makes the image once, however many candidacies ask `maker` for it."""
+
+    def __init__(
+        self,
+        open_origin: OpenOrigin | None,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        members: Members,
+        attachment: Attachment,
+        *,
+        zone: str,
+    ) -> None:
+        self.has_source = open_origin is not None  # the volume begins with the content of another one, or of a backup
+        self._state = attachment.state
+        self._again = ""  # ends the messages of a further attempt: why the last one has failed
+        make = partial(make_first_image, open_origin, engine, setup, members, attachment.images, zone=zone)
+        self.maker = ImageMaker(lambda: make(tell=self._report_step, is_repeated=bool(self._again)))
+
+    async def restore_source(self) -> bool:
+        """Make the image from the source, or return False. Meanwhile the operator asks no other instance to do so."""
+        self._report_step("reading the source")
+        try:
+            await self.maker.make()
+        except ImageNotMade as error:
+            log.warning("%s", error)
+            self._again = f" again, for the last attempt has failed: {error}"
+            self._state.become(Role.STARTING, str(error))
+            return False
+        return True
+
+    def _report_step(self, step: str) -> None:
+        self._state.become(Role.ATTACHING, step + self._again)
