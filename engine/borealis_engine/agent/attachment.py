@@ -34,6 +34,7 @@ from borealis_engine.contract.volume import Lsn, format_lsn
 from borealis_engine.core.history import epoch_of
 from borealis_engine.core.messages import History
 from borealis_engine.host.directories import Trash
+from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import InstanceError
 from borealis_engine.host.process import choose_grace
 from borealis_engine.images.data_directory import fits
@@ -49,6 +50,7 @@ from borealis_engine.transport.tasks import describe_faults, start_task, stop_ta
 from borealis_engine.transport.tls import Tls
 
 log = logging.getLogger(__name__)
+WRITER_MIB: Final = 48  # free on its disk, for the log files that a server begins at its promotion and soon after
 OBSERVE_S: Final = 0.2  # seconds between two looks at the progress of replay
 REST_LOOK_S: Final = 0.25  # seconds between two looks whether log has come, while the server has replayed all
 LAST_COMMIT_S: Final = 2.0  # seconds to find it. Without a writer, the end of the log may stay undecided
@@ -93,6 +95,7 @@ class Attachment:
         self.images = ImageClient(members, zone=identity.zone)
         # Pins an image until the instance is ready and has all pages
         self.choice = ImageChoice(self.images, self._initial_image, lazily=is_available())
+        self._stale_plans = 0
         # `detach` resets these five
         self.replica: Replica | None = None
         self.following = Following()
@@ -136,6 +139,7 @@ class Attachment:
             tls=replica is not None and replica.server.tls,
             certificates=(*self._members.certificates, *filter(None, [shown])),
             logs=self._setup.logs.status if self._setup.logs else None,
+            stale_plans=self._stale_plans,
             login_faults=tuning.logins.faults,
             faults=describe_faults(),
             protocol=PROTOCOL,
@@ -148,7 +152,12 @@ class Attachment:
         """Return what of the status changes without a call of `on_change`."""
         seen, faults = self.following, self.replica.faults if self.replica else None
         pages = (faults.left, faults.error) if faults else None
-        return seen.progress, seen.lag_seconds, pages, self._members.config.version
+        return seen.progress, seen.lag_seconds, pages, self._members.config.version, self.is_disk_full
+
+    @property
+    def is_disk_full(self) -> bool:
+        """Return whether the instance's disk has too little free space for a writer."""
+        return DiskSpace.of(self._setup.data).free < WRITER_MIB << 20
 
     async def tune(self, settings: Settings) -> bool:
         """Apply the user's parameters. Return False if they have to wait for the server's start."""
@@ -188,7 +197,7 @@ class Attachment:
                 log.warning("image %s cannot be read: %s", image.name[:12], error)
                 unreadable.add(image.name)
         self.state.begin_step()
-        self.accompany(self.tuning.logins.watch_roles(replica.server))
+        self.accompany(self.tuning.logins.watch_roles(replica.server), self._report_stale_plans(replica))
         await self.tuning.apply(replica.server)  # applies settings that arrived during the start
         name = "0" if isinstance(image, InitialImage) else image.name[:12]
         log.info("attached in %.2f s from image %s", time.monotonic() - began, name, extra={"lsn": image.log_start})
@@ -217,6 +226,14 @@ class Attachment:
                 if not self.following.stall.reason:
                     self.state.tell_progress("replaying the log", progress.replay - start, records.durable - start)
                 yield progress
+
+    async def _report_stale_plans(self, replica: Replica) -> None:
+        """Tell the proxy by the status that its prepared statements are outdated, at most every OBSERVE_S."""
+        while await replica.server.stale_plan.wait():
+            replica.server.stale_plan.clear()
+            self._stale_plans += 1
+            self._on_change()
+            await asyncio.sleep(OBSERVE_S)
 
     def note_warm(self) -> None:
         """Show in the status that the replica has the writer's hot pages."""

@@ -159,7 +159,9 @@ class SpaceKeeper:
             log.warning("%s", f"read-only: {FULL} ({left >> 20} MiB left)" if stopped else "there is room: writable")
             await self._hold(FULL if stopped else "")
             self._held = stopped
-        self._end_leadership(now, stopped and horizon is not None and end > horizon)
+        # The horizon may have fallen below log that is durable already
+        beyond = stopped and horizon is not None and end > horizon and end > self._leadership.durable
+        self._end_leadership(now, beyond)
         await sleep_on_grid(brake.choose_rest(horizon))  # `watch_writes` waits only for what is left of LOOK_S
 
     def _end_leadership(self, now: float, beyond: bool) -> None:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from borealis_engine.agent.attachment import Attachment
+from borealis_engine.agent.attachment import WRITER_MIB, Attachment
 from borealis_engine.agent.kept_settings import keep_value, read_kept_value
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.log.committed_end import NOBODY, ask_pre_vote
@@ -19,14 +19,12 @@ from borealis_engine.contract.status import Role, Turn, Vacancy
 from borealis_engine.contract.volume import Member, MemberId
 from borealis_engine.core.leading.elector import Elector, Stand
 from borealis_engine.core.messages import WATCH, PreVote
-from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 KEPT: Final = "turn.json"
-WRITER_MIB: Final = 48  # free on its disk, for the log files that a server begins at its promotion and soon after
 
 
 class Succession:
@@ -44,7 +42,7 @@ class Succession:
     ) -> None:
         """`stand` begins a candidacy, or returns False if the instance must not write."""
         self.turn = read_kept_value(setup.run / KEPT, Turn) or Turn()
-        self._attachment, self._members, self._kept, self._data = attachment, members, setup.run / KEPT, setup.data
+        self._attachment, self._members, self._kept = attachment, members, setup.run / KEPT
         self._stand, self._on_change = stand, on_change
         self._elector = Elector(lease=lease, now=time.monotonic())
         self._connections = Connections(members)
@@ -67,7 +65,7 @@ class Succession:
 
         It is promoted all the same if no other one is: a server that ends leaves the disk to a fresh replica.
         """
-        if self._attachment.state.role is not Role.WRITER and DiskSpace.of(self._data).free < WRITER_MIB << 20:
+        if self._attachment.state.role is not Role.WRITER and self._attachment.is_disk_full:
             return f"would fail, so other readers take over first: its disk has less than {WRITER_MIB} MiB free"
         return ""
 

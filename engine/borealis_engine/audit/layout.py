@@ -84,6 +84,7 @@ def render_record(event: LogEvent, *, log: str, cluster: str, instance: str, run
     rare = {
         "class": event.statement_class,
         "session": event.session,
+        "proxy": event.proxy,
         "action": event.action,
         "truncated": event.truncated,
         "missing": event.missing,

@@ -34,7 +34,7 @@ class LogTrail:
     ) -> None:
         """`print_lines` writes to standard output. `limit` is that of each `Backlog`."""
         self.export, self.cluster, self.instance, self.run = export, cluster, instance, secrets.token_hex(6)
-        self.began, self.status = time.time(), LogStatus()
+        self.began, self.status = time.time(), LogStatus(proxy_logins=export.audit is not None)
         kept = limit if export.url else 0
         self.backlogs = {log: Backlog(log, self.run, partial(self._render, log), kept) for log in export.retention_days}
         self._print_lines = print_lines
@@ -49,7 +49,7 @@ class LogTrail:
         with self._adding:
             if server is not None:
                 for event in events:
-                    if event.kind in SERVER_KINDS:
+                    if event.kind in SERVER_KINDS and not event.proxy:
                         server.add(event)
             if audit is not None and (lines := [audit.add(event) for event in events if self._is_audited(event)]):
                 self._print_lines("\n".join(lines))

@@ -79,7 +79,8 @@ class LogEvent:
     statement_class: str = ""  # one of CLASSES
     session: str = ""  # the same for all records of one connection
     action: str = ""  # of the operator: create, restore, failover, backtrack or key
-    truncated: bool = False  # the statement or the message was longer
+    truncated: bool = False  # the statement or the message was longer, or may have been
+    proxy: str = ""  # the pod of the proxy at which the client has connected
     missing: int = 0  # of a gap: the number of records, if it is known
 
 

@@ -75,7 +75,9 @@ REPLICATION: Final = "borealis_replication"  # its members may use logical repli
 ROLE_STORAGE: Final = "storage"
 ROLE_INSTANCE: Final = "instance"
 ROLE_OPERATOR: Final = "operator"
-ROLE_GUEST: Final = "guest"  # an instance of a clone, or a proxy: it may read statuses, log and pages, and nothing else
+ROLE_GUEST: Final = (
+    "guest"  # an instance of a clone, or a proxy: it may read statuses, log and pages, and report logins
+)
 
 
 def role_uri(cluster_uid: str, role: str) -> str:

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from borealis_engine.contract.audit import LogEvent
 from borealis_engine.contract.formats import JsonValue
 
 PROXY_PROGRAM: Final = "borealis-proxy"
@@ -18,6 +19,7 @@ HOLD_S: Final = 2.0  # seconds after which a pause ends by itself
 # Control paths of a proxy, beside `names.STATUS` and `names.EVENTS`. `PUT names.SETTINGS` takes ProxySettings.
 PAUSE: Final = "/pause"  # POST PauseRequest -> 200 PauseResult; the pause lasts, whatever the result
 RESUME: Final = "/resume"  # POST {} -> 200; idempotent
+LOGINS: Final = "/proxy-logins"  # a control path of an instance. POST LoginBatch -> 200; idempotent
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,3 +78,12 @@ class ProxyStatus(JsonValue):
     settings: str = ""  # digest of the ProxySettings in force
     certificates: tuple[str, ...] = ()  # `digest_certificates` of each Secret in force
     protocol: int = 0  # `names.PROTOCOL` of its release
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LoginBatch(JsonValue):
+    """Logins, failed logins and logouts at one pod of the proxy, for the writer's audit log."""
+
+    proxy: str  # pod name
+    uid: str  # the same when the batch is sent again
+    events: tuple[LogEvent, ...]

@@ -83,6 +83,7 @@ class LogStatus(JsonValue):
     """How the audit log and the export of logs fare on one instance."""
 
     unaudited: str = ""  # why the server cannot record statements; empty if it can
+    proxy_logins: bool = False  # it has an audit log, and accepts `proxy.LOGINS` for it
     stored: bool = False  # this process has written to the object store
     trouble: str = ""  # why the last attempt to write there failed; empty after a success
     lost: Mapping[str, int] = field(default_factory=dict)  # records dropped within the last hour, by name of the log
@@ -197,6 +198,7 @@ class InstanceStatus(JsonValue):
     warming: bool = False  # it has not fetched the writer's hot pages yet
     promoted: PromotionTimes | None = None  # of a writer
     departing: bool = False  # this writer stops in a moment, so a proxy is to begin no transaction on it
+    stale_plans: int = 0  # grows when a prepared statement fails because its result type has changed
     turn: Turn | None = None  # as the operator last set it; None: its release or program never campaigns unasked
     fetch_error: str = ""  # a file or source whose pages cannot be had, and why; empty if there is none
     image_lsn: int = 0  # where the newest image begins that this writer or materializer knows to be complete
@@ -209,6 +211,7 @@ class InstanceStatus(JsonValue):
     gateway: GatewayStatus | None = None  # of a gateway
     held: str = ""  # why this writer lets no commit pass: all secondaries lag; empty if it does
     logs: LogStatus | None = None  # of an instance that has an audit log, or exports its server log
+    missing_libraries: tuple[str, ...] = ()  # native ones that the agent or its server has not loaded
     key: KeyStatus | None = None  # of an agent of an encrypted volume
     backtrack: BacktrackStatus | None = None  # the last one that this instance was asked for as the writer
     certificates: tuple[str, ...] = ()  # `digest_certificates` of each Secret in force; empty: it cannot reload them

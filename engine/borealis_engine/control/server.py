@@ -2,12 +2,13 @@
 
 Both mains use it: they give callables for their status and commands, and get `/status`, `/events`, `/volume`, their own
 commands, `/healthz`, `/readyz` and `/metrics`. Invariant: a command runs only for a peer whose certificate says
-`operator`; any role of the cluster may read the status; nobody else reads anything but probes.
+`operator`, and a report is taken only from a `guest`. Any role of the cluster may read the status. Nobody else reads
+anything but probes.
 """
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias
@@ -21,6 +22,7 @@ from borealis_engine.contract.names import (
     EVENTS,
     EVENTS_HEARTBEAT_S,
     PROBE_PORT,
+    ROLE_GUEST,
     ROLE_OPERATOR,
     STATUS,
     VOLUME,
@@ -71,6 +73,7 @@ class Surface:
     ready: Callable[[], bool]
     healthy: Callable[[], bool] = lambda: True
     commands: Mapping[tuple[str, str], Command] = field(default_factory=dict)  # (method, path)
+    reports: Mapping[tuple[str, str], Command] = field(default_factory=dict)  # likewise; the proxy sends them
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
     public: Mapping[str, Callable[[], Status]] = field(default_factory=dict)  # by path: JSON beside the metrics
     dropped: Callable[[Drop], None] = lambda reason: None  # a connection was
@@ -129,13 +132,13 @@ async def serve_control(
     surface: Surface, changes: Changes, tls: Tls, *, host: str, port: int = CONTROL_PORT
 ) -> AsyncIterator[None]:
     """Serve the control paths over mTLS until the block ends."""
-    app = web.Application(middlewares=[_gate(tls)], client_max_size=MAX_BODY)
+    app = web.Application(middlewares=[_gate(tls, surface.reports)], client_max_size=MAX_BODY)
     app.router.add_get(STATUS, _json(surface.status))
     app.router.add_get(EVENTS, _events(surface, changes))
     if surface.configure and surface.configuration:
         app.router.add_get(VOLUME, _json(surface.configuration))
         app.router.add_put(VOLUME, _volume(surface.configure))
-    for (method, path), command in surface.commands.items():
+    for (method, path), command in {**surface.commands, **surface.reports}.items():
         app.router.add_route(method, path, _command(command))
     async with listening(app, host, port, tls, patience_s=HANDSHAKE_S, dropped=surface.dropped):
         try:
@@ -157,13 +160,14 @@ async def serve_probes(surface: Surface, *, host: str, port: int = PROBE_PORT) -
         yield
 
 
-def _gate(tls: Tls) -> Middleware:
+def _gate(tls: Tls, reports: Container[tuple[str, str]]) -> Middleware:
     reading = {("GET", STATUS), ("GET", EVENTS)}
 
     @web.middleware
     async def gate(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
         peer = request.transport.get_extra_info("ssl_object") if request.transport else None
-        roles = ROLES if (request.method, request.path) in reading else (ROLE_OPERATOR,)
+        route = (request.method, request.path)
+        roles = ROLES if route in reading else (ROLE_GUEST,) if route in reports else (ROLE_OPERATOR,)
         try:
             tls.require(peer, *roles)
         except PeerRejected as error:

@@ -57,6 +57,11 @@ class Room:
         seen = self._pipe.seen
         return self._upto(seen.history[-1].start if seen.history else Lsn(0), seen.start)
 
+    @property
+    def left(self) -> int:
+        """The bytes of plain log that the disk may still take."""
+        return max(0, self.upto - self._pipe.held.flush)
+
     def refuses(self, start: Lsn, upto: int, *, first: Lsn) -> bool:
         """Return whether an epoch that starts at `start`, with log up to `upto`, is more than the disk can take.
 
@@ -87,5 +92,4 @@ class Room:
         """Return whether the leader on `conn` must learn of `upto`."""
         if self._announced is None or self._announced[:2] != (conn, epoch):
             return upto != UNBOUNDED
-        left = max(0, upto - self._pipe.held.flush)
-        return abs(upto - self._announced[2]) >= max(LEAST_STEP, left // STEP_SHARE)
+        return abs(upto - self._announced[2]) >= max(LEAST_STEP, self.left // STEP_SHARE)

@@ -44,7 +44,7 @@ from borealis_engine.kms.wrapping import open_kms_key
 from borealis_engine.main.encryption import read_kms_key, require_key
 from borealis_engine.main.engines import choose_engine, open_engine
 from borealis_engine.main.environment import ConfigInvalid, Environment
-from borealis_engine.main.log_export import export_logs, read_trail
+from borealis_engine.main.log_export import export_logs, list_reports, read_trail
 from borealis_engine.main.logs import JsonLines, log_as_json
 from borealis_engine.service.accept_limiter import raise_descriptor_limit
 from borealis_engine.service.grid import sleep_on_grid
@@ -301,15 +301,17 @@ class InstanceProgram(Generic[R]):
             configuration=lambda: members.config,
             ready=lambda: instance.attachment.state.ready,
             commands=self.commands(instance),
+            reports=list_reports(logs),
             metrics=make_registry(lambda: role.status, counters, lambda: instance.member_health),
             public={names.LOAD: lambda: counters.load.report(time.monotonic())},
             dropped=counters.drop,
         )
         async with AsyncExitStack() as stack:
             await asyncio.to_thread(configuration.setup.prepare)
+            # The export outlasts the control server, so it stores all logins that were confirmed to the proxy
+            await stack.enter_async_context(export_logs(logs, members, changes.changed))
             await stack.enter_async_context(serve_control(surface, changes, identity.tls, host=host))
             await stack.enter_async_context(serve_probes(surface, host=host))
-            await stack.enter_async_context(export_logs(logs, members, changes.changed))
             start_chores(stack)
             return await role.run(stop)
 

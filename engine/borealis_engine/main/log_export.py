@@ -4,10 +4,13 @@ from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 
 from borealis_engine.audit.exporter import LogExporter
+from borealis_engine.audit.proxy_logins import ProxyLogins
 from borealis_engine.audit.trail import LogTrail
 from borealis_engine.client.members import Members
 from borealis_engine.contract import names
 from borealis_engine.contract.audit import LogExport
+from borealis_engine.contract.proxy import LOGINS
+from borealis_engine.control.server import Command, Reply
 from borealis_engine.main.environment import Environment
 from borealis_engine.main.logs import print_lines
 from borealis_engine.sql_engine.log_sink import LogSink
@@ -31,3 +34,19 @@ def export_logs(
         return nullcontext()
     secret = Environment().optional_folder(names.ENV_LOG_SECRET_DIR)
     return LogExporter(trail, secret, config=lambda: members.config, keys=members.keys, on_change=on_change).running()
+
+
+def list_reports(trail: LogSink | None) -> dict[tuple[str, str], Command]:
+    """Return the route at which the proxy reports logins, if there is an audit log."""
+    if trail is None or trail.export.audit is None:
+        return {}
+    logins = ProxyLogins(trail)
+
+    async def record(body: bytes) -> Reply:
+        try:
+            await logins.record(body)
+        except (TypeError, ValueError) as error:
+            return Reply(status=400, body={"error": str(error)})
+        return Reply(status=200)
+
+    return {("POST", LOGINS): record}

@@ -72,6 +72,7 @@ class MysqlServer:
     ) -> None:
         self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
         self.working_space = settings.measure_working_space(setup.place, self._purpose)
+        self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
         self._folder = setup.run / "mysql"  # its sockets; the run directory may be a volume that all can enter
         self._sessions = sessions = Sessions(self._folder / "sql")
         self._variables = Variables(sessions, configuration, settings.choose_defaults(setup.place))

@@ -33,6 +33,7 @@ from borealis_engine.postgres.log.replay import observe_replay
 from borealis_engine.postgres.log.restartpoint import quiesced
 from borealis_engine.postgres.log.standby_feedback import tell_feedback
 from borealis_engine.postgres.postmaster import START_S, Postmaster, clear_sockets, explain_shortage, is_ready
+from borealis_engine.postgres.serverlog import STALE_PLAN
 from borealis_engine.postgres.settings import PostgresConfiguration, command_line
 from borealis_engine.postgres.sql.active_sessions import observe_sessions
 from borealis_engine.postgres.sql.backend_stats import count_backends
@@ -70,6 +71,7 @@ class PostgresServer:
         first = PostgresConfiguration(place=setup.place).with_choices(configuration)
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)
         self.slots = Slots(self.sql_address, lambda: self.file.current)
+        self.stale_plan = asyncio.Event()
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._binaries, self._setup, self._data, self._consistent = binaries, setup, data, image.end
         self._postmaster: Postmaster | None = None  # None until `start`
@@ -134,11 +136,13 @@ class PostgresServer:
         """Start the feed and PostgreSQL, and wait for the first session."""
         if not directory.startable(self._data):
             raise AttachFailed(f"{self._data} is no standby's directory; it would open read-write")
-        setup, tail = self._setup, deque[str](maxlen=LAST_LINES)
+        setup, tail, loop = self._setup, deque[str](maxlen=LAST_LINES), asyncio.get_running_loop()
         arguments = command_line(self._binaries.major, has_clients=bool(setup.place.addresses))
 
         def pass_on(text: str) -> None:
             on_text(text)
+            if STALE_PLAN in text and not self.stale_plan.is_set():
+                loop.call_soon_threadsafe(self.stale_plan.set)
             report_plaintext(text, self.file.current.admission)
             lines = text.rsplit("\n", 2 * LAST_LINES)[-2 * LAST_LINES :]
             tail.extend(line for line in lines if not line.startswith("LOCATION:"))

@@ -1,6 +1,6 @@
 """What the agent looks for in PostgreSQL's log, and what it hides there.
 
-It searches for one thing: messages of backends that have stopped waiting for the synchronous standby (`guard` reacts).
+It searches for messages of backends that have stopped waiting for the synchronous standby (`guard` reacts).
 
 Invariant: text that a user can have logged is not mistaken for such a message. PostgreSQL begins each continuation line
 of a message with a tab, and only its own code names the function in a LOCATION line (log_error_verbosity=verbose). The
@@ -17,6 +17,8 @@ from borealis_engine.host.log_reader import TextLog
 
 # The two warnings of SyncRepWaitForLSN (replication/syncrep.c, PostgreSQL 15 to 18) are about given-up waits.
 GIVEN_UP: Final = b"\nLOCATION:  SyncRepWaitForLSN, syncrep.c:"
+# "cached plan must not change result type". A user who forges it only has the proxy prepare its statements again.
+STALE_PLAN: Final = "LOCATION:  RevalidateCachedQuery, plancache.c:"
 _PASSWORD: Final = re.compile(
     r"""(?xi)
     ( password \s+ (?=e?'|\$\w*\$) | password \s*=\s*  # what stays: in SQL, in a connection string, in a URI

@@ -9,6 +9,7 @@ A server is started once (`complete_directory`, `start`), as a read-only replica
 Invariant: it accepts no write before its promotion has begun, and never recovers its files in place.
 """
 
+import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeAlias
@@ -51,6 +52,10 @@ class Server(Protocol):
     @property
     def working_space(self) -> int:
         """What `SqlEngine.working_space` is for this server now."""
+
+    @property
+    def stale_plan(self) -> asyncio.Event:
+        """Set when a prepared statement fails because its result type has changed. The agent clears it."""
 
     def complete_directory(self) -> None:
         """Add to the extracted image all that a replica needs on this machine, such as its configuration. This blocks.

@@ -11,6 +11,9 @@ from borealis_engine.store.member import Store
 FOR_LOG: Final = "the room that is left on this disk is for log"
 LOG_STAYS_OFF: Final = 1.5  # reserves that log leaves free; the half is for pages, without which no log is dropped
 PAGES_STAY_OFF: Final = 2  # reserves that pages leave free for log, unless old log fills the disk
+# Bytes of the room that the leader was told of which pages cannot take away. They are for the last commits, and for the
+# checkpoint that the next image needs. Below the writer's HEADROOM, so the database stays read-only meanwhile.
+KEPT_FOR_LOG: Final = 12 << 20
 FILL_BYTES: Final = 2 << 20  # that filling ahead takes in one step, and as many again
 IDLE_S: Final = 0.9  # seconds between two measurements while the node writes no log: every second beat
 AMPLE: Final = 4 << 30  # free bytes from which a node that writes log measures only every AMPLE_S
@@ -42,16 +45,23 @@ class Space:
         """Measure how much room there is, if that is due, and tell the node. A new claim or leader makes it due."""
         store, node, now = self._store, self._node, time.monotonic()
         occasion = (self.claim, node.room.owner, node.durable.promised)
-        is_usual = occasion == self._occasion
+        is_usual, same_claim = occasion == self._occasion, occasion[:1] == self._occasion[:1]
         pause = IDLE_S if idle else AMPLE_S if self._told >= AMPLE else 0.0
         if store is None or node.unfit or (is_usual and now - self._measured_at < pause):
             return
         self._measured_at, self._occasion, free = now, occasion, self.free
         if idle and is_usual and free >= AMPLE and abs(free - self._told) < free // NOTABLE:
             return
-        reserve = int(LOG_STAYS_OFF * choose_reserve(store.bytes_used + free))
+        least = choose_reserve(store.bytes_used + free)  # what pages leave free
+        reserve = int(LOG_STAYS_OFF * least)
         self._told, self.tight = free, free < reserve + FILL_BYTES
-        self._host.input(lambda now: node.measured(free + store.journal.ahead, reserve))
+
+        def tell(now: float) -> None:
+            usable = free + store.journal.ahead
+            kept = min(node.room.left, KEPT_FOR_LOG, usable - least + KEPT_FOR_LOG) if same_claim else 0
+            node.measured(usable, min(reserve, usable - kept) if kept > 0 else reserve)
+
+        self._host.input(tell)
 
     def takes_pages(self, size: int, *, urgent: bool = False) -> bool:
         """Return whether `size` more bytes of pages leave the log its room.

@@ -8,11 +8,17 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
+from borealis_engine.agent.free_space import BEYOND_S
+from borealis_engine.client.images import ImageClient
+from borealis_engine.client.members import Members
 from borealis_engine.contract import names
 from borealis_engine.contract.status import DatabaseSpec, Role, StorageState
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent
 from borealis_engine.testing.dialect import Dialect
+from borealis_engine.testing.pages import fake_image
+from borealis_engine.testing.waiting import eventually
+from borealis_engine.transport.tasks import stop_tasks
 
 pytestmark = [pytest.mark.postgres, pytest.mark.slow]
 MIB = 1 << 20
@@ -173,3 +179,29 @@ async def test_log_that_does_not_fit_ends_the_leadership_and_its_successor_serve
         await small.claim(4096 * MIB)
         await small.reader.until(lambda status: not status.full)
         await connection.execute("insert into numbers values (-1)")
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_page_image_that_fills_small_claims_causes_no_failover(small: Small, tmp_path: Path) -> None:
+    """Pages may fill a disk further than WAL may, since WAL is only removed once a page image is complete."""
+    nodes, writer = small.nodes, small.writer
+    await small.claim(4096 * MIB)
+    await small.on_writer(f"create table big as {WIDE} limit 60000")  # more WAL than one journal file holds
+    for number in range(6):
+        await nodes.hold(number, (await nodes.status(number)).bytes_used + 72 * MIB)
+    image = fake_image(tmp_path, *[2 * MIB] * 60)
+    members = Members(tls=nodes.tls(names.ROLE_INSTANCE), identity="materializer", config=nodes.config)
+
+    async def are_filled() -> bool:
+        return all([(await nodes.status(number)).bytes_free < 36 * MIB for number in range(6)])
+
+    uploading = asyncio.create_task(ImageClient(members, zone="zone-a").publish(image.manifest, image.fresh))
+    try:
+        await eventually(are_filled, every=0.2)
+    finally:
+        await stop_tasks(uploading)
+    epoch = (await writer.until(lambda status: bool(status.full))).epoch
+    async with asyncio.timeout(DEADLINE_S):
+        await small.on_writer(f"select pg_sleep({BEYOND_S + 2})", BEGIN, "insert into numbers values (1)", "commit")
+    status = await writer.status()
+    assert (status.role, status.epoch, bool(status.full)) == (Role.WRITER, epoch, True)

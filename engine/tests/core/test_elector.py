@@ -81,7 +81,11 @@ def test_the_time_of_a_pause_does_not_count() -> None:
 
 
 def test_an_ailing_reader_comes_after_all_others() -> None:
-    assert Watch(ailing=True).run(60, lambda *_: False) == 4.5 + FIRST.places
+    assert Watch(ailing=True).run(60, lambda *_: False) == 4.5 + FIRST.places + 20  # the old writer can attach
+
+
+def test_an_ailing_reader_does_not_wait_if_it_is_the_only_instance() -> None:
+    assert Watch(Turn(allowed=True, places=1), ailing=True).run(60, lambda *_: False) == 4.5 + 1
 
 
 def test_a_reader_that_has_stood_in_vain_comes_after_all_others() -> None:

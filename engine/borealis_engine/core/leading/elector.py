@@ -31,6 +31,7 @@ IDLE_GRACE: Final = 0.24  # for the operator to ask one: the writer of an idle v
 LEAST_GRACE_S: Final = POLL_S + 1.5 * TICK_S  # seconds: however short the lease is, a candidate asks no more often
 STEP: Final = 1 / 4  # between two turns: longer than a look, and than a campaign takes to get its promises
 BEHIND: Final = 1 / 4  # lag from which a reader lets the others of its tier go first
+AILING: Final = 5.0  # further wait of an ailing reader, in which another instance can attach, such as the old writer
 VAIN: Final = 15.0  # for so long a reader that has stood comes after all others: it may fail in the same way again
 
 
@@ -87,13 +88,15 @@ class Elector:
     def decide(self, turn: Turn, *, lag_s: float, ailing: bool = False) -> Stand | None:
         """Return whether to campaign, right after an answer; None: not yet. After a `Stand`, the wait begins anew.
 
-        A reader is `ailing` if it would probably not last as the writer. It then comes after all others.
+        A reader is `ailing` if it would probably not last as the writer. It then comes after all others,
+        also after those that are not readers yet.
         """
         if self._vacant is None or not turn.allowed:
             return None
         silent = self._vacant - self._grew
         grace = max(GRACE if silent <= BUSY else IDLE_GRACE, LEAST_GRACE_S / self._lease)
         place = self._place(turn, lag_s / self._lease) + (turn.places if ailing else 0)
+        grace += AILING if ailing and turn.has_successor else 0
         if self._time < max(self._vacant, self._grew + 1) + grace + STEP * place:
             return None
         waited, self._stood, self._vacant = self._time - self._vacant, self._time, None

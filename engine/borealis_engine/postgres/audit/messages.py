@@ -12,8 +12,10 @@ from typing import Any, Final, TypeAlias
 
 from borealis_engine.contract.audit import FOR_ALL_ROLES, LogEvent, RecordKind
 from borealis_engine.contract.names import SUPERUSER
+from borealis_engine.contract.proxy import PROXY_ROLE
 from borealis_engine.postgres.audit.passwords import hide_in_failure, hide_in_message, hide_in_statement
 from borealis_engine.postgres.settings import STANDBY_NAME
+from borealis_engine.postgres.sql.proxy_role import LOGIN_STATE
 from borealis_engine.postgres.sql.session import AGENT
 
 Message: TypeAlias = Mapping[str, Any]
@@ -26,6 +28,8 @@ _CSV: Final = r'("(?:[^"]|"")*+"?|[^,]*)'
 _AUDIT: Final = re.compile(rf"AUDIT: \w+,(\d+,\d+),(\w+),{_CSV},{_CSV},{_CSV},{_CSV}")
 _AUTHENTICATED: Final = re.compile(r'(?s)connection authenticated: identity="(.*)" method=\S+ ')
 _UNKNOWN: Final = "???"  # the command for a table that a statement reaches only through another, such as a partition
+# pgaudit puts this in place of all text after the word "password". Before 17 that includes the query's later statements
+_REDACTED: Final = " <REDACTED>"
 _STRAY_BYTE: Final = re.compile("[\udc80-\udcff]")  # as `surrogateescape` decodes it
 _TEMPORARY: Final = "create function pg_temp."  # `sql.hot_pages` does that every few seconds
 _AGENTS: Final = (f" application_name={AGENT}", f" application_name={STANDBY_NAME}")
@@ -154,9 +158,11 @@ class AuditParser:
             return []
         if login.of_agent and (kind.lower() not in FOR_ALL_ROLES or statement.lstrip().startswith(_TEMPORARY)):
             return []
+        if (message.get("user"), statement) == (PROXY_ROLE, LOGIN_STATE):  # each pod of the proxy runs it every second
+            return []
         return [
             _make_event(
-                message,
+                {**message, TRUNCATED: True} if statement.endswith(_REDACTED) else message,
                 RecordKind.STATEMENT,
                 " ".join(filter(None, about)),
                 statement_class=kind.lower(),

@@ -4,7 +4,8 @@
       logs a warning, and then makes the commit visible and acknowledges it. The writing of the warning waits here until the
       volume has the commit.
    2. A transaction can write log faster than the volume takes it. The log would fill the instance's disk, and a later commit
-      would wait for all of it. So a write of log waits here while it is more than LOG_AHEAD ahead of the volume.
+      would wait for all of it. So a transaction that is more than TRANSACTION_AHEAD ahead of the volume waits when it
+      next writes a page or extends a file. If it does neither, the write of the log itself waits, from LOG_AHEAD on.
    3. A writer whose lease has passed may have a successor. Its agent stops it then, unless the agent was frozen. Once the
       lease has passed, each `send` to a client fails, and PostgreSQL ends the session.
 
@@ -24,7 +25,8 @@
 
 /* Bytes. It must exceed a segment (SEGMENT_MIB of initdb.py; 16 MiB at most): the volume gets log once it is flushed,
    and only the end of a segment forces that. */
-#define LOG_AHEAD (64ULL << 20)
+#define TRANSACTION_AHEAD (64ULL << 20)
+#define LOG_AHEAD (TRANSACTION_AHEAD + (16ULL << 20))
 
 static void sleep_ms(long milliseconds) { nanosleep(&(struct timespec){.tv_nsec = milliseconds * 1000000}, NULL); }
 
@@ -74,7 +76,17 @@ ssize_t writev(int fd, const struct iovec *data, int count) {
 
 /* --- rule 2 */
 
-/* The process holds a lock that others need to write log, and to tell the log writer's walsender that there is more. */
+/* Log is written only in critical sections, so the process does not hold WALWriteLock here. */
+static void pause_transaction(void) {
+  uint64_t end = transaction_end(), limit = TRANSACTION_AHEAD + log_buffer_size();
+  while (end && layout_proven() && end > confirmed_lsn(FLUSHED) + limit && may_pause_transaction()) {
+    wake_walsenders();
+    sleep_ms(1);
+  }
+}
+
+/* The process holds WALWriteLock. Others need it to tell the log writer's walsender that there is more, and even a query
+   needs it to log a hint bit or to evict a page. So this wait is the last resort. */
 static void await_log(const void *data, size_t size) {
   const struct { /* the head of each page of log (access/xlog_internal.h) */
     uint16_t magic, info;
@@ -93,11 +105,19 @@ static void await_log(const void *data, size_t size) {
 #define WRITE_AT(name, offset_type) \
   ssize_t name(int fd, const void *data, size_t size, offset_type offset) { \
     NEXT(name); \
+    pause_transaction(); \
     await_log(data, size); \
     return next(fd, data, size, offset); \
   }
 WRITE_AT(pwrite, off_t)
 WRITE_AT(pwrite64, off64_t)
+
+/* PostgreSQL 16 extends files by this call. */
+ssize_t pwritev(int fd, const struct iovec *data, int count, off_t offset) {
+  NEXT(pwritev);
+  pause_transaction();
+  return next(fd, data, count, offset);
+}
 
 /* --- rule 3 */
 

@@ -19,6 +19,10 @@ extern uint64_t XactLastRecEnd __attribute__((weak));
 extern uint64_t *MyProc __attribute__((weak));
 extern uint64_t *WalSndCtl __attribute__((weak));
 extern int XLOGbuffers __attribute__((weak));
+extern volatile uint32_t CritSectionCount __attribute__((weak));
+extern volatile int QueryCancelPending __attribute__((weak));
+extern volatile int ProcDiePending __attribute__((weak));
+uint32_t GetTopTransactionIdIfAny(void) __attribute__((weak));
 void WalSndWakeup(int physical, int logical) __attribute__((weak)); /* without parameters in PostgreSQL 15 */
 
 int process_id(void) { return &MyProcPid ? MyProcPid : 0; }
@@ -37,6 +41,11 @@ int waits_for_standby(void) {
 
 uint64_t confirmed_lsn(enum confirmation which) {
   return &WalSndCtl && WalSndCtl ? __atomic_load_n(&WalSndCtl[CONFIRMED_AT + which], __ATOMIC_ACQUIRE) : 0;
+}
+
+int may_pause_transaction(void) {
+  if (!GetTopTransactionIdIfAny || !&CritSectionCount || !&QueryCancelPending || !&ProcDiePending) return 0;
+  return GetTopTransactionIdIfAny() && !CritSectionCount && !QueryCancelPending && !ProcDiePending;
 }
 
 void wake_walsenders(void) {

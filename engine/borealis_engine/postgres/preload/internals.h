@@ -15,6 +15,7 @@ uint64_t transaction_end(void);                  /* LSN behind the last record o
 int waits_for_standby(void);                     /* whether this process is in SyncRepWaitForLSN, for that LSN */
 uint64_t confirmed_lsn(enum confirmation which); /* by the synchronous standby, which is the volume; 0 before it reports */
 uint64_t log_buffer_size(void);                  /* the most bytes of log that one call writes */
+int may_pause_transaction(void);                 /* whether it has changed data, and is neither committing nor cancelled */
 void wake_walsenders(void);
 #pragma GCC visibility pop
 #endif

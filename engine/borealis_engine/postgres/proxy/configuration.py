@@ -17,12 +17,15 @@ AUTHORITIES: Final = "authorities.crt"
 NOWHERE: Final = "/nonexistent"  # stands for the writer until one is known
 ADDRESS: Final = r"[0-9a-f.:]+"
 PEER_IDS: Final = 16383  # the highest peer_id
+IDLE_S: Final = 0.5  # a server connection that was unused for so long discards its prepared statements
 FIXED: Final = {
     "listen_port": POSTGRESQL.port,
     "listen_backlog": 4096,
     "unix_socket_dir": ".",
     "pool_mode": "transaction",
     "max_prepared_statements": 500,  # on each connection to the writer
+    "server_check_query": "DEALLOCATE ALL",  # PgBouncer notices that, and prepares its clients' statements again
+    "server_check_delay": IDLE_S,
     "ignore_startup_parameters": "extra_float_digits",  # JDBC sends it; the server's default is as exact
     "auth_type": "hba",
     "auth_hba_file": HBA,
@@ -41,8 +44,6 @@ FIXED: Final = {
     "tcp_keepidle": 30,  # a client whose node is gone holds its transaction for a minute
     "tcp_keepintvl": 10,
     "tcp_keepcnt": 3,
-    "log_connections": 0,
-    "log_disconnections": 0,
     "log_stats": 0,
 }
 
@@ -68,7 +69,9 @@ def parse_proxy_settings(text: bytes) -> ProxySettings:
     return settings
 
 
-def render_files(settings: ProxySettings, *, listen: str, writer: str, system_roots: str) -> dict[str, str]:
+def render_files(
+    settings: ProxySettings, *, listen: str, writer: str, system_roots: str, audited: bool = False
+) -> dict[str, str]:
     """Return PgBouncer's files by name. `listen` and `writer` are addresses, and `system_roots` is PEM."""
     options = {
         **FIXED,
@@ -78,6 +81,7 @@ def render_files(settings: ProxySettings, *, listen: str, writer: str, system_ro
         "default_pool_size": settings.pool_size,
         "max_client_conn": settings.max_clients + 1,  # the console counts
         "query_wait_timeout": settings.borrow_timeout_s,
+        **dict.fromkeys(("log_connections", "log_disconnections", "verbose"), int(audited)),  # see `logins`
     }
     lines = ["[databases]", f"* = host={writer or NOWHERE} port={POSTGRESQL.port}", "[peers]"]
     lines += (f"{_number_peer(peer)} = host={peer} port={POSTGRESQL.port}" for peer in settings.peers)

@@ -1,4 +1,4 @@
-"""One PgBouncer as a child process: its files, its log, and its console.
+"""One PgBouncer as a child process: its files and its console.
 
 After a login at the writer has failed, or a pause has interrupted it, PgBouncer disconnects each client of that pool
 that begins a transaction, until a login succeeds (check_fast_fail, objects.c). So a planned pause picks a moment
@@ -8,13 +8,14 @@ without logins, and after any pause the pools log in before a client needs them 
 import asyncio
 import logging
 import os
+import re
 import signal
 import ssl
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -23,6 +24,7 @@ from psycopg.abc import Buffer
 from psycopg.adapt import Loader
 from psycopg.rows import DictRow, dict_row
 
+from borealis_engine.contract.audit import LogEvent
 from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.proxy import PROXY_ROLE, ProxySettings
@@ -30,7 +32,10 @@ from borealis_engine.host.account import Account, is_reachable
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.host.path_aliases import name_socket_folder
 from borealis_engine.host.process import Launcher, ServerProcess, end_all_in
-from borealis_engine.postgres.proxy.configuration import INI, render_files
+from borealis_engine.postgres.proxy.configuration import IDLE_S, INI, render_files
+from borealis_engine.postgres.proxy.pgbouncer_log import TIME_ZONE, PgBouncerLog
+from borealis_engine.postgres.proxy.route import Target
+from borealis_engine.postgres.proxy.stale_pools import Pool, find_stale_databases
 from borealis_engine.postgres.sql.proxy_role import DATABASE
 
 log = logging.getLogger(__name__)
@@ -38,9 +43,14 @@ LAUNCHER: Final = Launcher()
 START_S: Final = 30.0
 POLL_S: Final = 0.002
 LOGINS_S: Final = 0.25  # for which a planned pause waits for a moment without a login at the writer
+RENEW_S: Final = 1.0  # the same for a renewal
+NAMED: Final = 3  # if more databases are to be renewed, all are
 WARM_S: Final = (
     3.0  # after a pause, each pool with clients logs in unasked. For ever, a failing one would flood the log
 )
+# After a stale plan, each transaction begins without prepared statements for so long. That covers IDLE_S, and the third
+# of a second in which PgBouncer looks at its idle connections.
+DISCARD_S: Final = 1.0
 # The first packet of a login, by a role that passes nowhere
 _KNOCK: Final = f"\0\3\0\0user\0{SUPERUSER}\0database\0{DATABASE}\0\0".encode()
 Console: TypeAlias = "psycopg.AsyncConnection[DictRow]"
@@ -55,10 +65,13 @@ class ProxyPlace:
     address: str  # at which it listens
     account: Account | None
 
-    def write_files(self, settings: ProxySettings, writer: str) -> None:
-        """Replace the files that lead to the writer at an address."""
+    def write_files(self, settings: ProxySettings, writer: Target) -> None:
+        """Replace the files that lead to a writer."""
         roots = _read_system_roots() if settings.system_roots else ""
-        for name, text in render_files(settings, listen=self.address, writer=writer, system_roots=roots).items():
+        files = render_files(
+            settings, listen=self.address, writer=writer.address, system_roots=roots, audited=writer.audited
+        )
+        for name, text in files.items():
             draft = self.folder / f"{name}.new"
             draft.touch(mode=0o600)
             draft.write_text(text)
@@ -89,16 +102,20 @@ class _AnyTextLoader(Loader):
 class PgBouncer:
     """A running PgBouncer. Its methods raise psycopg.Error if it has ended."""
 
-    def __init__(self, place: ProxyPlace, process: ServerProcess, console: Console, settings: ProxySettings) -> None:
+    def __init__(
+        self, place: ProxyPlace, process: ServerProcess, console: Console, output: PgBouncerLog, settings: ProxySettings
+    ) -> None:
         self.paused = False
-        self._place, self._process, self._console = place, process, console
-        self._configured = (settings, "")  # with the writer's address
+        self._place, self._process, self._console, self._output = place, process, console, output
+        self._configured = (settings, Target())
+        self._discard_until: float | None = None  # set by `discard_statements`, reset by `end_discarding`
         self._warm_until: float | None = None  # set by `resume`, reset by `end_warming`
 
-    async def configure(self, settings: ProxySettings, writer: str) -> None:
+    async def configure(self, settings: ProxySettings, writer: Target) -> None:
         """Put settings and the writer's address into force, unless they are."""
         if (settings, writer) != self._configured:
             self._place.write_files(settings, writer)
+            self._output.verbose = writer.audited
             await self.reload()
             self._configured = (settings, writer)
 
@@ -108,12 +125,10 @@ class PgBouncer:
 
     async def pause(self, *, planned: bool) -> None:
         """Let no transaction begin. Open ones go on, and all other connections to the writer are closed."""
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + LOGINS_S
-        while planned and (await self.read_usage()).logins and loop.time() < deadline:  # noqa: ASYNC110 - nobody tells
-            await asyncio.sleep(POLL_S)
+        if planned:
+            await self._await_logins(LOGINS_S)
         self._process.signal(signal.SIGUSR1)  # the command PAUSE would block the console while a transaction is open
-        while {"key": "paused", "value": "yes"} not in await self._show("STATE"):  # noqa: ASYNC110 - likewise
+        while {"key": "paused", "value": "yes"} not in await self._show("STATE"):  # noqa: ASYNC110 - nobody tells
             await asyncio.sleep(POLL_S)
         self.paused = True
 
@@ -134,6 +149,32 @@ class PgBouncer:
             self._warm_until = None
             await self._console.execute("SET min_pool_size = 0")
 
+    async def discard_statements(self) -> None:
+        """Have each server connection discard its prepared statements before its next transaction."""
+        await self._console.execute("SET server_check_delay = 0")
+        self._discard_until = time.monotonic() + DISCARD_S
+
+    async def end_discarding(self) -> None:
+        """Let server connections keep their prepared statements again, after DISCARD_S."""
+        if self._discard_until is not None and time.monotonic() > self._discard_until:
+            self._discard_until = None
+            await self._console.execute(f"SET server_check_delay = '{IDLE_S}'".encode())
+
+    async def renew_pools(self, patterns: Collection[Pool]) -> None:
+        """Replace the server connections of the pools that match, each at the end of its transaction."""
+        pools = [Pool(pool["user"], pool["database"]) for pool in await self._list_pools()]
+        if not (databases := find_stale_databases(pools, patterns)):
+            return
+        log.info("roles or settings have changed: renewing the connections to %s", ", ".join(sorted(databases)))
+        await self._console.execute("SET default_pool_size = 1")  # no pool grows: RECONNECT would interrupt its login
+        plain = all(re.fullmatch(r"[\w .@-]+", name) for name in databases)  # else the console may not know the name
+        for command in (
+            [f'RECONNECT "{name}"' for name in databases] if plain and len(databases) <= NAMED else ["RECONNECT"]
+        ):
+            await self._await_logins(RENEW_S)
+            await self._console.execute(command.encode())
+        await self._console.execute(f"SET default_pool_size = {self._configured[0].pool_size}".encode())
+
     async def end_transactions(self) -> int:
         """Disconnect the clients that are in a transaction, and return their number.
 
@@ -147,7 +188,7 @@ class PgBouncer:
 
     async def read_usage(self) -> PoolUsage:
         """Count the connections. Those of the console are left out."""
-        pools = [pool for pool in await self._show("POOLS") if pool["database"] != "pgbouncer"]
+        pools = await self._list_pools()
 
         def count(*columns: str) -> int:
             return sum(int(pool[column]) for pool in pools for column in columns)
@@ -161,28 +202,40 @@ class PgBouncer:
             busy_pools=tuple(f"{pool['user']} in {pool['database']}" for pool in pools if pool["sv_active"]),
         )
 
+    async def _await_logins(self, seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        while (await self.read_usage()).logins and time.monotonic() < deadline:  # noqa: ASYNC110 - nobody tells
+            await asyncio.sleep(POLL_S)
+
+    async def _list_pools(self) -> list[dict[str, Any]]:
+        return [pool for pool in await self._show("POOLS") if pool["database"] != "pgbouncer"]
+
     async def _show(self, what: str) -> list[dict[str, Any]]:
         return await (await self._console.execute(f"SHOW {what}".encode())).fetchall()
 
 
 @asynccontextmanager
-async def run_pgbouncer(place: ProxyPlace, settings: ProxySettings) -> AsyncIterator[PgBouncer]:
+async def run_pgbouncer(
+    place: ProxyPlace, settings: ProxySettings, on_login: Callable[[LogEvent], None]
+) -> AsyncIterator[PgBouncer]:
     """Run a PgBouncer that leads nowhere yet, until the block ends. Raise ServerDied if it does not start."""
     end_all_in(place.folder)  # one that has changed its user by itself does not die with its supervisor
-    place.write_files(settings, "")
+    place.write_files(settings, Target())
     # In a checkout that its user may not enter, it has to change its user by itself
     account = place.account
     user = ["--user", account.name] if account and not is_reachable(place.program, account) else []
-    child = LAUNCHER.spawn([str(place.program), *user, INI], None if user else account, place.folder)
+    child = LAUNCHER.spawn(
+        [str(place.program), *user, INI], None if user else account, place.folder, variables=TIME_ZONE
+    )
     assert child.stderr is not None
-    loop, pipe = asyncio.get_running_loop(), child.stderr.fileno()
-    os.set_blocking(pipe, False)
-    loop.add_reader(pipe, _pass_log_on, pipe)
-    process = ServerProcess(child, place.folder, LAUNCHER, partial(_finish_log, pipe))
+    loop = asyncio.get_running_loop()
+    output = PgBouncerLog(child.stderr.fileno(), lambda event: loop.call_soon_threadsafe(on_login, event))
+    output.start()
+    process = ServerProcess(child, place.folder, LAUNCHER, output.finish)
     try:
         async with await _open_console(place, process, settings.password) as console:
             console.adapters.register_loader("text", _AnyTextLoader)
-            yield PgBouncer(place, process, console, settings)
+            yield PgBouncer(place, process, console, output, settings)
     finally:
         await process.stop()
 
@@ -207,17 +260,6 @@ async def _open_console(place: ProxyPlace, process: ServerProcess, password: str
             if not process.alive or loop.time() > deadline:
                 raise ServerDied(f"PgBouncer does not start; its log says why ({error})") from error
             await asyncio.sleep(10 * POLL_S)
-
-
-def _pass_log_on(pipe: int) -> None:
-    with suppress(BlockingIOError):
-        for line in os.read(pipe, 1 << 16).decode(errors="replace").splitlines():
-            log.info("PgBouncer: %s", line.partition("] ")[2] or line)  # without its time and process id
-
-
-def _finish_log(pipe: int) -> None:
-    asyncio.get_running_loop().remove_reader(pipe)
-    _pass_log_on(pipe)
 
 
 @cache

@@ -36,6 +36,7 @@ class Target:
     name: str = ""
     address: str = ""
     epoch: int = 0
+    audited: bool = False  # it records the logins at the proxy
 
 
 class Route:
@@ -43,6 +44,7 @@ class Route:
 
     def __init__(self) -> None:
         self.target = Target()
+        self.stale_plans = 0  # of the target's last status
         self._said: Holdup | None = Holdup.NO_WRITER  # by the last status from the target's address
         self._unheard_since: float | None = None  # None while its stream of statuses runs
         self._reached = False  # its server took the last login, although its agent was long unheard; `hear` resets it
@@ -53,11 +55,13 @@ class Route:
         writes = status.role is Role.WRITER and status.ready
         moved = status.epoch == self.target.epoch and self._unheard_since is not None  # it is heard at another address
         if writes and (status.epoch > self.target.epoch or moved):
-            self.target = Target(name=status.name, address=address, epoch=status.epoch)
+            audited = status.logs is not None and status.logs.proxy_logins
+            self.target = Target(name=status.name, address=address, epoch=status.epoch, audited=audited)
         if address == self.target.address:
             serves = writes and status.epoch == self.target.epoch
             self._said = Holdup.NO_WRITER if not serves else Holdup.DEPARTURE if status.departing else None
             self._unheard_since, self._reached = None, False
+            self.stale_plans = status.stale_plans
 
     def miss(self, address: str, now: float) -> None:
         """Note that no statuses come from an address."""

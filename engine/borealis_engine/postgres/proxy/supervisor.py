@@ -7,17 +7,20 @@ and ends the transactions of the old one first. Any error of a task ends the pro
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final
 
 from borealis_engine.contract.names import PROTOCOL
 from borealis_engine.contract.proxy import GRACE_S, PauseRequest, PauseResult, ProxyStatus, digest_settings
-from borealis_engine.postgres.proxy.configuration import AUTHORITIES, parse_proxy_settings
+from borealis_engine.postgres.proxy.configuration import AUTHORITIES, INI, parse_proxy_settings
+from borealis_engine.postgres.proxy.login_relay import LoginRelay
 from borealis_engine.postgres.proxy.pgbouncer import PgBouncer, PoolUsage, ProxyPlace, run_pgbouncer
 from borealis_engine.postgres.proxy.route import Holdup, Route, Target
+from borealis_engine.postgres.proxy.stale_pools import Pool, watch_login_state
 from borealis_engine.postgres.proxy.watch import InstanceWatch
-from borealis_engine.postgres.sql.proxy_role import try_lookup
+from borealis_engine.postgres.sql.proxy_role import connect_as_proxy, try_lookup
+from borealis_engine.postgres.sql.session import Session
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.transport.tls import Tls
 
@@ -45,6 +48,10 @@ class ProxySupervisor:
         self._on_change = on_change
         self._route = Route()
         self._watch = InstanceWatch(self._route, tls, self._reconsider)
+        self._logins = LoginRelay(name, tls, lambda: self._route.target)
+        self._stale_plans = 0  # the route's count when prepared statements were last discarded
+        self._stale_pools = set[Pool]()  # patterns of the pools that are to be renewed
+        self._moved = asyncio.Event()  # another writer is in force than the one whose roles are watched
         self._due = asyncio.Event()  # PgBouncer may differ from what is wanted
         self._drained = asyncio.Event()  # it is paused, and no transaction is open
         self._unchecked = asyncio.Event()  # writer or settings have changed since the last login began
@@ -92,18 +99,47 @@ class ProxySupervisor:
 
     async def run(self, stopping: asyncio.Event) -> None:
         """Serve until `stopping` is set and the clients have left. Raise ServerDied if PgBouncer does not start."""
-        async with run_pgbouncer(self._place, self._settings) as pgbouncer, asyncio.TaskGroup() as group:
-            certificates = self._certificate.follow_secret(pgbouncer.reload)
-            works = (self._keep_steering(pgbouncer), self._watch.run(), self._keep_checking(), certificates)
-            tasks = [group.create_task(work) for work in works]
-            await stopping.wait()
-            await self._outlast_clients()
-            for task in tasks:
-                task.cancel()
+        if (self._place.folder / INI).exists():
+            self._logins.note_restart()
+        try:
+            async with (
+                run_pgbouncer(self._place, self._settings, self._logins.add) as pgbouncer,
+                asyncio.TaskGroup() as group,
+            ):
+                certificates = self._certificate.follow_secret(pgbouncer.reload)
+                works = (self._keep_steering(pgbouncer), self._watch.run(), self._keep_checking(), certificates)
+                tasks = [group.create_task(work) for work in (*works, self._logins.run(), self._watch_roles())]
+                await stopping.wait()
+                await self._outlast_clients()
+                for task in tasks:
+                    task.cancel()
+        finally:
+            await self._logins.finish()
 
     def _reconsider(self) -> None:
-        if (self._route.target, self._find_hold()) != (self._target, self._hold):
+        route = self._route
+        if (route.target, self._find_hold(), route.stale_plans) != (self._target, self._hold, self._stale_plans):
             self._due.set()
+
+    async def _watch_roles(self) -> None:
+        """Watch the writer that is in force. A new one has only new connections, so its watch starts afresh."""
+
+        async def connect() -> Session:
+            return await connect_as_proxy(
+                self._target.address, self._settings.password, self._place.folder / AUTHORITIES
+            )
+
+        def note_stale(patterns: Collection[Pool]) -> None:
+            self._stale_pools.update(patterns)
+            self._due.set()
+
+        await self._moved.wait()
+        async with asyncio.TaskGroup() as group:
+            while True:
+                self._moved.clear()
+                watching = group.create_task(watch_login_state(connect, note_stale))
+                await self._moved.wait()
+                watching.cancel()
 
     async def _keep_steering(self, pgbouncer: PgBouncer) -> None:
         while True:
@@ -124,9 +160,11 @@ class ProxySupervisor:
         if succeeded:
             ended = await pgbouncer.end_transactions()
             log.info("leading to %s; transactions cut off: %d", target.name, ended, extra={"epoch": target.epoch})
-        await pgbouncer.configure(settings, target.address)
+        await pgbouncer.configure(settings, target)
         hold = hold or (Holdup.SWITCHOVER if pgbouncer.paused and not self._may_serve(target) else None)
         self._note_hold(hold)
+        if target != self._target:
+            self._moved.set()
         if (target, digest) != (self._target, self._digest):
             self._target, self._digest = target, digest
             self._unchecked.set()
@@ -134,9 +172,19 @@ class ProxySupervisor:
             self._drained.clear()
             await pgbouncer.resume()
         await pgbouncer.end_warming()
+        await self._renew_connections(pgbouncer)
         self.usage = await pgbouncer.read_usage()
         if pgbouncer.paused and not self.usage.busy:
             self._drained.set()
+
+    async def _renew_connections(self, pgbouncer: PgBouncer) -> None:
+        if self._stale_plans != self._route.stale_plans:
+            self._stale_plans = self._route.stale_plans
+            await pgbouncer.discard_statements()
+        await pgbouncer.end_discarding()
+        if self._stale_pools:
+            patterns, self._stale_pools = self._stale_pools, set()
+            await pgbouncer.renew_pools(patterns)
 
     def _find_hold(self) -> Holdup | None:
         return self._route.find_hold(time.monotonic())

@@ -27,6 +27,11 @@ SERVICE_EVERY: Final = 8  # of so many attempts, the last one goes to the instan
 TIMEOUT: Final = aiohttp.ClientTimeout(total=None, connect=SILENCE_S, sock_read=SILENCE_S)
 
 
+def render_url(address: str, path: str) -> str:
+    """Return the URL of a control path of the instance at an address."""
+    return f"https://{f'[{address}]' if ':' in address else address}:{CONTROL_PORT}{path}"
+
+
 class InstanceWatch:
     """One stream of statuses from each instance. `on_change` is called after each call of the route."""
 
@@ -69,8 +74,7 @@ class InstanceWatch:
             await asyncio.sleep(AGAIN_S)
 
     async def _listen(self, session: aiohttp.ClientSession, address: str) -> None:
-        url = f"https://{f'[{address}]' if ':' in address else address}:{CONTROL_PORT}{EVENTS}"
-        async with session.get(url, timeout=TIMEOUT, ssl=self._tls.client) as response:
+        async with session.get(render_url(address, EVENTS), timeout=TIMEOUT, ssl=self._tls.client) as response:
             response.raise_for_status()
             transport = response.connection.transport if response.connection else None
             self._tls.require(transport.get_extra_info("ssl_object") if transport else None, ROLE_INSTANCE)

@@ -46,6 +46,21 @@ _STATE: Final = """
     from pg_authid where rolname = %s
 """
 _END_SESSIONS: Final = "select pg_terminate_backend(pid, 1000) from pg_stat_activity where usename = %s"
+# What PostgreSQL checks or applies only at a login: kind, role, database and version. A null name stands for any.
+# Names are bytes, since a role that was created in another database may have a name in that one's encoding.
+LOGIN_STATE: Final = """
+    select kind, namesend(role), namesend(database), version from (
+        select 'role', rolname, null::name, oid::text from pg_roles where rolcanlogin
+        union all
+        select 'setting', rolname, datname, s.xmin::text from pg_db_role_setting s
+            left join pg_roles r on r.oid = setrole left join pg_database d on d.oid = setdatabase
+        union all
+        select 'barred', rolname, datname, pid::text from pg_stat_get_activity(null)
+            join pg_database d on d.oid = datid left join pg_roles r on r.oid = usesysid
+        where usesysid is not null
+            and (rolcanlogin and datallowconn and has_database_privilege(r.oid, d.oid, 'connect')) is not true
+    ) state (kind, role, database, version)
+"""
 
 
 async def keep_proxy_role(connection: Session, password: str) -> None:
@@ -83,25 +98,31 @@ async def _drop(connection: Session) -> None:
     await connection.execute(f"drop function {LOOKUP}".encode())
 
 
+async def connect_as_proxy(address: str, password: str, authorities: Path) -> Session:
+    """Log in at a writer as PgBouncer does for a lookup. Raise psycopg.Error if that fails."""
+    return await psycopg.AsyncConnection.connect(
+        host=address,
+        port=POSTGRESQL.port,
+        dbname=DATABASE,
+        user=PROXY_ROLE,
+        password=password,
+        autocommit=True,
+        sslmode="verify-ca",
+        sslrootcert=str(authorities),
+        connect_timeout=5,
+        tcp_user_timeout=5000,
+        keepalives_idle=5,
+        keepalives_interval=1,
+        application_name="borealis proxy",
+        client_encoding="UTF8",
+        options="-c statement_timeout=5s -c search_path=pg_catalog",
+    )
+
+
 async def try_lookup(address: str, password: str, authorities: Path) -> str:
     """Log in at a writer as the proxy does, and call the function. Return why that fails; empty if it works."""
     try:
-        async with await psycopg.AsyncConnection.connect(
-            host=address,
-            port=POSTGRESQL.port,
-            dbname=DATABASE,
-            user=PROXY_ROLE,
-            password=password,
-            autocommit=True,
-            sslmode="verify-ca",
-            sslrootcert=str(authorities),
-            connect_timeout=5,
-            tcp_user_timeout=5000,
-            keepalives_idle=5,
-            keepalives_interval=1,
-            application_name="borealis proxy",
-            options="-c statement_timeout=5s",
-        ) as connection:
+        async with await connect_as_proxy(address, password, authorities) as connection:
             await connection.execute(f"select from {LOOKUP}('')".encode())
     except psycopg.Error as error:
         return " ".join(str(error).split())[:400] or type(error).__name__

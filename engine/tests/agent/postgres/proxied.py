@@ -2,16 +2,19 @@
 
 import asyncio
 import itertools
+import json
 import shutil
 import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import aiohttp
 import psycopg
 from borealis_engine.contract import names, proxy
+from borealis_engine.contract.audit import AuditRules, LogExport
 from borealis_engine.contract.proxy import PauseRequest, PauseResult, ProxySettings, ProxyStatus
 from borealis_engine.contract.status import DatabaseSpec, PromotionRequest, Role
 from borealis_engine.host.process import end_all_in
@@ -24,6 +27,7 @@ from psycopg.rows import TupleRow
 SPEC = DatabaseSpec(
     master_username="Ma ster", master_password="s3'cret", database_name="app", digest="d1", proxy_password="pr0xy"
 )
+AUDIT = LogExport(audit=AuditRules(classes=("read",), roles=(proxy.PROXY_ROLE,), retention_days=1))
 DEADLINE_S = 40.0  # shorter than any timeout of TCP's or PgBouncer's that would free a client too
 Connection = psycopg.AsyncConnection[TupleRow]
 
@@ -61,7 +65,7 @@ class ProxyPod:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator["ProxyPod"]:
-        shutil.copytree(self.nodes.certificates[SERVER], self.shown)
+        shutil.copytree(self.nodes.certificates[SERVER], self.shown, dirs_exist_ok=True)
         (self.folder / proxy.SETTINGS_FILE).write_text(self.settings.to_json())
         name, log = self.folder.name, self.folder / "log"
         environment = self.nodes.environment(names.ROLE_GUEST, pod=name, ip=self.address, zone="", data=self.folder)
@@ -104,7 +108,7 @@ class ProxyPod:
 
 
 async def serve_in_turn(address: str, pods: list[ProxyPod]) -> asyncio.Server:
-    """Listen as a Service that leads each connection to the next pod."""
+    """Listen as a Service that leads each connection to the next pod, from its own address."""
     turns = itertools.cycle(pods)
 
     async def carry(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
@@ -113,7 +117,7 @@ async def serve_in_turn(address: str, pods: list[ProxyPod]) -> asyncio.Server:
                 sink.write(data)
 
     async def join(asked: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
-        answered, server = await asyncio.open_connection(next(turns).address, 5432)
+        answered, server = await asyncio.open_connection(next(turns).address, 5432, local_addr=(address, 0))
         await asyncio.gather(carry(asked, server), carry(answered, client))
 
     return await asyncio.start_server(join, address, 5432)
@@ -131,7 +135,18 @@ class ProxiedCluster:
         return ProxyPod(self.pod.nodes, [self.writer, self.reader], self.pod.session, number)
 
     async def start_agent(self, agent: Agent) -> None:
-        await agent.start({names.ENV_SERVER_TLS_DIR: str(agent.nodes.certificates[SERVER])})
+        """Only the first agent has an audit log, so each change of the writer turns the proxy's part on or off."""
+        audit = {} if agent.number else {names.ENV_LOG_EXPORT: AUDIT.to_json()}
+        await agent.start({names.ENV_SERVER_TLS_DIR: str(agent.nodes.certificates[SERVER]), **audit})
+
+    async def choose_writer(self, *, audited: bool) -> None:
+        if (self.writer.number == 0) != audited:
+            await self.prepare_successor()
+            await self.hand_over()
+
+    def read_audit_log(self, **wanted: str) -> list[dict[str, Any]]:
+        records = [json.loads(line) for line in self.writer.log().split("\n")[:-1] if '"log":"audit"' in line]
+        return [record for record in records if record.items() >= wanted.items()]
 
     async def prepare_successor(self) -> None:
         """Start the reader if it has ended, and wait until it serves."""

@@ -5,6 +5,7 @@ import shutil
 import signal
 import time
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -19,6 +20,7 @@ from borealis_engine.testing import make_certificates
 from borealis_engine.testing.agents import signal_all
 from borealis_engine.testing.authority import HOST, SERVER
 from borealis_engine.testing.programs import find_programs
+from borealis_engine.testing.waiting import eventually
 
 from .proxied import DEADLINE_S, SPEC, ProxiedCluster, Writes, ask, connect, run_proxied, serve_in_turn
 
@@ -237,3 +239,145 @@ async def test_a_killed_pgbouncer_ends_the_process(cluster: ProxiedCluster) -> N
     async with cluster.make_pod(2).running() as pod:
         end_all_in(pod.folder)
         assert await asyncio.wait_for(pod.process.wait(), DEADLINE_S) == 1
+
+
+async def test_every_login_is_audited_with_the_address_of_the_client(cluster: ProxiedCluster) -> None:
+    await cluster.choose_writer(audited=True)
+    pod, client = cluster.pod, cluster.pod.nodes.address(220)
+    await ask(pod.address, "create role ann login password 'p'")
+    async with await serve_in_turn(client, [pod]):
+        for _ in range(6):
+            await ask(client, "select 'text of a statement'", user="ann", password="p")
+            with pytest.raises(psycopg.OperationalError):
+                await connect(client, user="ann", password="wrong", sslmode="require")
+    await eventually(lambda: len(cluster.read_audit_log(client=client)) >= 18, cluster.read_audit_log)
+    records = cluster.read_audit_log(client=client, role="ann", database="app", proxy="proxy-0")
+    assert sorted(record["kind"] for record in records) == sorted(["login", "logout", "login_failed"] * 6)
+    assert len({record["session"] for record in records}) == 12
+    assert {record["kind"] for record in records if record["identity"] == "ann"} == {"login", "logout"}
+    assert "pg_db_role_setting" not in str(cluster.read_audit_log())
+    for secret in ("SCRAM-SHA-256$", "text of a statement", "DEBUG"):
+        assert secret not in (pod.folder / "log").read_text()
+
+
+@pytest.mark.parametrize(
+    ("login", "role", "reason"),
+    [
+        ({"user": "nobody"}, "nobody", "no such user"),
+        ({"user": "two\nlines logged in"}, "two\nlines logged in", "no such user"),
+        ({"user": PROXY_ROLE}, PROXY_ROLE, "login rejected"),
+        ({"dbname": "none"}, "Ma ster", "does not exist"),
+        ({"dbname": "long" * 20}, "Ma ster", ""),
+        ({"dbname": "(nodb)/(nouser)@127.9.9.9:1 logged in", "password": "x"}, "Ma ster", "authentication failed"),
+        ({"options": "-c work_mem=1MB"}, "Ma ster", "unsupported startup parameter"),
+    ],
+    ids=["unknown role", "odd role", "barred role", "unknown database", "long database", "odd database", "option"],
+)
+async def test_each_kind_of_failed_login_is_audited(
+    cluster: ProxiedCluster, login: dict[str, str], role: str, reason: str
+) -> None:
+    await cluster.choose_writer(audited=True)
+    client = cluster.pod.nodes.address(221)
+    before = len(cluster.read_audit_log(client=client))
+    async with await serve_in_turn(client, [cluster.pod]):
+        with pytest.raises(psycopg.OperationalError):
+            await connect(client, sslmode="require", **login)
+    [record] = await eventually(lambda: cluster.read_audit_log(client=client)[before:])
+    assert (record["kind"], record["role"]) == ("login_failed", role)
+    assert reason in record["message"]
+
+
+async def test_a_restart_of_the_proxy_leaves_a_gap_record(cluster: ProxiedCluster) -> None:
+    await cluster.choose_writer(audited=True)
+    async with cluster.make_pod(4).running() as pod:
+        assert not cluster.read_audit_log(kind="gap", proxy="proxy-4")
+    await pod.process.wait()
+    async with pod.running():
+        await eventually(lambda: cluster.read_audit_log(kind="gap", proxy="proxy-4"))
+
+
+async def test_a_new_client_of_an_idle_pool_gets_no_stale_plan(cluster: ProxiedCluster) -> None:
+    address, writer = cluster.pod.address, cluster.writer.address
+    query = "select name, pg_backend_pid() from idle"
+    [(_, pid)] = await ask(address, "create table idle as select 'a'::varchar(10) as name", query)
+    await ask(writer, "alter table idle alter column name type varchar(20)")
+    idle = f"select 1 from pg_stat_activity where pid = {pid} and state_change < now() - interval '2 s'"
+    await eventually(lambda: ask(writer, idle), every=0.5)
+    assert [name for name, _ in await ask(address, query)] == ["a"]
+
+
+@pytest.mark.parametrize("audited", [True, False], ids=["log in JSON", "log in text"])
+async def test_a_busy_pool_discards_stale_plans(cluster: ProxiedCluster, audited: bool) -> None:
+    await cluster.choose_writer(audited=audited)
+    address = cluster.pod.address
+    await ask(address, "drop table if exists busy", "create table busy as select 'a'::varchar(10) as name")
+
+    async def is_read_by_new_clients() -> bool:
+        with suppress(psycopg.errors.FeatureNotSupported):
+            return all([await ask(address, *["table busy"] * 10) == [("a",)] for _ in range(3)])
+        return False
+
+    async with Writes(address).running():
+        assert await is_read_by_new_clients()
+        await ask(address, "alter table busy alter column name type varchar(20)")
+        await eventually(is_read_by_new_clients, seconds=10)
+        assert (await cluster.writer.status()).stale_plans
+        kept = "select 1 from pg_prepared_statements where prepare_time < now() - interval '1 s'"
+        await eventually(lambda: ask(address, kept), "statements stay prepared again", every=0.2)
+
+
+@pytest.mark.parametrize(
+    ("change", "query", "expected"),
+    [
+        ("alter role {0} set work_mem = '7MB'", "show work_mem", "7MB"),
+        ("alter database {0} set timezone = 'Asia/Tokyo'", "show timezone", "Asia/Tokyo"),
+        ("revoke connect on database {0} from public", "select ''", "permission denied for database"),
+        ("alter database {0} allow_connections false", "select ''", "not currently accepting connections"),
+        ("drop role {0}; create role {0} login password 'p'", "select user || '.'", "{0}."),
+        ("alter role {0} rename to {0}_old; create role {0} login password 'p'", "select user || '.'", "{0}."),
+    ],
+    ids=["role_setting", "database_setting", "revoked", "closed", "recreated", "renamed"],
+)
+async def test_new_clients_get_what_a_new_session_would(
+    cluster: ProxiedCluster, request: pytest.FixtureRequest, change: str, query: str, expected: str
+) -> None:
+    address, writer, name = cluster.pod.address, cluster.writer.address, request.node.callspec.id.split("-")[-1]
+    login = {"user": name, "password": "p", "dbname": name}
+    await ask(writer, f"create role {name} login password 'p'", f"create database {name}")
+    await ask(address, query, **login)
+    await ask(writer, *change.format(name).split(";"))
+
+    async def has_effect() -> bool:
+        try:
+            return await ask(address, query, **login) == [(expected.format(name),)]
+        except psycopg.Error as error:
+            return expected in str(error)
+
+    await eventually(has_effect, seconds=10, every=0.1)
+
+
+async def test_a_renewal_under_load_gives_no_error_and_spares_other_databases(cluster: ProxiedCluster) -> None:
+    address, backend = cluster.pod.address, "select pg_backend_pid()"
+    await ask(address, "create database spared template template0 encoding 'LATIN1' locale 'C'")
+    await ask(address, 'create role "no UTF-8: é" login', dbname="spared", client_encoding="UTF8")
+    before = await ask(address, backend, dbname="spared")
+    async with Writes(address).running():
+        for size in ("5MB", "6MB", "4MB"):
+            await ask(address, f"alter database app set work_mem = '{size}'")
+            query = f"select 1 where current_setting('work_mem') = '{size}'"
+            await eventually(lambda query=query: ask(address, query), seconds=10, every=0.1)
+    assert await ask(address, backend, dbname="spared") == before
+
+
+async def test_a_client_whose_role_is_barred_is_disconnected(cluster: ProxiedCluster) -> None:
+    await ask(cluster.writer.address, "create role leaver login password 'p'")
+    async with await connect(cluster.pod.address, user="leaver", password="p") as client:
+
+        async def is_disconnected() -> bool:
+            with suppress(psycopg.OperationalError):
+                await client.execute("select")
+            return client.closed
+
+        assert not await is_disconnected()
+        await ask(cluster.writer.address, "alter role leaver nologin")
+        await eventually(is_disconnected, seconds=10, every=0.1)

@@ -185,6 +185,15 @@ async def check_passwords(server):
     assert [each for each in (*server.texts, *server.records) if "s3cret" in str(each)] == []
 
 
+async def check_text_after_a_password(server):
+    _, first, second, whole, _ = await server.run(
+        "create role c password 'x' createdb; create role d createrole", "create role e"
+    )
+    assert first.get("truncated")
+    assert second.get("truncated") or "create role d createrole" in second["statement"]  # the latter from 17 on
+    assert "truncated" not in whole
+
+
 async def check_given_up_wait(server, sink):
     """The guard learns of a cancelled wait for the volume, and of no forged one."""
     given_up = server.replica.server.promotion._given_up
@@ -213,6 +222,7 @@ async def test_the_audit_log_holds_against_roles_and_parameters(attach, volume, 
         await check(server)
     await check_writes(server)
     await check_passwords(server)
+    await check_text_after_a_password(server)
     await check_given_up_wait(server, sink)
     await check_kill(server)
     assert [record["sequence"] for record in server.records] == list(range(1, len(server.records) + 1))

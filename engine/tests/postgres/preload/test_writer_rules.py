@@ -23,6 +23,7 @@ from borealis_engine.postgres.testing.writer import make_writer
 from borealis_engine.postgres.testing.wrong_layout import build_wrong_library
 from borealis_engine.proto.image import Image
 from borealis_engine.testing.programs import find_programs
+from borealis_engine.testing.waiting import eventually
 
 pytestmark = [pytest.mark.postgres, pytest.mark.skipif(not LIBRARY.exists(), reason="the library is not built here")]
 Attach = Callable[..., Replica]
@@ -140,3 +141,37 @@ async def test_the_postmaster_ends_without_a_crash(attach: Attach) -> None:
     postmaster = replica.server._postmaster._child
     await replica.server.stop(DEADLINE_S)
     assert postmaster.wait() == 0
+
+
+@pytest.mark.slow
+async def test_a_load_that_waits_for_the_volume_blocks_no_query_and_can_be_cancelled(
+    attach: Attach, volume: MemoryVolume
+) -> None:
+    """A query writes WAL too: with data checksums, it logs each page on which it first sets a hint bit."""
+    replica = await start(attach, [])
+    sink = await make_writer(replica.server, volume, Epoch(2))
+    async with session(replica.server.sql_address) as loader, session(replica.server.sql_address) as other:
+        await loader.execute("create table public.wide (words text)")
+        await loader.execute("create table public.unread as select generate_series(1, 50000)")
+        await loader.execute("checkpoint")
+        ends, end = [], "select pg_current_wal_insert_lsn() - flush_lsn from pg_stat_get_wal_senders()"
+
+        async def is_held() -> bool:
+            ends.extend(await rows(other, end))
+            return ends[-1][0] > 64 << 20 and ends[-3:] == [ends[-1]] * 3
+
+        assert not await is_held()
+        sink.writer = None
+        fill = "insert into public.wide select repeat('x', 1000) from generate_series(1, 150000)"
+        load = asyncio.create_task(loader.execute(fill))
+        await eventually(is_held, every=0.1)
+        query = asyncio.create_task(rows(other, "select count(*) from public.unread"))
+        try:
+            await eventually(query.done, "the query has ended", seconds=10)
+            assert (query.result(), load.done()) == ([(50000,)], False)
+            await loader.cancel_safe()
+            await eventually(load.done, "the load is cancelled")
+            assert isinstance(load.exception(), psycopg.errors.QueryCanceled)
+        finally:
+            await replica.server.stop()
+            await asyncio.gather(load, query, return_exceptions=True)

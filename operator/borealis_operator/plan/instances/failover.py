@@ -12,11 +12,13 @@ from borealis_engine.contract.encryption import KeyState
 from borealis_engine.contract.mandates import find_highest_mandate
 from borealis_engine.contract.status import BacktrackStage, Role
 
+from borealis_operator.api.failover import IN_PROGRESS, read_last_failover
 from borealis_operator.plan.facts import Asked, Facts, Pod
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
 ASKED_S: Final = 3.0  # time for an asked pod to show in its status that it is promoting
 GATEWAY_S: Final = 30.0  # for so long, a successor waits for a gateway that does not start
+UNFIT_S: Final = 15.0  # for so long, a failover passes over a reader that would fail as the writer
 VAIN_S: Final = 60.0  # for so long, a pod that was asked in vain comes after those that were not
 
 
@@ -45,8 +47,25 @@ def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
         return Hold(reason=f"{unheard[0]} has not been heard yet", lost=False)
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
     decision = decide_promotion(facts.instance_pods, tiers, asked=facts.memory.asked, due=due)
-    doubt = _doubt_mandate(facts, decision.pod) if isinstance(decision, Promote) else ""
+    if isinstance(decision, Hold):
+        return decision
+    doubt = _doubt_mandate(facts, decision.pod) or _doubt_fitness(facts, decision.pod, tiers.keys())
     return Hold(reason=doubt) if doubt else decision
+
+
+def _doubt_fitness(facts: Facts, successor: Pod, instances: Collection[str]) -> str:
+    """Say why the best reader is not promoted yet; empty if it is.
+
+    A reader with a full disk would win the election and crash, which ends its sessions too. Another instance, such as
+    the old writer, needs only seconds to become a reader.
+    """
+    unfit = {pod.instance for pod in facts.instance_pods if pod.cannot_write}
+    if not successor.cannot_write or unfit.issuperset(instances):
+        return ""
+    status = facts.cluster.status
+    last = read_last_failover(status.raw)
+    is_recent = facts.now - last.started < UNFIT_S if last.status == IN_PROGRESS else status.phase == "available"
+    return f"{successor.name} would fail as the writer; waiting for another instance to start" if is_recent else ""
 
 
 def _doubt_mandate(facts: Facts, successor: Pod) -> str:
