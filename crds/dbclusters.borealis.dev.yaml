@@ -1725,6 +1725,9 @@ spec:
                           state:
                             description: Its status.global.state, or unreachable.
                             type: string
+                          operation:
+                            description: Its status.operation.kind, while it is reachable.
+                            type: string
                           message:
                             description: Why it is not heard.
                             type: string
@@ -1768,6 +1771,39 @@ spec:
                   description: Number of the present writer's leadership, which is also its timeline in PostgreSQL.
                   type: integer
                   format: int64
+                operation:
+                  description: The operation in progress, and those that wait. Absent while the cluster is at rest.
+                  type: object
+                  properties:
+                    kind:
+                      description: >-
+                        create, backtrack, region-switchover, rebuild, switchover, instance-rollout, storage-rollout, stop
+                        or delete. Later releases may add kinds.
+                      type: string
+                    step:
+                      description: How far the operation has come; waiting until it begins.
+                      type: string
+                    since:
+                      description: When this field began to show this kind.
+                      type: string
+                      format: date-time
+                    waiting:
+                      description: The operations that do not proceed. The one in progress can be among them.
+                      type: array
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: One operation that waits, or is refused.
+                        type: object
+                        properties:
+                          kind:
+                            description: The kind of the operation.
+                            type: string
+                          reason:
+                            description: A code for programs, such as OperationInProgress, Refused or SecondaryBehind.
+                            type: string
+                          message:
+                            description: The cause in words.
+                            type: string
                 lastFailover:
                   description: The last change of the writer, planned or not. Absent before the first one.
                   type: object
@@ -2060,7 +2096,8 @@ spec:
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
-                    storage node is being replaced; SnapshotsExist, ClonesExist and BackupIncomplete while a deletion waits
+                    storage node is being replaced; SnapshotsExist, ClonesExist, ReplicationIncomplete
+                    and BackupIncomplete while a deletion waits
                     for Snapshots, clones or the backup.
                   type: array
                   x-kubernetes-list-type: map

@@ -1875,6 +1875,9 @@ spec:
                           state:
                             description: Its status.global.state, or unreachable.
                             type: string
+                          operation:
+                            description: Its status.operation.kind, while it is reachable.
+                            type: string
                           message:
                             description: Why it is not heard.
                             type: string
@@ -1918,6 +1921,39 @@ spec:
                   description: Number of the present writer's leadership, which is also its timeline in PostgreSQL.
                   type: integer
                   format: int64
+                operation:
+                  description: The operation in progress, and those that wait. Absent while the cluster is at rest.
+                  type: object
+                  properties:
+                    kind:
+                      description: >-
+                        create, backtrack, region-switchover, rebuild, switchover, instance-rollout, storage-rollout, stop
+                        or delete. Later releases may add kinds.
+                      type: string
+                    step:
+                      description: How far the operation has come; waiting until it begins.
+                      type: string
+                    since:
+                      description: When this field began to show this kind.
+                      type: string
+                      format: date-time
+                    waiting:
+                      description: The operations that do not proceed. The one in progress can be among them.
+                      type: array
+                      x-kubernetes-list-type: atomic
+                      items:
+                        description: One operation that waits, or is refused.
+                        type: object
+                        properties:
+                          kind:
+                            description: The kind of the operation.
+                            type: string
+                          reason:
+                            description: A code for programs, such as OperationInProgress, Refused or SecondaryBehind.
+                            type: string
+                          message:
+                            description: The cause in words.
+                            type: string
                 lastFailover:
                   description: The last change of the writer, planned or not. Absent before the first one.
                   type: object
@@ -2210,7 +2246,8 @@ spec:
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
-                    storage node is being replaced; SnapshotsExist, ClonesExist and BackupIncomplete while a deletion waits
+                    storage node is being replaced; SnapshotsExist, ClonesExist, ReplicationIncomplete
+                    and BackupIncomplete while a deletion waits
                     for Snapshots, clones or the backup.
                   type: array
                   x-kubernetes-list-type: map
@@ -2882,9 +2919,17 @@ spec:
     - name: backedUp   # the operator completes the backup before it deletes the disks
       expression: >-
         has(oldObject.spec) && has(oldObject.spec.backup) && has(oldObject.status) && has(oldObject.status.epoch)
-        && oldObject.status.epoch > 0 && !(has(oldObject.metadata.annotations)
+        && oldObject.status.epoch > 0
+    - name: followed   # the operator sends the last commits to the secondaries before it deletes the disks
+      expression: >-
+        has(oldObject.status) && has(oldObject.status.global) && has(oldObject.status.global.primary)
+        && oldObject.status.global.primary == oldObject.status.global.region
+        && has(oldObject.status.global.peers) && size(oldObject.status.global.peers) > 0
+    - name: skipped
+      expression: >-
+        has(oldObject.metadata.annotations)
         && "borealis.dev/skip-final-backup" in oldObject.metadata.annotations
-        && oldObject.metadata.annotations["borealis.dev/skip-final-backup"] == "true")
+        && oldObject.metadata.annotations["borealis.dev/skip-final-backup"] == "true"
   validations:
     - expression: >-
         !has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection
@@ -2903,7 +2948,14 @@ spec:
         would destroy at once; delete them first, or use --cascade=background (Argo CD: propagation policy background),
         which waits for them
     - expression: >-
-        !(variables.foreground && variables.backedUp)
+        !(variables.foreground && variables.followed && !variables.skipped)
+      reason: Forbidden
+      message: >-
+        a deletion in the foreground would destroy this primary's disks before its secondaries have the last commits; use
+        --cascade=background (Argo CD: propagation policy background), which waits for them, or give those commits
+        up with the annotation borealis.dev/skip-final-backup=true
+    - expression: >-
+        !(variables.foreground && variables.backedUp && !variables.skipped)
       reason: Forbidden
       message: >-
         a deletion in the foreground would destroy this cluster's disks before spec.backup has the last commits; use

@@ -23,7 +23,7 @@ conditions:
       true:
         Stopped: No pod runs, but for storage nodes that clones read. The message names those clones.
       false:
-        Waiting: The database serves until its creation, a Snapshot or a Backtrack is done.
+        Waiting: The database still serves. `status.operation.waiting` says what the stop waits for.
         BackingUp: The instances end. Storage nodes and materializer run until the backup has every commit and Snapshot.
         EndingPods: The last pods end.
     WriterAvailable:
@@ -345,6 +345,14 @@ conditions:
       means: Present only while a deletion waits for clones.
       true:
         ClonesExist: Clones still read pages of this volume.
+    ReplicationIncomplete:
+      means: Present only during the deletion of a cluster with `spec.global.peers`. While it is True, the disks and the gateway stay.
+      true:
+        SecondaryBehind: A secondary has not confirmed the last commits of this primary. The message says how to end the wait.
+        SwitchingOver: A switchover between regions is in progress.
+        NotifyingPeers: The gateway announces the deletion to the other regions, for 10 s at most.
+      false:
+        ReplicationComplete: No other region needs this cluster.
     BackupIncomplete:
       means: Present only during the deletion of a cluster with a backup. While it is True, the disks stay.
       true:
@@ -484,8 +492,9 @@ events:
     ReplacementGivenUp: The new member does not take the place. The message says why.
     BacktrackFailed: A Backtrack failed. The message says why.
     SnapshotGivenUp: A scheduled Snapshot did not reach the object store, and is deleted.
+    FinalReplicationSkipped: A primary is removed although a secondary may lack the last commits.
     FinalBackupSkipped: The cluster is removed although its backup may lack the last commits.
-    GlobalSwitchoverAbandoned: The other region did not get the end of the log in time, and this one writes again.
+    GlobalSwitchoverAbandoned: The other region did not get the end of the log in time, or is being stopped or deleted, and this one writes again.
     GlobalFailover: This region takes over without waiting for the primary.
     GlobalFailoverRefused: This region has no copy of the database yet. The request is spent, so that it cannot act later.
     VolumeRebuilt: The volume of a secondary begins anew. The message says why, and names the Snapshot of what only it had.

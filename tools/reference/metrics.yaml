@@ -58,7 +58,7 @@ borealis_operator_actions_total: rises when something changes, is constant other
 borealis_operator_cluster_backup_lag_seconds: below 10; absent without a backup, and before the first
 borealis_operator_cluster_blobs_missing: 0, except for minutes after a loss or a new storage node
 borealis_operator_cluster_certificate_expiry_timestamp_seconds: 45 to 90 days ahead, with the default lifetime
-borealis_operator_cluster_condition: 1, except for `SnapshotsExist`, `ClonesExist`, `BackupIncomplete` and `StorageReplacement`, and for `CopiesEqual` before the first comparison
+borealis_operator_cluster_condition: 1, except for `SnapshotsExist`, `ClonesExist`, `BackupIncomplete`, `ReplicationIncomplete` and `StorageReplacement`, and for `CopiesEqual` before the first comparison
 borealis_operator_cluster_epoch: rises by failovers only
 borealis_operator_cluster_failover_seconds: below 15; absent before the first
 borealis_operator_cluster_failovers_total: constant

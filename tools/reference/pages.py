@@ -14,6 +14,7 @@ from tools.reference import (
     formats,
     layout,
     metrics,
+    operations,
     parameters,
     protocols,
 )
@@ -25,6 +26,7 @@ PAGES: Final[Mapping[str, Mapping[str, Callable[[], str]]]] = {
     "docs/reference/conditions.md": {"conditions": conditions.render_conditions, "events": conditions.render_events},
     "docs/reference/formats.md": {"versions": formats.render_versions},
     "docs/reference/metrics.md": {"metrics": metrics.render_metrics},
+    "docs/reference/operations.md": {"pairs": operations.render_pairs},
     "docs/reference/parameters.md": {"owned": parameters.render_owned, "defaults": parameters.render_defaults},
     "docs/design/decisions/README.md": {"index": decisions.render_index},
     "docs/develop/add-an-sql-engine.md": {"engine": protocols.render_engine, "dialect": protocols.render_dialect},

@@ -8,7 +8,15 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
-from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, Handover, Mandate, RelayState
+from borealis_engine.contract.regions import (
+    GatewayStatus,
+    GlobalConfig,
+    Handover,
+    Mandate,
+    RelayState,
+    UnfitReason,
+    read_unfit_reason,
+)
 
 NEAR_S: Final = 5.0  # a switchover begins only while its target lags less, for commits wait meanwhile
 HANDOVER_S: Final = 30.0  # after which the primary gives a switchover up, and writes again
@@ -127,12 +135,22 @@ def find_obstacle(known: GlobalConfig, target: str, seen: GatewayStatus | None) 
     return peer.unfit or ("" if is_near else f"region {target} lags {NEAR_S:g} s or more")
 
 
+def has_whole_log(region: str, handover: Handover | None, seen: GatewayStatus | None) -> bool:
+    """Return whether an election has fixed the end of this region's log, and `region` has reported that end."""
+    if handover is None or seen is None or seen.elected_under < handover.generation:
+        return False
+    report = peer.report if (peer := seen.find_peer(region)) else None
+    return report is not None and report.state is RelayState.FOLLOWING and report.tip.matches(seen.tip)
+
+
 def _decide_grant(known: GlobalConfig, handover: Handover, seen: GatewayStatus | None, now: float) -> Move | Stay:
     """Hand the mandate over once the end of the log is fixed here, and the target has all up to there."""
     peer = seen.find_peer(handover.to) if seen else None
     is_fixed = seen is not None and seen.elected_under >= handover.generation
-    report = peer.report if peer and is_fixed and not peer.trouble else None  # a lost region would never write
-    if seen and report and report.tip.matches(seen.tip) and report.state is RelayState.FOLLOWING and not report.unfit:
+    if peer and peer.unfit and read_unfit_reason(peer.report) in (UnfitReason.STOPPING, UnfitReason.DELETING):
+        return _give_up(known, MoveKind.ABANDONED, peer.unfit)
+    # An unreachable region might never write
+    if peer and not peer.trouble and not peer.unfit and has_whole_log(handover.to, handover, seen):
         mandate = replace(known.mandate, term=known.heeded, primary=handover.to)
         message = f"region {handover.to} has all of the log, and is the primary in term {mandate.term}"
         return Move(kind=MoveKind.GRANTED, config=replace(known, mandate=mandate, handover=None), message=message)

@@ -24,6 +24,33 @@ def is_address(text: str) -> bool:
     return found is not None and 0 < int(found[1]) < 1 << 16
 
 
+class UnfitReason(StrEnum):
+    """Why a region could not write if it took over."""
+
+    STORAGE_FULL = "StorageFull"
+    NO_QUORUM = "NoQuorum"
+    NO_SUCCESSOR = "NoSuccessor"
+    STOPPING = "Stopping"
+    DELETING = "Deleting"
+
+
+# Do not reword these: operators and gateways of release 0.2.0 send the message without its code
+UNFIT_MESSAGES: Final[Mapping[str, str]] = {
+    UnfitReason.STORAGE_FULL: "its storage nodes are full; see its condition StorageSpace",
+    UnfitReason.NO_QUORUM: "fewer than 4 of its storage nodes work; see its condition StorageHealthy",
+    UnfitReason.NO_SUCCESSOR: "it has no reader that serves and could become the writer; see `borealis status` there",
+    UnfitReason.STOPPING: "its spec.stopped is true",
+    UnfitReason.DELETING: "it is being deleted",
+}
+
+
+def read_unfit_reason(region: "GlobalConfig | RegionReport | None") -> str:
+    """Return the `UnfitReason` of a region of any release; empty if it is fit, or the reason is unknown."""
+    if region is None or not region.unfit:
+        return ""
+    return region.unfit_reason or next((code for code, text in UNFIT_MESSAGES.items() if text == region.unfit), "")
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mandate(JsonValue):
     """The right of one region to write. Each cluster keeps the highest one that it has heard of."""
@@ -51,7 +78,7 @@ class PeerRegion(JsonValue):
 class Handover(JsonValue):
     """The primary has stopped writing, and waits until region `to` has all of its log."""
 
-    to: str
+    to: str  # empty: the primary is being deleted, and waits for all regions without giving the mandate away
     generation: int  # the first one of the volume's configuration under which no writer is elected
     since: float  # seconds since 1970
 
@@ -69,6 +96,10 @@ class GlobalConfig(JsonValue):
     max_rpo: float = 0.0  # seconds by which all secondaries may lag before commits wait; 0: they never wait
     gateway: str = ""  # address of the gateway's pod
     unfit: str = ""  # why this secondary could not write if it took over; empty if it could
+    unfit_reason: str = ""  # the same as an `UnfitReason`
+    operation: str = ""  # `status.operation.kind` of the cluster
+    granting: bool = False  # it has given the mandate away, and no other region has confirmed that yet
+    deleted_peers: tuple[str, ...] = ()  # regions whose last report announced their deletion
     rebuilds: int = 0  # how often the volume has begun anew. No running process adopts another number
     rebuilt_after: int = 0  # the highest epoch before the last rebuild
     keep: Mapping[str, int] = field(default_factory=dict, hash=False)  # LSN by Snapshot that has to outlive a rebuild
@@ -77,6 +108,11 @@ class GlobalConfig(JsonValue):
     def writes(self) -> bool:
         """Whether a writer may lead the volume. Otherwise a relay does."""
         return self.mandate.primary == self.region and self.seeded and self.handover is None
+
+    @property
+    def drains(self) -> bool:
+        """Whether this primary has stopped writing for its deletion, and only sends the rest of its log."""
+        return self.handover is not None and not self.handover.to
 
     def find_peer(self, name: str) -> PeerRegion | None:
         """Return the peer of that name; None if there is none."""
@@ -126,7 +162,9 @@ class RegionReport(JsonValue):
     architecture: str = ""  # of the gateway's processor
     system_identifier: int = 0  # of the database; 0 while the volume is empty
     tip: Tip = Tip()  # of the log that is durable there
-    unfit: str = ""  # see `GlobalConfig.unfit`
+    unfit: str = ""  # these three are copied from `GlobalConfig`
+    unfit_reason: str = ""
+    operation: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -134,4 +134,6 @@ class Gateway:
             tip=own.tip,
             system_identifier=own.description.system_identifier if own.description else 0,
             unfit=own.config.unfit,
+            unfit_reason=own.config.unfit_reason,
+            operation=own.config.operation,
         )

@@ -36,9 +36,17 @@ spec:
     - name: backedUp   # the operator completes the backup before it deletes the disks
       expression: >-
         has(oldObject.spec) && has(oldObject.spec.backup) && has(oldObject.status) && has(oldObject.status.epoch)
-        && oldObject.status.epoch > 0 && !(has(oldObject.metadata.annotations)
+        && oldObject.status.epoch > 0
+    - name: followed   # the operator sends the last commits to the secondaries before it deletes the disks
+      expression: >-
+        has(oldObject.status) && has(oldObject.status.global) && has(oldObject.status.global.primary)
+        && oldObject.status.global.primary == oldObject.status.global.region
+        && has(oldObject.status.global.peers) && size(oldObject.status.global.peers) > 0
+    - name: skipped
+      expression: >-
+        has(oldObject.metadata.annotations)
         && "borealis.dev/skip-final-backup" in oldObject.metadata.annotations
-        && oldObject.metadata.annotations["borealis.dev/skip-final-backup"] == "true")
+        && oldObject.metadata.annotations["borealis.dev/skip-final-backup"] == "true"
   validations:
     - expression: >-
         !has(oldObject.spec) || !has(oldObject.spec.deletionProtection) || !oldObject.spec.deletionProtection
@@ -57,7 +65,14 @@ spec:
         would destroy at once; delete them first, or use --cascade=background (Argo CD: propagation policy background),
         which waits for them
     - expression: >-
-        !(variables.foreground && variables.backedUp)
+        !(variables.foreground && variables.followed && !variables.skipped)
+      reason: Forbidden
+      message: >-
+        a deletion in the foreground would destroy this primary's disks before its secondaries have the last commits; use
+        --cascade=background (Argo CD: propagation policy background), which waits for them, or give those commits
+        up with the annotation borealis.dev/skip-final-backup=true
+    - expression: >-
+        !(variables.foreground && variables.backedUp && !variables.skipped)
       reason: Forbidden
       message: >-
         a deletion in the foreground would destroy this cluster's disks before spec.backup has the last commits; use

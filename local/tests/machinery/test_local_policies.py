@@ -281,3 +281,13 @@ async def test_a_namespace_waits_for_what_a_policy_protects() -> None:
     await Cleanup(api).sync()
     with pytest.raises(ApiError, match="not found"):
         api.writes.read(space, "", "n")
+
+
+@pytest.mark.parametrize(("primary", "peers", "allowed"), [("eu", 1, False), ("eu", 0, True), ("us", 1, True)])
+def test_the_garbage_collector_gets_no_disk_of_a_primary_with_secondaries(primary, peers, allowed) -> None:
+    api, version = protecting(), "borealis.dev/v1alpha1"
+    made = api.make("DBCluster", "q", api=version, spec={})
+    status = {"global": {"region": "eu", "primary": primary, "peers": [{"region": "us"}] * peers}}
+    api.store.put(Key(api.kind(version, "DBCluster").store, "default", "q"), {**made, "status": status})
+    with nullcontext() if allowed else pytest.raises(ApiError, match="before its secondaries"):
+        api.remove("DBCluster", "q", api=version, propagation="Foreground")

@@ -45,6 +45,8 @@ GATEWAY: Final = "gateway"
 WRITER: Final = "writer"
 READER: Final = "reader"
 
+CREATING: Final = "creating"
+DELETING: Final = "deleting"
 STOPPING: Final = "stopping"
 STOPPED: Final = "stopped"
 STARTING: Final = "starting"

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from borealis_engine.contract.backup import name_backup
+from borealis_engine.contract.volume import Lsn, parse_lsn
 
 from borealis_operator.api.backup import Backup
 from borealis_operator.api.encryption import KeyReference, parse_kms_key
@@ -38,6 +39,11 @@ class Snapshot:
     def restorable(self) -> bool:
         """Whether it has been taken."""
         return self.status.get("status") == "available"
+
+    @property
+    def is_due(self) -> bool:
+        """Whether it waits to be taken."""
+        return self.status.get("status") not in ("available", "failed") and not self.deleting
 
     @property
     def rebuilds(self) -> int:
@@ -118,3 +124,11 @@ def _parse_scheduled(meta: Raw, cluster: str) -> float:
     label = str(section(meta, "labels").get(LABEL_SCHEDULED, ""))
     made = re.fullmatch("[0-9]{1,10}", label) and meta["name"] == scheduled_name(cluster, int(label))
     return float(label) if made else 0.0
+
+
+def pinned_position(snapshot: Snapshot) -> Lsn | None:
+    """Return the position that a Snapshot holds, or is about to hold; None if it has none, or one that is damaged."""
+    try:
+        return parse_lsn(str(snapshot.status.get("lsn") or ""))
+    except ValueError:
+        return None

@@ -230,7 +230,7 @@ def _of_gateway(seen: GatewayStatus) -> tuple[object, ...]:
         (p.name, p.trouble, p.report and (p.report.mandate, p.report.state, awaited and p.report.tip.matches(awaited)))
         for p in seen.peers
     ]
-    unfit = [p.unfit for p in seen.peers]
+    unfit = [p.report and (p.report.unfit, p.report.operation) for p in seen.peers]
     message = "" if seen.state is RelayState.SEEDING else seen.message
     return seen.state, seen.elected_under, seen.seeded, seen.asking, seen.kept, message, peers, unfit
 

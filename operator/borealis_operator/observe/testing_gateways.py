@@ -59,6 +59,8 @@ class FakeGateway:
             major="17",
             encrypted=config.encrypted,
             unfit=known.unfit,
+            unfit_reason=known.unfit_reason,
+            operation=known.operation,
         )
         return replace(status, gateway=seen, durable_lsn=self.end)
 

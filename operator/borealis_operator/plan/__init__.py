@@ -1,6 +1,6 @@
 """Decisions: facts in, actions out. Pure functions: time and entropy come in as facts.
 
-`cluster.assessment.assess` judges everything about a cluster once. Each of the four rooms then gives steps, conditions
+`cluster.assessment.assess` judges everything about a cluster once. Each package then gives steps, conditions
 and events from its own part of the assessment:
 
 cluster > access > instances > storage

@@ -9,11 +9,11 @@ from dataclasses import dataclass, field, replace
 
 from borealis_engine.contract.logins import KubernetesIssuer
 from borealis_engine.contract.proxy import ProxyStatus
-from borealis_engine.contract.regions import GatewayStatus
+from borealis_engine.contract.regions import GatewayStatus, GlobalConfig
 from borealis_engine.contract.status import WRITING, InstanceStatus, Role, StorageStatus
 from borealis_engine.contract.volume import MemberId, OriginVolume, VolumeConfig
 
-from borealis_operator.api.backtrack import Backtrack
+from borealis_operator.api.backtrack import APPLYING, Backtrack
 from borealis_operator.api.claim import CLAIM, Claim, read_claim
 from borealis_operator.api.clients import Peer
 from borealis_operator.api.clone import Clone
@@ -298,8 +298,18 @@ class Facts:
     @property
     def awaits_seed(self) -> bool:
         """Whether this is a secondary that has no image yet from which a server could start."""
-        regions = self.volume.config.regions if self.volume else None
-        return regions is not None and not regions.seeded
+        return self.regions is not None and not self.regions.seeded
+
+    @property
+    def regions(self) -> GlobalConfig | None:
+        """The cluster's place in a global database as it was read; None if it has none, or that is unknown."""
+        return self.volume.config.regions if self.volume else None
+
+    @property
+    def is_gateway_current(self) -> bool:
+        """Whether the gateway answers, and has the configuration that was read."""
+        status = self.gateway.instance_status if self.gateway else None
+        return status is not None and self.volume is not None and status.revision == self.volume.config.revision
 
     @property
     def leader(self) -> Pod | None:
@@ -331,6 +341,11 @@ class Facts:
             added = read_added_tolerations(self.live("Pod", newest.name) or {})
             placement = replace(placement, tolerations=(*placement.tolerations, *added))
         return tuple(node for node in self.nodes if placement.admits(node.labels, node.taints, name=node.name))
+
+    @property
+    def open_backtracks(self) -> list[Backtrack]:
+        """The Backtracks that are not finished, in the order in which they are carried out."""
+        return sorted((b for b in self.backtracks if b.is_open), key=lambda b: (b.phase != APPLYING, b.created, b.name))
 
     @property
     def own_clones(self) -> tuple[Clone, ...]:

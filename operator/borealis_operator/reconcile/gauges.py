@@ -15,9 +15,9 @@ from prometheus_client.registry import Collector
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.failover import FailoverReason
 from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import PAUSES
+from borealis_operator.api.names import CREATING, DELETING, PAUSES
 from borealis_operator.plan.cluster.measures import Measures
-from borealis_operator.plan.cluster.phase import AVAILABLE, CREATING, DELETING, OUTAGES
+from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES
 
 PREFIX: Final = "borealis_operator_cluster_"
 LABELS: Final = ("dbcluster_namespace", "dbcluster")

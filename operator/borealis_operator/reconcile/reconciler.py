@@ -12,6 +12,7 @@ from functools import partial
 from typing import Final
 from weakref import WeakValueDictionary
 
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.catalogue import Catalogue
@@ -29,21 +30,16 @@ from borealis_operator.observe.source import with_origin
 from borealis_operator.observe.surroundings import SurroundingsCache
 from borealis_operator.plan.actions import Action, AskPromotion
 from borealis_operator.plan.cluster.assessment import Assessment, assess
-from borealis_operator.plan.cluster.deletion import (
-    awaits_final_backup,
-    holding_clones,
-    holding_snapshots,
-    removal_begun,
-    stopped_for_backup,
-)
 from borealis_operator.plan.cluster.failure import failure_steps
-from borealis_operator.plan.cluster.final_backup import plan_final_backup, report_final_backup
-from borealis_operator.plan.cluster.maintenance.stop import plan_stop, report_stop
-from borealis_operator.plan.cluster.maintenance.stop_state import is_stopping
 from borealis_operator.plan.cluster.measures import measure_cluster
 from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
+from borealis_operator.plan.cluster.shutdown import plan_shutdown, report_shutdown
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.switchover import Switchover
+from borealis_operator.plan.storage.lifecycle.deletion import (
+    awaits_last_commits,
+    removal_begun,
+)
 from borealis_operator.plan.storage.loans import find_new_borrowers
 from borealis_operator.reconcile import metrics
 from borealis_operator.reconcile.context import CLUSTER
@@ -155,19 +151,17 @@ class Reconciler:
                     raise
                 gone = error  # an instance has begun to copy it, and may still succeed; none could begin anew
         facts = await self._observe(cluster, faults)
-        status = cluster.status.raw
-        needed = holding_clones(facts.clones, cluster.name, status) or holding_snapshots(facts.snapshots, status)
-        ending = cluster.deleting and (stopped_for_backup(status) or not needed)
-        if ending and not needed and not awaits_final_backup(raw):
+        assessment = assess(facts)
+        shutdown = assessment.storage.agenda.find_running(Operation.DELETE, Operation.STOP)
+        if shutdown and shutdown.kind is Operation.DELETE and not (shutdown.step or awaits_last_commits(raw)):
             return FAILED_S  # the handler of the deletion removes it
-        assessment, stopping = assess(facts), is_stopping(facts)
         self._memories.keep_waits(key, assessment.storage.waited, now=self.clock())
-        if not stopping and await self._move_writer(assessment):
+        if not shutdown and await self._move_writer(assessment):
             return 0.0
-        plan = (plan_final_backup if ending else plan_stop if stopping else plan_pass)(assessment)
+        plan = plan_shutdown(assessment, shutdown) if shutdown else plan_pass(assessment)
         refusal = gone or await self._execute(cluster, plan.actions, facts.now)
         self._wake_borrowers(assessment)
-        report = report_final_backup if ending else report_stop if stopping else plan_report
+        report = partial(report_shutdown, operation=shutdown) if shutdown else plan_report
         refusal = await self._execute(cluster, report(assessment, refusal=refusal), facts.now) or refusal
         if facts.writer and facts.writer.serves(Role.WRITER):
             self.writers.keep_writer(key, facts.writer.uid)
@@ -176,7 +170,7 @@ class Reconciler:
         expiry = first_expiry(facts.objects)
         metrics.CLUSTERS.count(key, measure_cluster(assessment), expiry=expiry, now=self.wall())
         delay = max(plan.delay, FAILED_S) if refusal else plan.delay
-        waiting = None if ending or stopping else await take_snapshots(self.executor, facts)
+        waiting = None if shutdown else await take_snapshots(self.executor, facts)
         return delay if waiting is None else min(delay, waiting)
 
     def _wake_borrowers(self, a: Assessment) -> None:
@@ -189,7 +183,7 @@ class Reconciler:
         cluster, switchover = a.facts.cluster, a.instances.switchover
         execute = partial(self._execute, cluster, now=a.facts.now)
         if not isinstance(switchover, Switchover):
-            return not cluster.deleting and await replace_stopped_writer(a, self.agents, execute)
+            return await replace_stopped_writer(a, self.agents, execute)
         # Remembered before any write: if one fails, the next passes do their other work
         self._memories.keep_asked(cluster.key, switchover.successor.name, now=self.clock())
         if blocking := await switch_over(a, switchover, self.agents, execute):

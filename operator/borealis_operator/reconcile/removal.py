@@ -20,14 +20,14 @@ from borealis_operator.observe.objects import read_snapshots
 from borealis_operator.observe.port import Agents
 from borealis_operator.observe.surroundings import SurroundingsCache
 from borealis_operator.plan.actions import Action, Patch
-from borealis_operator.plan.cluster.deletion import (
-    awaits_final_backup,
+from borealis_operator.plan.cluster.removal import keeps_dependents, plan_removal, render_removal_status, report_removal
+from borealis_operator.plan.storage.lifecycle.deletion import (
+    awaits_last_commits,
     delete_snapshots,
     holding_clones,
     holding_snapshots,
     warn_of_incomplete_backup,
 )
-from borealis_operator.plan.cluster.removal import keeps_dependents, plan_removal, render_removal_status, report_removal
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,7 +44,7 @@ class Remover:
         if (found := await self._read(key)) is None:
             return False
         live, objects = found
-        if awaits_final_backup(live) and _has_disks(objects):
+        if awaits_last_commits(live) and _has_disks(objects):
             return True
         if holding_clones(
             read_clones(await self.kube.list("DBCluster", key.namespace)), key.name, section(live, "status")

@@ -10,6 +10,8 @@ from borealis_operator.plan.instances.assessment import InstancesAssessment, ass
 from borealis_operator.plan.instances.quota import cluster_class_faults
 from borealis_operator.plan.storage.assessment import StorageAssessment, assess_storage
 from borealis_operator.plan.storage.key_ring import find_key_faults
+from borealis_operator.plan.storage.lifecycle.agenda import admit
+from borealis_operator.plan.storage.lifecycle.requests import list_requests
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,7 +33,7 @@ class Assessment:
 
 
 def assess(facts: Facts) -> Assessment:
-    """Judge everything about a cluster that is not being deleted, each thing once."""
-    storage = assess_storage(facts)
+    """Judge everything about a cluster, each thing once."""
+    storage = assess_storage(facts, admit(list_requests(facts)))
     instances = assess_instances(storage)
     return Assessment(facts=facts, storage=storage, instances=instances, access=assess_access(instances))

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any
 
+from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus, Role
 from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import format_lsn
@@ -21,40 +22,32 @@ from borealis_operator.plan.cluster.snapshots import AVAILABLE
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import condition, stamp_conditions
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.lifecycle.agenda import Agenda
 from borealis_operator.plan.storage.pins import pin_name
 from borealis_operator.plan.storage.window import find_earliest
 from borealis_operator.render.objects import rfc3339
 
 
-def backtrack_steps(facts: Facts) -> Iterator[Action]:
-    """Take the next step of the Backtrack whose turn it is, and tell the others that they wait."""
-    due = sorted((b for b in facts.backtracks if b.is_open), key=lambda b: (b.phase != APPLYING, b.created, b.name))
-    for backtrack in due[:1]:
-        yield from _apply(backtrack, facts) if backtrack.phase == APPLYING else _begin(backtrack, facts)
-    for backtrack in due[1:]:
-        yield from _write(backtrack, backtrack.phase, f"it waits for Backtrack {due[0].name}", now=facts.now)
+def backtrack_steps(facts: Facts, agenda: Agenda) -> Iterator[Action]:
+    """Take the next step of the Backtrack whose turn it is, and tell the others that they wait or are refused."""
+    due, wait = facts.open_backtracks, agenda.find_wait(Operation.BACKTRACK)
+    for backtrack in due:
+        begun = backtrack.phase == APPLYING
+        if wait and wait.reason is WaitReason.REFUSED:
+            effect = "it may have taken effect, but the rest of " if begun else ""
+            message = f"{effect}{wait.message}; make another Backtrack on a running primary, or restore the backup"
+            yield from _fail(backtrack, message, facts, reason="Interrupted" if begun else "")
+        elif wait or backtrack is not due[0]:
+            message = wait.message if wait else f"it waits for Backtrack {due[0].name}"
+            yield from _write(backtrack, backtrack.phase, message, now=facts.now)
+        else:
+            yield from _apply(backtrack, facts) if begun else _begin(backtrack, facts)
 
 
 def orphan_backtrack_steps(backtrack: Backtrack, *, now: float) -> Iterator[Action]:
     """Write that a Backtrack has failed, because its cluster does not exist."""
     message = f"spec.clusterName: there is no DBCluster {backtrack.cluster!r} in this namespace; name another one"
     yield from _write(backtrack, FAILED, message, now=now)
-
-
-def abandoned_backtrack_steps(facts: Facts) -> Iterator[Action]:
-    """Write that the open Backtracks have failed, because the cluster will never have a writer again."""
-    for backtrack in (each for each in facts.backtracks if each.is_open):
-        message = "the cluster is being deleted, and its instances are stopped; restore its backup to that point"
-        if backtrack.phase == APPLYING:
-            yield from _fail(backtrack, f"it may have taken effect, but {message}", facts, reason="Interrupted")
-        else:
-            yield from _fail(backtrack, message, facts)
-
-
-def refused_backtrack_steps(facts: Facts) -> Iterator[Action]:
-    """Write that the Backtracks of a stopped cluster have failed. One that waited would surprise at the start."""
-    for backtrack in (each for each in facts.backtracks if each.is_open):
-        yield from _fail(backtrack, "the cluster is stopped; start it, and make another Backtrack", facts)
 
 
 def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:

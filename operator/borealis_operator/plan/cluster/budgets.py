@@ -21,6 +21,7 @@ from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.failover import Promote
 from borealis_operator.plan.instances.switchover import Switchover, awaits_successor
 from borealis_operator.plan.storage.eviction import Allowance, allow_storage_evictions
+from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy
 from borealis_operator.render.budgets import BUDGET, LABEL_EVICTABLE, budget_name, render_budget
 
 BUDGETS_READY: Final = "DisruptionBudgetsReady"
@@ -82,10 +83,13 @@ def allow_instance_evictions(a: InstancesAssessment) -> Allowance:
     """Decide which instances may be evicted: one at a time while all are ready, and none during a promotion.
 
     The writer hands over when it is evicted. So all stay while no reader is near enough to take over.
-    The only instance of a cluster without readers may always go. No other could take over, so a drain would never end.
+    The only instance of a cluster without readers may go, or a drain would never end, unless it has the only copy
+    of a commit.
     """
     pods = [pod for pod in a.facts.instance_pods if not pod.terminating]
     count = max(sum(1 for each in a.entitlements if each.gets_pod), len(pods))
+    if a.facts.writer and (only_copy := find_only_copy(a.facts, Removed.WRITER)):
+        return Allowance(min_available=count, evicts_unready=True, waits_for=only_copy.message)
     if count < 2:
         return Allowance(min_available=0)
     asked = isinstance(a.succession, Promote) or isinstance(a.switchover, Switchover)

@@ -8,7 +8,6 @@ from borealis_operator.plan.access.proxy.report import LOGIN_FAILED, NO_POD_READ
 from borealis_operator.plan.access.reader_lag import READERS_CURRENT
 from borealis_operator.plan.access.tls.report import CERTIFICATES_READY
 from borealis_operator.plan.actions import Announce
-from borealis_operator.plan.cluster.deletion import CLONES, INCOMPLETE, WAITS
 from borealis_operator.plan.cluster.encryption import KEY_AVAILABLE, KEY_PENDING
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING
 from borealis_operator.plan.compatibility import COMPATIBLE
@@ -18,6 +17,7 @@ from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, 
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
+from borealis_operator.plan.storage.lifecycle.deletion import HOLDS
 
 GOOD: Final[Mapping[str, str]] = {
     "PodsRunning": "True",
@@ -39,9 +39,7 @@ GOOD: Final[Mapping[str, str]] = {
     LOGS_EXPORTED: "True",
     CERTIFICATES_READY: "True",
     "CertificateAuthority": "True",
-    WAITS: "False",
-    CLONES: "False",
-    INCOMPLETE: "False",
+    **dict.fromkeys(HOLDS, "False"),
 }  # type of condition to its good status; other conditions have events of their own, or none
 WELL_AGAIN: Final[Mapping[str, str]] = {
     "PodsRunning": "PodsRunning",
@@ -97,10 +95,4 @@ def _event_reason(kind: str, reason: str) -> str:
         return "ProxyNotReady"
     if kind == "CertificateAuthority":
         return f"{kind}{reason}"
-    return (
-        f"Storage{reason}"
-        if kind == "StorageSpace"
-        else "DeletionWaits"
-        if kind in (WAITS, CLONES, INCOMPLETE)
-        else reason
-    )
+    return f"Storage{reason}" if kind == "StorageSpace" else "DeletionWaits" if kind in HOLDS else reason

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_operator.api.errors import OperatorError, StateBroken
+from borealis_operator.api.names import DELETING
 from borealis_operator.plan.access.endpoints import endpoint_steps
 from borealis_operator.plan.access.gateway_service import gateway_service_steps
 from borealis_operator.plan.access.proxy.steps import proxy_steps
@@ -18,16 +19,14 @@ from borealis_operator.plan.actions import Action, Announce, AskPromotion, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.budgets import budget_steps
-from borealis_operator.plan.cluster.condition_events import condition_events
 from borealis_operator.plan.cluster.encryption import key_secret_steps
 from borealis_operator.plan.cluster.last_failover import last_failover_steps
 from borealis_operator.plan.cluster.maintenance.pending import request_steps
-from borealis_operator.plan.cluster.maintenance.stop_state import start_steps
 from borealis_operator.plan.cluster.maintenance.upgrade import withdrawal_steps
-from borealis_operator.plan.cluster.phase import AVAILABLE, DELETING, OUTAGES, begin_failover, failover_events
+from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, begin_failover, failover_events
 from borealis_operator.plan.cluster.snapshot_schedule import schedule_steps
 from borealis_operator.plan.cluster.snapshots import log_start_steps
-from borealis_operator.plan.cluster.status import render_status, status_patch
+from borealis_operator.plan.cluster.status import render_status, status_steps
 from borealis_operator.plan.cluster.storage_rollout import storage_rollout_steps
 from borealis_operator.plan.cluster.stored_snapshots import stored_snapshot_steps
 from borealis_operator.plan.cluster.turns import turn_steps
@@ -40,6 +39,7 @@ from borealis_operator.plan.instances.report import instance_events, instance_st
 from borealis_operator.plan.instances.settings import push_settings
 from borealis_operator.plan.instances.steps import instance_steps
 from borealis_operator.plan.instances.switchover import Postponement
+from borealis_operator.plan.storage.lifecycle.stop import start_steps
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.report import storage_events
 from borealis_operator.plan.storage.steps import storage_steps
@@ -72,10 +72,10 @@ def plan_pass(a: Assessment) -> PassPlan:
         *storage_rollout_steps(a.storage),
         *materializer_steps(a.instances),
         *gateway_steps(a.instances),
-        *withdrawal_steps(a),
+        *withdrawal_steps(a.instances),
         *autoscaler_steps(a.facts),
         *schedule_steps(a.facts, a.instances.backup),
-        *request_steps(a),
+        *request_steps(a.instances),
         *further_service_steps(a.access),
         *gateway_service_steps(a.facts),
         *proxy_steps(a.access.proxy),
@@ -89,22 +89,19 @@ def plan_report(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action
     `refusal` is the first error that the work of the pass met and went on from.
     """
     trouble = a.trouble if isinstance(a.trouble, StateBroken) else refusal or a.trouble
-    cluster, status = a.facts.cluster, render_status(a, trouble=trouble)
-    patch = status_patch(cluster.status.raw, status, now=a.facts.now, refresh=not cluster.deleting)
     return (
         *failover_events(a),
         *last_failover_steps(a),
         *storage_events(a.storage),
         *instance_events(a.instances),
-        *condition_events(cluster.status.conditions, status["conditions"]),
-        *([Patch(kind="DBCluster", name=cluster.name, body={"status": patch}, status=True)] if patch else []),
+        *status_steps(a.facts, render_status(a, trouble=trouble), refresh=not a.facts.cluster.deleting),
         *instance_statuses(a.instances),
         *stored_snapshot_steps(a.facts, a.instances.backup),
         *log_start_steps(a.facts),
         *push_settings(a.facts, a.instances.settings),
         *database_steps(a.access),
         *turn_steps(a),
-        *backtrack_steps(a.facts),
+        *backtrack_steps(a.facts, a.storage.agenda),
     )
 
 
@@ -130,9 +127,7 @@ def _decide_delay(a: Assessment, *, acted: bool) -> float:
     regions = a.storage.configuration.regions
     if facts.leader is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
         return URGENT_S
-    if regions.waits_for or regions.rebuild or facts.awaits_seed:
-        return BUSY_S
-    if any(backtrack.is_open for backtrack in facts.backtracks):
+    if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks:
         return BUSY_S
     if isinstance(a.instances.switchover, Postponement) and a.instances.switchover.brief:
         return BUSY_S

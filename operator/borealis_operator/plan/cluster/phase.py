@@ -7,18 +7,16 @@ from borealis_engine.contract.encryption import INACCESSIBLE
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.backtrack import APPLYING
-from borealis_operator.api.names import PAUSES, STARTING
+from borealis_operator.api.names import CREATING, PAUSES, STARTING
 from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.encryption import is_locked_out
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.failover import Hold
 
-CREATING: Final = "creating"
 AVAILABLE: Final = "available"
 FAILING_OVER: Final = "failing-over"
 BACKTRACKING: Final = "backtracking"
-DELETING: Final = "deleting"
 OUTAGES: Final = (FAILING_OVER, BACKTRACKING, INACCESSIBLE)
 
 

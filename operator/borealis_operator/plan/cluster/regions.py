@@ -4,24 +4,30 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from borealis_engine.contract.certificates import CERTIFICATE_FILE
-from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, PeerStatus, RelayState
+from borealis_engine.contract.regions import (
+    GatewayStatus,
+    GlobalConfig,
+    PeerStatus,
+    RelayState,
+    UnfitReason,
+    read_unfit_reason,
+)
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.fields import section
 from borealis_operator.api.live import read_secret
 from borealis_operator.api.names import gateway_name
 from borealis_operator.plan.access.gateway_service import find_gateway_address
-from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.gateway import wants_gateway
-from borealis_operator.plan.storage.regions import NO_QUORUM, NO_ROOM
 from borealis_operator.render.objects import rfc3339
 
 ROLE: Final = "GlobalRole"
 REPLICATION: Final = "GlobalReplication"
 UNREACHABLE: Final = "unreachable"
-NO_STORAGE: Final = (NO_ROOM, NO_QUORUM)
+NO_STORAGE: Final = (UnfitReason.STORAGE_FULL, UnfitReason.NO_QUORUM)
 
 
 def _find_config(facts: Facts) -> VolumeConfig | None:
@@ -40,10 +46,10 @@ def render_global(facts: Facts) -> dict[str, Any] | None:
     peers = ((seen and seen.find_peer(peer.name)) or PeerStatus(name=peer.name) for peer in known.peers)
     fields = {
         "region": known.region,
-        "role": "primary" if known.writes else "secondary",
+        "role": "primary" if known.writes or known.drains else "secondary",
         "primary": known.mandate.primary or None,
         "term": max(known.heeded, known.mandate.term),
-        "switchingTo": known.handover.to if known.handover else None,
+        "switchingTo": known.handover.to if known.handover and not known.drains else None,
         "state": (seen.state if seen and not known.writes else unheard).value,
         "address": find_gateway_address(facts) or None,
         "certificate": read_secret(secret, CERTIFICATE_FILE) if secret else None,
@@ -68,7 +74,9 @@ def _render_peer(facts: Facts, peer: PeerStatus) -> dict[str, str]:
     if any(each.name == peer.name and peer.address not in ("", each.address) for each in asked):
         return {"region": peer.name, "state": UNREACHABLE, "message": "its new address has not been tried yet"}
     state = peer.report.state.value if peer.report and not peer.trouble else UNREACHABLE
-    return {"region": peer.name, "state": state, **({"message": peer.trouble} if peer.trouble else {})}
+    operation = peer.report.operation if peer.report and not peer.trouble else ""
+    fields = {"region": peer.name, "state": state, "operation": operation, "message": peer.trouble}
+    return {key: value for key, value in fields.items() if value}
 
 
 def render_replication(facts: Facts) -> dict[str, Any] | None:
@@ -93,7 +101,7 @@ def _as_patch(fields: dict[str, Any], before: Any) -> dict[str, Any]:
     return {key: value for key, value in fields.items() if value is not None or key in before}
 
 
-def region_conditions(a: Assessment) -> Iterator[Condition]:
+def region_conditions(a: InstancesAssessment) -> Iterator[Condition]:
     """Report the role and the replication; nothing for a cluster that is in no global database, and asks for none."""
     plan, config = a.storage.configuration.regions, _find_config(a.facts)
     known = config.regions if config else None
@@ -149,7 +157,7 @@ def _judge_secondaries(facts: Facts, seen: GatewayStatus) -> Condition:
 
 
 def _find_fault(peer: PeerStatus) -> str:
-    if peer.report and (peer.report.state is RelayState.FOLLOWING or peer.report.unfit in NO_STORAGE):
+    if peer.report and (peer.report.state is RelayState.FOLLOWING or read_unfit_reason(peer.report) in NO_STORAGE):
         return peer.trouble or peer.unfit
     return peer.trouble or f"region {peer.name} is {peer.report.state.value if peer.report else UNREACHABLE}"
 
@@ -160,7 +168,7 @@ def _judge_relay(known: GlobalConfig, seen: GatewayStatus, rebuild: str) -> Cond
         return condition(REPLICATION, False, "Diverged", anew)
     if seen.state is RelayState.OUTDATED:
         return condition(REPLICATION, False, "Outdated", anew)
-    if known.unfit in NO_STORAGE:
+    if read_unfit_reason(known) in NO_STORAGE:
         return condition(REPLICATION, False, "NoStorage", f"this region cannot keep up: {known.unfit}")
     if seen.state is RelayState.FOLLOWING:
         return condition(REPLICATION, True, "Following", f"the log of region {known.mandate.primary} arrives")

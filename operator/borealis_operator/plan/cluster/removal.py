@@ -9,14 +9,15 @@ Invariant: a pod or claim is deleted only if the DBCluster owns it. Its labels m
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.volume import MEMBERS
 
 from borealis_operator.api.fields import Manifest, section, timestamp
 from borealis_operator.api.labels import find_foreign_disks
-from borealis_operator.api.names import GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY
+from borealis_operator.api.names import DELETING, GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
-from borealis_operator.plan.cluster.deletion import begin_removal
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
+from borealis_operator.plan.storage.lifecycle.deletion import REMOVING, removal_begun
 from borealis_operator.render.objects import rfc3339
 
 PATIENCE_S: Final = 5.0  # since the deletion, for a pod on a node that is not ready
@@ -41,7 +42,19 @@ def render_removal_status(live: Manifest, *, now: float) -> dict[str, object]:
     ended = [condition(kind, False, "Deleting", message) for kind in ("Ready", "WriterAvailable")]
     kept = [c for c in before if c["type"] == "Reconciled"]
     conditions = [*stamp_conditions(ended, before, generation=generation, now=rfc3339(now)), *kept]
-    return {**begin_removal(status), "writer": "", "readers": 0, "storage": f"0/{MEMBERS}", "conditions": conditions}
+    since = live["metadata"]["deletionTimestamp"]
+    operation = {"kind": Operation.DELETE.value, "step": REMOVING, "since": since, "waiting": []}
+    first = {} if removal_begun(status) else {"operation": operation}  # written once, since an older CRD drops it
+    return {
+        **first,
+        "status": DELETING,
+        "clones": None,
+        "snapshots": None,
+        "writer": "",
+        "readers": 0,
+        "storage": f"0/{MEMBERS}",
+        "conditions": conditions,
+    }
 
 
 def plan_removal(objects: Mapping[tuple[str, str], Manifest], instances: Sequence[Manifest]) -> list[Delete] | None:

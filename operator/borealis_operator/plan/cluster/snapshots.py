@@ -18,11 +18,11 @@ from borealis_engine.contract.encryption import SECRET_SCHEME
 from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
 from borealis_engine.contract.volume import READ_QUORUM, WRITE_QUORUM, Pin, VolumeConfig, format_lsn
 
-from borealis_operator.api.snapshot import Snapshot
+from borealis_operator.api.snapshot import Snapshot, pinned_position
 from borealis_operator.plan.actions import Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Volume
-from borealis_operator.plan.storage.pins import pin_name, pinned_position
+from borealis_operator.plan.storage.pins import pin_name
 from borealis_operator.render.objects import rfc3339
 
 CREATING, AVAILABLE, FAILED = "creating", "available", "failed"
@@ -61,7 +61,7 @@ class Unpinned:
 
 def due_snapshots(snapshots: Sequence[Snapshot]) -> tuple[Snapshot, ...]:
     """Return the Snapshots that wait to be taken. The position of any other one never changes."""
-    return tuple(s for s in snapshots if s.status.get("status") not in (AVAILABLE, FAILED) and not s.deleting)
+    return tuple(s for s in snapshots if s.is_due)
 
 
 def decide_position(writer: InstanceStatus | None, storage: Sequence[StorageStatus]) -> Position | Unpinned:

@@ -8,16 +8,17 @@ from borealis_engine.contract.volume import MEMBERS, format_lsn
 
 from borealis_operator.api.errors import NameTaken, OperatorError, StateBroken
 from borealis_operator.api.fields import timestamp
-from borealis_operator.api.names import PAUSES, master_name, reader_service, readers_selector, writer_service
+from borealis_operator.api.names import DELETING, PAUSES, master_name, reader_service, readers_selector, writer_service
 from borealis_operator.plan.access.custom_endpoints import CUSTOM_READY, render_custom_endpoints
 from borealis_operator.plan.access.instance_endpoints import render_instance_endpoints
 from borealis_operator.plan.access.proxy.report import PROXY_READY
 from borealis_operator.plan.access.reader_lag import READERS_CURRENT, render_lagging
 from borealis_operator.plan.access.report import access_conditions
+from borealis_operator.plan.actions import Action, Patch
 from borealis_operator.plan.cluster.admission import explain_error
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.budgets import BUDGETS_READY, budget_conditions
-from borealis_operator.plan.cluster.deletion import clone_conditions, deletion_conditions, holding_snapshots
+from borealis_operator.plan.cluster.condition_events import condition_events
 from borealis_operator.plan.cluster.encryption import (
     DISKS_ENCRYPTED,
     KEY_AVAILABLE,
@@ -25,16 +26,8 @@ from borealis_operator.plan.cluster.encryption import (
     render_encryption_status,
 )
 from borealis_operator.plan.cluster.maintenance.pending import render_pending
-from borealis_operator.plan.cluster.maintenance.stop_state import STOP, delay_conditions
 from borealis_operator.plan.cluster.maintenance.upgrade import find_proven_image, upgrade_conditions
-from borealis_operator.plan.cluster.phase import (
-    AVAILABLE,
-    DELETING,
-    OUTAGES,
-    decide_phase,
-    decide_secondary_phase,
-    name_outage,
-)
+from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, decide_phase, decide_secondary_phase, name_outage
 from borealis_operator.plan.cluster.regions import (
     REPLICATION,
     ROLE,
@@ -62,6 +55,9 @@ from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORT
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
 from borealis_operator.plan.instances.switchover import SWITCHOVER_READY
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
+from borealis_operator.plan.storage.lifecycle.deletion import clone_conditions, deletion_conditions, holding_snapshots
+from borealis_operator.plan.storage.lifecycle.report import render_operation
+from borealis_operator.plan.storage.lifecycle.stop import STOP, delay_conditions
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
 from borealis_operator.plan.storage.report import render_storage_nodes, storage_conditions
@@ -130,7 +126,7 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         "observedGeneration": cluster.generation,
         "engineVersion": cluster.spec.engine_version,
         "engineImage": find_proven_image(facts) or None,
-        "pendingMaintenance": render_pending(a),
+        "pendingMaintenance": render_pending(a.instances),
         "architecture": render_architecture(facts),
         **_render_endpoints(a),
         "masterUserSecret": {"name": master_name(cluster.name)},
@@ -190,11 +186,11 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
     instances = list(instance_conditions(a.instances))
     yield broken_condition(trouble) or _ready_condition(a, next(c for c in instances if c["type"] == WRITER_AVAILABLE))
     yield from instances
-    yield from region_conditions(a)
+    yield from region_conditions(a.instances)
     yield from storage_conditions(a.storage)
     yield storage_rollout_condition(a.storage)
     yield from upgrade_conditions(a.facts)
-    yield from delay_conditions(a.facts)
+    yield from delay_conditions(a.storage.agenda)
     yield from access_conditions(a.access)
     yield from encryption_conditions(a.facts)
     yield from log_conditions(a.facts)
@@ -236,6 +232,18 @@ def reconciled_condition(trouble: Exception | None) -> Condition:
     if trouble:
         return condition("Reconciled", False, type(trouble).__name__, explain_error(trouble))
     return condition("Reconciled", True, "Done", "the last pass went through")
+
+
+def status_steps(facts: Facts, status: Mapping[str, Any], *, refresh: bool) -> Iterator[Action]:
+    """Announce the conditions that have changed, and write the status with its operation."""
+    before = facts.cluster.status
+    yield from condition_events(before.conditions, status["conditions"])
+    patch = dict(status_patch(before.raw, status, now=facts.now, refresh=refresh))
+    # Added last: under an older CRD, which drops the field, the write then changes nothing and causes no further pass
+    if (operation := render_operation(facts, status)) != before.raw.get("operation"):
+        patch["operation"] = operation
+    if patch:
+        yield Patch(kind="DBCluster", name=facts.cluster.name, body={"status": patch}, status=True)
 
 
 def status_patch(

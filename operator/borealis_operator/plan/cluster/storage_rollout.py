@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.operations import Operation
+
 from borealis_operator.plan.actions import Announce, Delete, InOrder
 from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
@@ -46,8 +48,9 @@ def plan_storage_rollout(a: StorageAssessment) -> StorageRollout:
         return StorageRollout(due=due, restarted=idle)
     if hold:
         return StorageRollout(due=due, obstacle=hold, held=True)
+    wait = a.agenda.find_wait(Operation.STORAGE_ROLLOUT)
     first = min(due, key=lambda pod: pod.name)
-    obstacle = _find_unrest(a) or _find_cordon(a, first) or describe_stall(facts)
+    obstacle = wait.message if wait else _find_unrest(a) or _find_cordon(a, first) or describe_stall(facts)
     return StorageRollout(due=due, restarted=() if obstacle else (first,), obstacle=obstacle)
 
 

@@ -12,14 +12,13 @@ from borealis_operator.plan.actions import SetTurns
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.phase import FAILING_OVER, name_outage
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.instances.failover import is_sound_reader
+from borealis_operator.plan.storage.lifecycle.readers import is_sound_reader
 
 
 def turn_steps(a: Assessment) -> Iterator[SetTurns]:
     """Bring the turns up to date. They stay as they are during a failover. These steps come before a backtrack's."""
     facts = a.facts
-    is_backtracking = any(backtrack.is_open for backtrack in facts.backtracks)
-    if name_outage(facts) != FAILING_OVER or is_backtracking or facts.is_secondary:
+    if name_outage(facts) != FAILING_OVER or facts.open_backtracks or facts.is_secondary:
         yield from revoke_turns(facts)
     elif facts.writer is not None and facts.writer.serves(Role.WRITER):
         yield from _send(facts, _order(a))

@@ -12,7 +12,7 @@ from borealis_operator.plan.instances.failover import Hold, Promote, decide_succ
 from borealis_operator.plan.instances.instance_set import InstanceSet, leaving_pods, plan_instances
 from borealis_operator.plan.instances.logins import LoginPlan, plan_logins
 from borealis_operator.plan.instances.quota import Entitlement, entitle_instances
-from borealis_operator.plan.instances.rollout import Rollout, find_relieved, plan_rollout
+from borealis_operator.plan.instances.rollout import Rollout, plan_rollout
 from borealis_operator.plan.instances.settings import render_settings
 from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
 from borealis_operator.plan.restarts import await_volume
@@ -40,7 +40,7 @@ class InstancesAssessment:
     def leaving(self) -> frozenset[str]:
         """Names of the pods that are about to be deleted: the reader endpoint must not lead to them any more."""
         restarted = {self.rollout.next.pod.name} if self.rollout.next else set()
-        relieved = {pod.name} if (pod := find_relieved(self.facts)) else set()
+        relieved = {pod.name} if (pod := self.rollout.relieved) else set()
         return leaving_pods(self.facts, self.planned) | restarted | relieved
 
     @property
@@ -61,7 +61,7 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
         spec.engine, spec.parameters, read_only=storage.space.full, logins=logins.policy, insights=spec.insights
     )
     turn = await_volume(facts, behind=allow_storage_evictions(storage).waits_for)
-    rollout = plan_rollout(facts, settings, entitlements, heard=storage.heard, turn=turn)
+    rollout = plan_rollout(facts, settings, entitlements, agenda=storage.agenda, heard=storage.heard, turn=turn)
     planned = plan_instances(
         facts.cluster.name,
         spec.wanted_readers,
@@ -82,7 +82,7 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
         due=frozenset(due),
         succession=decide_succession(facts, due=due),
         switchover=decide_switchover(
-            facts, restart=restart, due=due, leaving=leaving_pods(facts, planned), heard=storage.heard
+            facts, storage.agenda, restart=restart, due=due, leaving=leaving_pods(facts, planned), heard=storage.heard
         ),
         backup=judge_backup(facts),
     )

@@ -28,16 +28,6 @@ def copy_conditions(facts: Facts) -> Iterator[Condition]:
         yield _equal_condition(statuses)
 
 
-def find_unfaithful(facts: Facts) -> str:
-    """Say which replica has stopped or has other rows than the writer; empty if none has."""
-    for name, status in _read_statuses(facts).items():
-        if status.replay_error:
-            return f"{name} has stopped replay (condition {REPLAY_RUNNING})"
-        if status.differing:
-            return f"{name} has other rows than the writer (condition {COPIES_EQUAL})"
-    return ""
-
-
 def _read_statuses(facts: Facts) -> Mapping[str, InstanceStatus]:
     """Return the last status of each instance and materializer, in the order of their names."""
     pods = sorted((pod for pod in facts.pods if not pod.terminating), key=lambda pod: pod.name)

@@ -8,12 +8,12 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from borealis_engine.contract.encryption import KeyState
 from borealis_engine.contract.mandates import find_highest_mandate
 from borealis_engine.contract.status import BacktrackStage, Role
 
 from borealis_operator.api.failover import IN_PROGRESS, read_last_failover
 from borealis_operator.plan.facts import Asked, Facts, Pod
+from borealis_operator.plan.storage.lifecycle.readers import describe_missing_key, has_diverged
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
 ASKED_S: Final = 3.0  # time for an asked pod to show in its status that it is promoting
@@ -101,7 +101,7 @@ def decide_promotion(
     under_way = [p for p in alive if p.plays(Role.PROMOTING) or _switches(p)]
     if any(p.agent.role_for <= PROMOTION_S for p in under_way):
         return Hold(reason=f"{under_way[0].name} is being promoted")
-    keyless = {p.name: why for p in alive if (why := _describe_missing_key(p))}
+    keyless = {p.name: why for p in alive if (why := describe_missing_key(p))}
     candidates = _candidates([p for p in alive if p.name not in keyless])
     if not candidates:
         return Hold(reason=next(iter(keyless.values()), "no instance can become the writer yet"))
@@ -114,32 +114,14 @@ def decide_promotion(
         key=lambda p: (
             p.cannot_write,
             p.name == vain,
-            _differs(p),
+            has_diverged(p),
             not p.serves(Role.READER),
             p.name in due,
             *_rank(p, tiers),
         ),
     )
     reason = f"promotion tier {tiers[chosen.instance]}, replayed {_replayed(chosen)}"
-    return Promote(pod=chosen, reason=f"{reason}, although its rows differ" if _differs(chosen) else reason)
-
-
-def is_sound_reader(pod: Pod) -> bool:
-    """Whether a pod is a ready reader with the writer's rows, of which nothing is known that fails a promotion."""
-    troubled = pod.cannot_write or _differs(pod) or _describe_missing_key(pod)
-    return pod.serves(Role.READER) and not pod.terminating and not troubled
-
-
-def _describe_missing_key(pod: Pod) -> str:
-    """Say why an instance of an encrypted volume cannot use its data keys; empty if it can, or needs none."""
-    key = pod.instance_status.key if pod.instance_status else None
-    if key is None or (key.unwrapped and key.state is not KeyState.REFUSED):
-        return ""
-    return key.message or "no instance has unwrapped the key ring yet"
-
-
-def _differs(pod: Pod) -> bool:
-    return pod.instance_status is not None and bool(pod.instance_status.differing)
+    return Promote(pod=chosen, reason=f"{reason}, although its rows differ" if has_diverged(chosen) else reason)
 
 
 def _switches(pod: Pod) -> bool:

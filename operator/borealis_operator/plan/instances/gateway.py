@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.volume import WRITE_QUORUM, VolumeConfig
 
 from borealis_operator.api.fields import section, timestamp
@@ -19,7 +20,7 @@ from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.materializer import defer_image, place_beside_instances, request_beside_instances
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
 from borealis_operator.plan.instances.quota import find_wrong_fields
-from borealis_operator.plan.storage.regions import is_unread
+from borealis_operator.plan.storage.lifecycle.requests import is_unread
 from borealis_operator.render.gateway import render_gateway_pod
 
 SILENT_S: Final = 10.0  # a secondary's lag grows meanwhile
@@ -68,7 +69,8 @@ def _judge(a: InstancesAssessment, pod: Pod, issued: float) -> str:
     if pod.created < issued:
         return "the gateway has a new certificate"
     request = defer_image(a, pod, _request(facts))
-    is_current = find_wrong_fields(facts) or request.is_met_by(facts.live("Pod", pod.name) or {})
+    waits = pod.answers and a.storage.agenda.find_wait(Operation.INSTANCE_ROLLOUT)
+    is_current = waits or find_wrong_fields(facts) or request.is_met_by(facts.live("Pod", pod.name) or {})
     return "" if is_current else "the engine's image or spec.instance has changed"
 
 

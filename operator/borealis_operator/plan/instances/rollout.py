@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_engine.contract.names import ENV_SETTINGS
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role
 from borealis_engine.contract.volume import WRITE_QUORUM
@@ -24,13 +25,14 @@ from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.architecture import choose_architecture, describe_mismatch, find_strays
-from borealis_operator.plan.instances.copies import find_unfaithful
 from borealis_operator.plan.instances.instance_set import is_offered
 from borealis_operator.plan.instances.quota import Entitlement, find_wrong_fields
 from borealis_operator.plan.instances.settings import restart_names
 from borealis_operator.plan.instances.sizing import Size
 from borealis_operator.plan.instances.switchover import is_restarted_by_switchover
 from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_upgrade
+from borealis_operator.plan.storage.lifecycle.agenda import Agenda
+from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy
 from borealis_operator.render.pods import request_instance_pod
 
 UP_TO_DATE: Final = "InstancesUpToDate"
@@ -42,6 +44,7 @@ class DuePod:
 
     pod: Pod
     reason: str
+    upgrade: bool = False  # a new engine image is the only reason
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,6 +56,7 @@ class Rollout:
     obstacle: str  # what must come first; empty if the cluster is whole, or nothing is due and none was begun
     unstarted: tuple[DuePod, ...] = ()  # go at once: they serve no client, and the change may be their remedy
     held: tuple[DuePod, ...] = ()  # would be due, but for the maintenance window; `obstacle` says when it opens
+    relieved: Pod | None = None  # the former writer, which has handed over and is restarted now
 
     @property
     def waits(self) -> str:
@@ -66,7 +70,7 @@ class Rollout:
 
 
 def plan_rollout(
-    facts: Facts, wanted: Settings, entitlements: Sequence[Entitlement], *, heard: int, turn: str = ""
+    facts: Facts, wanted: Settings, entitlements: Sequence[Entitlement], *, agenda: Agenda, heard: int, turn: str = ""
 ) -> Rollout:
     """Find the pods that must be made anew.
 
@@ -76,28 +80,31 @@ def plan_rollout(
     own = [p for p in facts.instance_pods if p.instance in tiers and not p.terminating and not p.over]
     own.sort(key=lambda p: (p == facts.writer, tiers[p.instance], p.name))
     places = {e.instance.name: e for e in entitlements}
-    found = ((p, _describe_change(facts, p, wanted, places[p.instance])) for p in own)
-    due = tuple(DuePod(pod=pod, reason=reason) for pod, reason in found if reason)
+    due = tuple(filter(None, (_find_change(facts, p, wanted, places[p.instance]) for p in own)))
     before = facts.cluster.status.condition(UP_TO_DATE)
     begun = before.get("status") == "False" and before.get("reason") != SCHEDULED
-    obstacle = _find_obstacle(facts, entitlements, heard) if due or begun else ""
+    wait = agenda.find_wait(Operation.INSTANCE_ROLLOUT)
+    obstacle = wait.message if wait and due else _find_obstacle(facts, entitlements, heard) if due or begun else ""
+    relieved = None if wait else _find_relieved(facts)
     obstacle = obstacle or (turn or _find_outage(facts) if due else "")
     unstarted = () if find_freeze(facts) else tuple(each for each in due if each.pod.phase == "Pending")
     if due and (hold := describe_hold(facts)):
-        return Rollout(due=(), held=due, begun=False, obstacle=hold, unstarted=unstarted)
-    return Rollout(due=due, begun=begun, obstacle=obstacle, unstarted=unstarted)
+        return Rollout(due=(), held=due, begun=False, obstacle=hold, unstarted=unstarted, relieved=relieved)
+    return Rollout(due=due, begun=begun, obstacle=obstacle, unstarted=unstarted, relieved=relieved)
 
 
-def _describe_change(facts: Facts, pod: Pod, wanted: Settings, entitlement: Entitlement) -> str:
-    """Say why a pod must be made anew to be as specified; empty if it need not be."""
+def _find_change(facts: Facts, pod: Pod, wanted: Settings, entitlement: Entitlement) -> DuePod | None:
+    """Return why a pod must be recreated to be as specified; None if it need not be."""
     if entitlement.instance.fault:
-        return ""
+        return None
     if names := restart_names(facts, pod, wanted):
-        return f"parameters that take a restart: {', '.join(names)}"
+        return DuePod(pod=pod, reason=f"parameters that take a restart: {', '.join(names)}")
     if pod.agent.outdated and wanted.parameters and _would_differ(facts, pod):
-        return "it is of an older release, which takes no parameters"
+        return DuePod(pod=pod, reason="it is of an older release, which takes no parameters")
+    if difference := _describe_difference(facts, pod, entitlement.size):
+        return DuePod(pod=pod, reason=difference)
     upgrade = describe_upgrade(facts, pod) if entitlement.gets_pod else ""
-    return _describe_difference(facts, pod, entitlement.size) or upgrade
+    return DuePod(pod=pod, reason=upgrade, upgrade=True) if upgrade else None
 
 
 def _describe_difference(facts: Facts, pod: Pod, size: Size) -> str:
@@ -133,7 +140,7 @@ def rollout_steps(facts: Facts, rollout: Rollout) -> Iterator[Action]:
 
     The writer hands over first (`switchover`), unless no other instance can take its place.
     """
-    if relieved := find_relieved(facts):
+    if relieved := rollout.relieved:
         yield Delete(kind="Pod", name=relieved.name, uid=relieved.uid)
         return
     for due in rollout.unstarted:
@@ -152,7 +159,7 @@ def rollout_steps(facts: Facts, rollout: Rollout) -> Iterator[Action]:
     yield from _restart(following, "SwitchoverStarted", f"{pod.name} is restarted and {heir}")
 
 
-def find_relieved(facts: Facts) -> Pod | None:
+def _find_relieved(facts: Facts) -> Pod | None:
     """Return the former writer that has just handed over to be restarted, unless it has come to serve as a reader."""
     last, writer = read_last_failover(facts.cluster.status.raw), facts.writer
     if (last.reason, last.status) != (FailoverReason.ROLLOUT, IN_PROGRESS) or writer is None or find_freeze(facts):
@@ -192,11 +199,7 @@ def rollout_events(rollout: Rollout) -> Iterator[Announce]:
 
 
 def find_freeze(facts: Facts) -> str:
-    """Say why no pod at all is replaced for a change of the spec; empty if pods may be."""
-    if facts.cluster.deleting:
-        return "the cluster is being deleted"
-    if facts.cluster.spec.stopped:
-        return "the cluster is being stopped"
+    """Say why no pod could be created as the spec asks, so that none is replaced; empty if one could."""
     if not facts.cluster.spec.image:
         return f"waits for an engine image for {facts.cluster.spec.engine_version}"
     wrong = find_wrong_fields(facts)
@@ -222,8 +225,8 @@ def _find_obstacle(facts: Facts, entitlements: Sequence[Entitlement], heard: int
         return "waits for the gateway" if facts.is_secondary else "waits for a writer"
     if heard < WRITE_QUORUM:
         return f"waits for {WRITE_QUORUM} storage nodes to answer, {heard} do"
-    if unfaithful := find_unfaithful(facts):  # the writer may have the only true copy
-        return f"waits because {unfaithful}"
+    if only_copy := find_only_copy(facts, Removed.WRITER):
+        return f"waits because {only_copy.message}"
     return _find_unrest(facts, entitlements)
 
 

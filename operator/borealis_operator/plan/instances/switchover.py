@@ -9,16 +9,18 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.status import Role
 from borealis_engine.contract.volume import WRITE_QUORUM
 
-from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.failover import COMPLETED, REQUEST, FailoverReason, read_last_failover
 from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Blocked, Facts, Pod
-from borealis_operator.plan.instances.failover import Hold, decide_promotion, is_sound_reader
+from borealis_operator.plan.instances.failover import Hold, decide_promotion
+from borealis_operator.plan.storage.lifecycle.agenda import Agenda
+from borealis_operator.plan.storage.lifecycle.readers import is_sound_reader
 
 SWITCHOVER_READY: Final = "SwitchoverReady"
 NEAR_S: Final = 0.25  # lag of a reader that has caught up; its agent looks at replay every 0.2 s
@@ -60,7 +62,13 @@ class Postponement:
 
 
 def decide_switchover(
-    facts: Facts, *, restart: tuple[Pod, str] | None, due: Collection[str], leaving: Collection[str], heard: int
+    facts: Facts,
+    agenda: Agenda,
+    *,
+    restart: tuple[Pod, str] | None,
+    due: Collection[str],
+    leaving: Collection[str],
+    heard: int,
 ) -> Switchover | Postponement | None:
     """Return None unless there is a writer that is to hand over.
 
@@ -71,12 +79,12 @@ def decide_switchover(
     if writer is None or writer.instance_status is None:
         return None
     epoch = writer.instance_status.epoch
-    occasion = _find_occasion(facts, writer, epoch, restart)
+    occasion = _find_occasion(facts, agenda, writer, epoch, restart)
     if occasion is None:
         return _check_request(facts, epoch)
     blocked = facts.memory.blocked if facts.memory.blocked and facts.memory.blocked.epoch == epoch else None
     forced = writer.terminating or (blocked is not None and blocked.first_ago >= BLOCKED_S)
-    obstacle = _find_obstacle(facts, writer, heard) or _find_rival(facts, writer)
+    obstacle = _find_obstacle(facts, agenda, writer, heard) or _find_rival(facts, writer)
     if why := obstacle or (_await_transactions(blocked) if blocked and not forced else ""):
         reason = "Waiting" if obstacle else "OpenTransactions"
         return _postpone(occasion, condition(SWITCHOVER_READY, False, reason, why), brief=True)
@@ -114,12 +122,12 @@ def awaits_successor(facts: Facts) -> bool:
     return bool(lags) and all(_is_warming(pod) or lag > FAR_S for pod, lag in lags)
 
 
-def _find_occasion(facts: Facts, writer: Pod, epoch: int, restart: tuple[Pod, str] | None) -> Occasion | None:
+def _find_occasion(
+    facts: Facts, agenda: Agenda, writer: Pod, epoch: int, restart: tuple[Pod, str] | None
+) -> Occasion | None:
     if writer.terminating:
         return Occasion(reason=FailoverReason.POD_DELETED, message=f"{writer.name} is evicted or deleted")
-    request = facts.cluster.spec.failover
-    whole = not any(field.startswith(REQUEST) for field in facts.cluster.wrong_fields)  # `to` may be left out
-    if request and whole and request.epoch == epoch and request.to != writer.instance:
+    if (request := facts.cluster.spec.failover) and agenda.is_requested(Operation.SWITCHOVER):
         return Occasion(reason=FailoverReason.REQUESTED, message=f"{REQUEST} ends epoch {epoch}", to=request.to)
     if restart and restart[0] == writer and is_restarted_by_switchover(facts):
         return Occasion(reason=FailoverReason.ROLLOUT, message=f"{writer.name} is to be restarted: {restart[1]}")
@@ -142,15 +150,13 @@ def _postpone(occasion: Occasion, why: Condition, *, brief: bool = False) -> Pos
     return Postponement(condition={**why, "message": f"{occasion.message}, but {why['message']}"}, brief=brief)
 
 
-def _find_obstacle(facts: Facts, writer: Pod, heard: int) -> str:
+def _find_obstacle(facts: Facts, agenda: Agenda, writer: Pod, heard: int) -> str:
     """Say why the writer must not stop now, whichever reader would follow; empty if it may."""
     status = facts.cluster.status
-    if facts.cluster.deleting:
-        return "the cluster is being deleted"
+    if wait := agenda.find_wait(Operation.SWITCHOVER):
+        return wait.message
     if (status.phase, status.writer) != ("available", writer.name):
         return "the cluster is not available yet"
-    if any(each.is_open and each.phase == APPLYING for each in facts.backtracks):
-        return "a Backtrack is under way"
     if find_incompatible(facts):
         return INCOMPATIBLE
     if heard < WRITE_QUORUM:

@@ -7,6 +7,7 @@ from borealis_engine.contract.volume import MemberId
 
 from borealis_operator.plan.facts import Facts, Waited
 from borealis_operator.plan.storage.configuration_plan import ConfigurationPlan, plan_configuration
+from borealis_operator.plan.storage.lifecycle.agenda import Agenda
 from borealis_operator.plan.storage.member_health import MemberHealth, judge_member
 from borealis_operator.plan.storage.membership import decide_membership
 from borealis_operator.plan.storage.pages import KeptPages, judge_pages
@@ -20,6 +21,7 @@ class StorageAssessment:
     """All judgements of one pass on the volume."""
 
     facts: Facts
+    agenda: Agenda  # which operations run in this pass
     members: tuple[MemberHealth, ...]  # the six, in the configuration's order; none while there is no configuration
     joining: MemberHealth | None  # the new member, while another one is replaced
     page_nodes: tuple[MemberHealth, ...]  # storage nodes that keep pages only
@@ -42,7 +44,7 @@ class StorageAssessment:
         return next((m for m in self.members if joining and m.member.id == joining.replaces), None)
 
 
-def assess_storage(facts: Facts) -> StorageAssessment:
+def assess_storage(facts: Facts, agenda: Agenda) -> StorageAssessment:
     """Judge every member once, then count what the operator waits for, then decide about the membership."""
     config = facts.volume.config if facts.volume else None
     members = tuple(judge_member(facts, member) for member in (config.members if config else ()))
@@ -59,13 +61,14 @@ def assess_storage(facts: Facts) -> StorageAssessment:
     decision, space = decide_membership(facts, members, joining), judge_space(facts)
     return StorageAssessment(
         facts=facts,
+        agenda=agenda,
         members=members,
         joining=joining,
         page_nodes=page_nodes,
         heard=heard,
         waited=waited,
         decision=decision,
-        configuration=plan_configuration(facts, decision, page_nodes, space),
+        configuration=plan_configuration(facts, decision, page_nodes, space, agenda),
         space=space,
         pages=judge_pages(facts),
     )

@@ -15,6 +15,7 @@ from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Pa
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
 from borealis_operator.plan.storage.key_ring import choose_key_ring
+from borealis_operator.plan.storage.lifecycle.agenda import Agenda
 from borealis_operator.plan.storage.loans import wanted_loans, wanted_origin_backup, wanted_origins
 from borealis_operator.plan.storage.member_health import MemberHealth
 from borealis_operator.plan.storage.membership import plan_change
@@ -39,16 +40,21 @@ class ConfigurationPlan:
 
 
 def plan_configuration(
-    facts: Facts, decision: MembershipDecision, page_nodes: Sequence[MemberHealth], space: Space
+    facts: Facts, decision: MembershipDecision, page_nodes: Sequence[MemberHealth], space: Space, agenda: Agenda
 ) -> ConfigurationPlan:
     """Plan the next configuration: the first one, a rebuilt one, the next membership, or the next revision."""
     if facts.volume is None:
         return _make_volume(facts)
-    return _advance_volume(facts, facts.volume, decision, page_nodes, space)
+    return _advance_volume(facts, facts.volume, decision, page_nodes, space, agenda)
 
 
 def _advance_volume(
-    facts: Facts, volume: Volume, decision: MembershipDecision, page_nodes: Sequence[MemberHealth], space: Space
+    facts: Facts,
+    volume: Volume,
+    decision: MembershipDecision,
+    page_nodes: Sequence[MemberHealth],
+    space: Space,
+    agenda: Agenda,
 ) -> ConfigurationPlan:
     settings = _find_settings(facts, volume.config, space)
     cluster, config = facts.cluster, advance_config(volume.config, facts.storage_pods, settings)
@@ -56,7 +62,7 @@ def _advance_volume(
         config = replace(grown, revision=max(config.revision, volume.config.revision + 1))
     if not volume.config.sealed:
         return _write_next(facts, volume, config, decision)
-    regions = plan_regions(facts, config, space)
+    regions = plan_regions(facts, config, space, agenda)
     placed = apply_regions(config, regions.config, before=volume.config)
     if placed.rebuilds != config.rebuilds and config.backup_pins is not None:
         placed = replace(placed, earlier_pins=(*config.earlier_pins, config.backup_pins))

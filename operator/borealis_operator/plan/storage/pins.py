@@ -8,9 +8,9 @@ it read has a Snapshot in the list, unless that Snapshot was deleted.
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from borealis_engine.contract.volume import Lsn, Pin, VolumeConfig, parse_lsn
+from borealis_engine.contract.volume import Pin, VolumeConfig
 
-from borealis_operator.api.snapshot import Snapshot
+from borealis_operator.api.snapshot import Snapshot, pinned_position
 
 PREFIX: Final = "Snapshot/"
 
@@ -18,14 +18,6 @@ PREFIX: Final = "Snapshot/"
 def pin_name(snapshot: str) -> str:
     """Return the name that the pin of a Snapshot has in the configuration."""
     return f"{PREFIX}{snapshot}"
-
-
-def pinned_position(snapshot: Snapshot) -> Lsn | None:
-    """Return the position that a Snapshot holds, or is about to hold; None if it has none, or one that is damaged."""
-    try:
-        return parse_lsn(str(snapshot.status.get("lsn") or ""))
-    except ValueError:
-        return None
 
 
 def wanted_pins(snapshots: Sequence[Snapshot], config: VolumeConfig | None) -> tuple[Pin, ...]:

@@ -10,15 +10,16 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from borealis_engine.contract.names import ENV_VOLUME
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.fields import timestamp
 from borealis_operator.api.pods.containers import read_variable
-from borealis_operator.api.snapshot import Snapshot
+from borealis_operator.api.snapshot import Snapshot, pinned_position
 from borealis_operator.plan.actions import Action, Announce, Create, Delete, Patch
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.storage.pins import pinned_position
+from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy
 from borealis_operator.render.objects import render_diverged_snapshot
 
 STORING_S: Final = 120.0  # seconds after a Snapshot was taken for which a rebuild waits for the backup to keep it
@@ -100,22 +101,22 @@ def _keep_snapshots(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> R
             },
         )
         for each in resting
-        if each.name in seen.kept and known.keep == taken and _is_gateway_current(facts)
+        if each.name in seen.kept
+        and known.keep == taken
+        and facts.is_gateway_current  # else a name may mean an earlier Snapshot
     )
     waits_for = f"Snapshot {resting[0].name} has an image of its own"
     return RebuildPlan(config=replace(known, keep=dict(taken)), steps=steps, waits_for=waits_for)
 
 
-def _is_gateway_current(facts: Facts) -> bool:
-    """Return whether the gateway knows the present `keep`. Otherwise a name may mean an earlier Snapshot to it."""
-    status = facts.gateway.instance_status if facts.gateway else None
-    return status is not None and facts.volume is not None and status.revision == facts.volume.config.revision
-
-
 def _find_obstacle(facts: Facts, config: VolumeConfig, known: GlobalConfig, seen: GatewayStatus) -> str:
     primary = seen.find_peer(known.mandate.primary)
-    if primary is None or primary.trouble or primary.report is None or primary.report.state is not RelayState.PRIMARY:
+    report = primary.report if primary and not primary.trouble else None
+    drains = report and (report.state, report.operation) == (RelayState.HOLDING, Operation.DELETE)
+    if report is None or not (report.state is RelayState.PRIMARY or drains):
         return f"region {known.mandate.primary} is heard, and writes"
+    if find_only_copy(facts, Removed.LOG):
+        return "a Snapshot has the commits that the primary lacks"
     if clones := [clone.name for clone in facts.own_clones if clone.reading]:
         return f"the clone {clones[0]} has copied its pages (spec.source.mode: copy), or is deleted"
     if storing := _find_storing(facts, known):

@@ -9,8 +9,18 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from borealis_engine.contract.mandates import Move, MoveKind, MoveRequest, Stay, decide_move
-from borealis_engine.contract.regions import GlobalConfig, Mandate, RelayState
-from borealis_engine.contract.status import Role
+from borealis_engine.contract.operations import Operation
+from borealis_engine.contract.regions import (
+    UNFIT_MESSAGES,
+    GlobalConfig,
+    Handover,
+    Mandate,
+    PeerRegion,
+    RegionReport,
+    RelayState,
+    UnfitReason,
+    read_unfit_reason,
+)
 from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import WRITE_QUORUM, Generation, Lsn, Pin, VolumeConfig
 
@@ -20,16 +30,16 @@ from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.restarts import find_outdated
 from borealis_operator.plan.storage.configuration import later_generations
+from borealis_operator.plan.storage.lifecycle.agenda import Agenda
+from borealis_operator.plan.storage.lifecycle.readers import is_sound_reader
+from borealis_operator.plan.storage.lifecycle.requests import REPLICATING, is_unread, read_global
 from borealis_operator.plan.storage.pages import judge_pages
 from borealis_operator.plan.storage.rebuild import plan_rebuild
 from borealis_operator.plan.storage.space import ACKS, Space
 
 LOG_SHARE: Final = 4  # log for an absent region may take a quarter of the smallest claim
 WARNINGS: Final = (MoveKind.ABANDONED, MoveKind.FAILED_OVER, MoveKind.REFUSED)
-# Why a secondary is unfit. They have no details, because each change costs a revision
-NO_ROOM: Final = "its storage nodes are full; see its condition StorageSpace"
-NO_QUORUM: Final = f"fewer than {WRITE_QUORUM} of its storage nodes work; see its condition StorageHealthy"
-NO_SUCCESSOR: Final = "it has no reader that serves and could become the writer; see `borealis status` there"
+LEAVING: Final = {Operation.DELETE: UnfitReason.DELETING, Operation.STOP: UnfitReason.STOPPING}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,17 +53,6 @@ class RegionsPlan:
     rebuild: str = ""  # what a rebuild that is due waits for
 
 
-def read_global(facts: Facts) -> GlobalSpec | None:
-    """Return `spec.global`; None also while a field of it is wrong, since half a request may mean another one."""
-    cluster = facts.cluster
-    return None if is_unread(facts) else cluster.spec.regions
-
-
-def is_unread(facts: Facts) -> bool:
-    """Return whether `spec.global` has a wrong field. All that it has asked for before stays then."""
-    return any(field.startswith(FIELD) for field in facts.cluster.wrong_fields)
-
-
 def begin_regions(asked: GlobalSpec, *, joins: bool) -> GlobalConfig:
     """Return the first place of a cluster: that of a secondary if it `joins`, else that of the primary."""
     request = asked.request
@@ -64,45 +63,56 @@ def begin_regions(asked: GlobalSpec, *, joins: bool) -> GlobalConfig:
     return GlobalConfig(region=asked.region, mandate=mandate, heeded=request.term, seeded=not joins, peers=asked.peers)
 
 
-def plan_regions(facts: Facts, config: VolumeConfig, space: Space) -> RegionsPlan:
+def plan_regions(facts: Facts, config: VolumeConfig, space: Space, agenda: Agenda) -> RegionsPlan:
     """Decide the next step of a sealed volume."""
     asked, known = read_global(facts), config.regions
     if known is None:
         return RegionsPlan(config=None) if asked is None else _admit(facts, asked)
-    known = replace(known, unfit=_judge_fitness(facts, known, space))
+    reason, operation = _judge_fitness(facts, known, space, agenda), agenda.current.kind.value if agenda.current else ""
+    known = replace(known, unfit=UNFIT_MESSAGES.get(reason, ""), unfit_reason=str(reason), operation=operation)
     if asked is not None and asked.region != known.region:  # it asks for nothing, and other regions are still heard
-        plan = _plan_move(facts, config, _follow_gateway(facts, known), None)
+        plan = _plan_move(facts, config, _follow_gateway(facts, agenda, known), None, agenda)
         remedy = f"remove {FIELD}, and add it again with region {known.region}"  # the CRD refuses a direct change
         return replace(plan, refusal=f"{FIELD}.region cannot change: {remedy}")
-    known = _follow_gateway(facts, _follow_spec(facts, known, asked))
-    return _plan_move(facts, config, known, asked.request if asked else None)
+    known = _follow_gateway(facts, agenda, _follow_spec(facts, known, asked))
+    return _plan_move(facts, config, known, asked.request if asked else None, agenda)
 
 
-def _judge_fitness(facts: Facts, known: GlobalConfig, space: Space) -> str:
-    """Say why a secondary could not write. An operator that has only begun to listen keeps the last verdict."""
+def _judge_fitness(facts: Facts, known: GlobalConfig, space: Space, agenda: Agenda) -> str:
+    """Return the `UnfitReason` of this region, if any. An operator that has only begun to listen keeps the last one."""
+    if leaving := next((reason for kind, reason in LEAVING.items() if agenda.is_requested(kind)), None):
+        return leaving
     if known.mandate.primary == known.region:
         return ""
     if space.full:
-        return NO_ROOM
+        return UnfitReason.STORAGE_FULL
     if sum(1 for pod in facts.member_pods if pod.storage_status and pod.storage_status.state in ACKS) < WRITE_QUORUM:
-        why, pods = NO_QUORUM, facts.member_pods
-    elif not any(pod.serves(Role.READER) and not pod.cannot_write for pod in facts.instance_pods):
-        why, pods = NO_SUCCESSOR, facts.instance_pods
+        why, pods = UnfitReason.NO_QUORUM, facts.member_pods
+    elif not any(map(is_sound_reader, facts.instance_pods)):
+        why, pods = UnfitReason.NO_SUCCESSOR, facts.instance_pods
     else:
         return ""
-    return known.unfit if any(pod.runs_unheard for pod in pods) else why
+    return read_unfit_reason(known) if any(pod.runs_unheard for pod in pods) else why
 
 
-def _plan_move(facts: Facts, config: VolumeConfig, known: GlobalConfig, request: MoveRequest | None) -> RegionsPlan:
+def _plan_move(
+    facts: Facts, config: VolumeConfig, known: GlobalConfig, request: MoveRequest | None, agenda: Agenda
+) -> RegionsPlan:
     if later_generations(config, facts.storage_pods):
         return RegionsPlan(config=known, waits_for="storage nodes know a later configuration: see StorageHealthy")
-    move = decide_move(known, request, facts.gateway_status, generation=config.generation, now=facts.now)
-    backtracks = [each.name for each in facts.backtracks if each.is_open]
-    if isinstance(move, Move) and move.kind is MoveKind.BEGUN and backtracks:
-        move = Stay(waits_for=f"Backtrack {backtracks[0]} is not done")
+    movable = replace(known, handover=None) if known.drains else known
+    move = decide_move(movable, request, facts.gateway_status, generation=config.generation, now=facts.now)
+    if isinstance(move, Move) and move.kind is MoveKind.BEGUN and not agenda.find_running(Operation.REGION_SWITCHOVER):
+        wait = agenda.waits.get(Operation.REGION_SWITCHOVER)
+        move = Stay(waits_for=wait.message if wait else "")
     if isinstance(move, Move):
         event = Announce(reason=move.kind.value, message=move.message, warning=move.kind in WARNINGS)
-        return RegionsPlan(config=replace(move.config, keep={}), steps=(event,))
+        return RegionsPlan(config=replace(move.config, keep={}, granting=move.kind is MoveKind.GRANTED), steps=(event,))
+    if known.writes and (deletion := agenda.find_running(Operation.DELETE)) and deletion.step == REPLICATING:
+        drain = Handover(to="", generation=config.generation + 1, since=facts.now)
+        return RegionsPlan(config=replace(known, handover=drain))
+    if agenda.find_wait(Operation.REBUILD):
+        return RegionsPlan(config=known, waits_for=move.waits_for)
     rebuild = plan_rebuild(facts, config, known)
     return RegionsPlan(config=rebuild.config, steps=rebuild.steps, waits_for=move.waits_for, rebuild=rebuild.waits_for)
 
@@ -127,12 +137,33 @@ def _follow_spec(facts: Facts, known: GlobalConfig, asked: GlobalSpec | None) ->
     """Take peers and bound from the spec. A secondary without a spec keeps its own."""
     if asked is not None:
         return replace(known, peers=asked.peers, max_rpo=asked.max_rpo_s)
-    return replace(known, peers=(), max_rpo=0.0) if known.writes and not is_unread(facts) else known
+    return replace(known, peers=(), max_rpo=0.0) if (known.writes or known.drains) and not is_unread(facts) else known
 
 
-def _follow_gateway(facts: Facts, known: GlobalConfig) -> GlobalConfig:
+def _follow_gateway(facts: Facts, agenda: Agenda, known: GlobalConfig) -> GlobalConfig:
     pod, seen = facts.gateway, facts.gateway_status
-    return replace(known, gateway=pod.ip if pod else "", seeded=known.seeded or (seen is not None and seen.seeded))
+    reports = {peer.name: peer.report for peer in seen.peers if peer.report} if seen else {}
+    deleted = tuple(peer.name for peer in known.peers if _is_deleted(facts, peer, reports.get(peer.name)))
+    # A stop or deletion that has found no database to back up does not check again
+    ending = agenda.find_running(*LEAVING)
+    confirmed = any(report.mandate.rank >= known.mandate.rank for report in reports.values())
+    awaited = known.find_peer(known.mandate.primary) is not None and known.mandate.primary not in deleted
+    return replace(
+        known,
+        gateway=pod.ip if pod else "",
+        seeded=known.seeded or (seen is not None and seen.seeded and not ending),
+        granting=known.granting and awaited and not confirmed,
+        deleted_peers=deleted,
+    )
+
+
+def _is_deleted(facts: Facts, peer: PeerRegion, report: RegionReport | None) -> bool:
+    """Return whether a peer has announced its deletion. One that is recreated has another certificate."""
+    if facts.regions is None or peer not in facts.regions.peers:
+        return False
+    if report and facts.is_gateway_current:
+        return read_unfit_reason(report) == UnfitReason.DELETING
+    return peer.name in facts.regions.deleted_peers
 
 
 def apply_regions(config: VolumeConfig, regions: GlobalConfig | None, *, before: VolumeConfig) -> VolumeConfig:
@@ -147,9 +178,10 @@ def apply_regions(config: VolumeConfig, regions: GlobalConfig | None, *, before:
     return after
 
 
-def _describe_role(config: VolumeConfig) -> tuple[bool, bool, int]:
+def _describe_role(config: VolumeConfig) -> tuple[bool, int, int]:
     """Return all that stays the same within one generation."""
-    return config.is_secondary, config.regions is not None and config.regions.handover is not None, config.rebuilds
+    handover = config.regions.handover if config.regions else None
+    return config.is_secondary, handover.generation if handover else 0, config.rebuilds
 
 
 def peer_pins(facts: Facts, config: VolumeConfig) -> tuple[Pin, ...]:

@@ -19,6 +19,8 @@ from ..reconcile.test_gauges import value
 from ..schemas import admit
 from ..stage import KEY, Stage, change, told, volume_of
 
+pytestmark = pytest.mark.long
+
 STAYING = (CLAIM, "Secret", "Service", "ConfigMap", "DBInstance")
 GOING = ("Pod", "PodDisruptionBudget", "HorizontalPodAutoscaler")
 
@@ -161,7 +163,7 @@ async def test_a_backtrack_that_is_under_way_comes_first(running: Stage) -> None
     await set_stopped(running)
     assert (deleted(running), told(running)["Stopped"]["message"]) == (
         [],
-        "the stop begins once Backtrack begun is done",
+        "the stop has not begun: it waits for Backtrack begun",
     )
 
 

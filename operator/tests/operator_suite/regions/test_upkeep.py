@@ -2,6 +2,7 @@
 
 import pytest
 from borealis_engine.contract.regions import RelayState
+from borealis_operator.plan.cluster.departure import NOTICE_S
 from borealis_operator.plan.instances.gateway import SILENT_S
 from borealis_operator.render.objects import rfc3339
 
@@ -115,5 +116,7 @@ async def test_the_deletion_of_a_secondary_without_a_database_waits_for_no_backu
     change(us, backup=BACKUP)
     await us.settle()
     metadata(us)["deletionTimestamp"] = rfc3339(us.now)
+    assert (await handle(us), judged(us, "ReplicationIncomplete")[1]) == (False, "NotifyingPeers")
+    us.now += NOTICE_S
     assert await handle(us)
     assert us.named("Pod") + us.named("PersistentVolumeClaim") == []

@@ -1,1 +1,1 @@
-"""Planned work on a whole cluster: restarts that wait, a new engine image that fails, and stop and start."""
+"""Report the restarts that wait, and upgrades that fail."""

@@ -6,22 +6,22 @@ from typing import Any
 from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY
 from borealis_operator.plan.access.proxy.roster import PROXY_CHANGED, find_changed_proxies, list_lasting
 from borealis_operator.plan.actions import Announce, InOrder, Patch
-from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.storage_rollout import SPEC_CHANGED, find_changed, plan_storage_rollout
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.rollout import find_freeze
 from borealis_operator.plan.instances.settings import has_settings
-from borealis_operator.plan.restarts import describe_upgrade, find_opening, find_outdated, is_upgrade_wanted
+from borealis_operator.plan.restarts import find_opening, find_outdated, is_upgrade_wanted
 from borealis_operator.render.objects import rfc3339
 
 
-def render_pending(a: Assessment) -> list[dict[str, Any]]:
+def render_pending(a: InstancesAssessment) -> list[dict[str, Any]]:
     """Return `status.pendingMaintenance`: an entry for a new engine image, and one for each other cause of restarts."""
-    facts, rollout = a.facts, a.instances.rollout
+    facts, rollout = a.facts, a.rollout
     causes = {SPEC_CHANGED: [pod.name for pod in find_changed(a.storage)]}
     causes[PROXY_CHANGED] = [pod.name for pod in find_changed_proxies(facts, list_lasting(facts))]
     for due in (*rollout.due, *rollout.held):
-        if due.reason != describe_upgrade(facts, due.pod):
+        if not due.upgrade:
             causes.setdefault(due.reason, []).append(due.pod.name)
     entries = [
         {"action": "restart", "description": cause, "pods": sorted(pods), **_render_state(facts)}
@@ -40,7 +40,7 @@ def _render_state(facts: Facts) -> dict[str, str]:
     return {"state": "applying"} if opening is None else {"state": "scheduled", "applyTime": rfc3339(opening)}
 
 
-def request_steps(a: Assessment) -> Iterator[InOrder]:
+def request_steps(a: InstancesAssessment) -> Iterator[InOrder]:
     """Remove the request to apply maintenance once it is done, so that a later change waits for the window again.
 
     The write fails if the DBCluster has changed since the pass read it: the request may be meant for that change too.
@@ -52,11 +52,11 @@ def request_steps(a: Assessment) -> Iterator[InOrder]:
         yield InOrder(parts=(Patch(kind="DBCluster", name=cluster.name, body={"metadata": metadata}), event))
 
 
-def _is_done(a: Assessment) -> bool:
+def _is_done(a: InstancesAssessment) -> bool:
     """Return whether no restart is left, and the last pod is up. Only an instance knows which parameters take one."""
-    facts, settings = a.facts, a.instances.settings
+    facts, settings = a.facts, a.settings
     told = all(pod.agent.outdated or has_settings(pod, settings) for pod in facts.instance_pods if not pod.terminating)
-    instances, storage = a.instances.rollout, plan_storage_rollout(a.storage)
+    instances, storage = a.rollout, plan_storage_rollout(a.storage)
     busy = instances.due or instances.obstacle or storage.due or storage.obstacle
     proxies = list_lasting(facts)
     others = (*facts.materializer_pods, *facts.gateway_pods, *proxies)

@@ -11,10 +11,10 @@ from borealis_engine.contract.status import Role, StorageState
 from borealis_operator.api.names import STORAGE
 from borealis_operator.api.pods.maintenance import read_asked_image
 from borealis_operator.plan.actions import Announce, Delete, InOrder
-from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.running import OF_CONTAINERS, find_ailment
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.rollout import find_freeze
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY, find_outdated, image_of
 
@@ -67,7 +67,7 @@ def _has_failed(facts: Facts, pod: Pod) -> bool:
     return ailment is not None or age > PATIENCE_S or (pod.agent.refused and pod.agent.silent_for > REFUSING_S)
 
 
-def withdrawal_steps(a: Assessment) -> Iterator[InOrder]:
+def withdrawal_steps(a: InstancesAssessment) -> Iterator[InOrder]:
     """Delete the pods that do not work with an image that was never proven, and that the operator no longer has.
 
     This is a repair: it waits for no window and no request. The rollouts would wait for such a pod for ever.
@@ -83,7 +83,7 @@ def withdrawal_steps(a: Assessment) -> Iterator[InOrder]:
             yield InOrder(parts=(Delete(kind="Pod", name=pod.name, uid=pod.uid), event))
 
 
-def _is_useless(a: Assessment, pod: Pod) -> bool:
+def _is_useless(a: InstancesAssessment, pod: Pod) -> bool:
     """Return whether the deletion of a pod takes nothing away. A silent pod may still serve, so it stays."""
     if pod.phase == "Pending" or (pod.agent.suspect and pod.agent.refused):
         return True

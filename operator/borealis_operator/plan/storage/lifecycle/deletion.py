@@ -1,6 +1,6 @@
 """Deletion of a DBCluster waits for its Snapshots and clones: they need the volume, and the database is served so long.
 
-A cluster with a backup then stops its instances for good, and waits until the store has every commit (`final_backup`).
+It then stops its instances for good, and waits until its secondaries and its backup have every commit (`shutdown`).
 A Snapshot that is made after that comes too late. A clone needs no instance, so it holds the disks until the removal
 begins; then no pass makes anything.
 
@@ -14,34 +14,30 @@ from typing import Final
 
 from borealis_operator.api.clone import Clone
 from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import GROUP
+from borealis_operator.api.names import DELETING, GROUP
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Announce, Delete
-from borealis_operator.plan.cluster.phase import DELETING
-from borealis_operator.plan.cluster.snapshots import AVAILABLE, FAILED
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 
 WAITS: Final = "SnapshotsExist"
 CLONES: Final = "ClonesExist"
 INCOMPLETE: Final = "BackupIncomplete"
-SKIP_BACKUP: Final = f"{GROUP}/skip-final-backup"  # on a DBCluster, by a user: `true` deletes commits that no store has
+UNREPLICATED: Final = "ReplicationIncomplete"
+HOLDS: Final = (WAITS, CLONES, INCOMPLETE, UNREPLICATED)  # the disks stay while one of these conditions is True
+REMOVING: Final = "removing"  # the last step
+SKIP_BACKUP: Final = f"{GROUP}/skip-final-backup"  # on a DBCluster, by a user: `true` deletes commits that have no copy
 SHOWN: Final = 10  # names in a message
 
 
 def removal_begun(status: Raw) -> bool:
     """Whether the deletion waits for nothing any more, so that any part of the cluster may be gone."""
-    return status.get("status") == DELETING and not _holds(status, WAITS, CLONES, INCOMPLETE)
-
-
-def stopped_for_backup(status: Raw) -> bool:
-    """Whether the instances may be gone for the final backup, which may be complete by now."""
-    return any(c["type"] == INCOMPLETE for c in status.get("conditions") or ())
+    return status.get("status") == DELETING and not _holds(status, *HOLDS)
 
 
 def service_ended(status: Raw) -> bool:
     """Whether the cluster will never have a writer again."""
-    return removal_begun(status) or stopped_for_backup(status)
+    return removal_begun(status) or any(c["type"] in (INCOMPLETE, UNREPLICATED) for c in status.get("conditions") or ())
 
 
 def lacks_final_backup(live: Raw) -> bool:
@@ -53,9 +49,18 @@ def lacks_final_backup(live: Raw) -> bool:
     return bool(section(live, "spec").get("backup") and status.get("epoch")) and not removal_begun(status)
 
 
-def awaits_final_backup(live: Raw) -> bool:
-    """Whether the deletion of a DBCluster has to wait for its backup."""
-    return lacks_final_backup(live) and section(live, "metadata", "annotations").get(SKIP_BACKUP) != "true"
+def lacks_replication(live: Raw) -> bool:
+    """Whether other regions may still need the gateway of a deleted DBCluster."""
+    status = section(live, "status")
+    done = any((c["type"], c["status"]) == (UNREPLICATED, "False") for c in status.get("conditions") or ())
+    has_peers = bool(section(status, "global").get("peers")) or _holds(status, UNREPLICATED)
+    return has_peers and not done and not removal_begun(status)
+
+
+def awaits_last_commits(live: Raw) -> bool:
+    """Whether the deletion of a DBCluster has to wait for its backup, or for another region."""
+    lacks = lacks_final_backup(live) or lacks_replication(live)
+    return lacks and section(live, "metadata", "annotations").get(SKIP_BACKUP) != "true"
 
 
 def holding_snapshots(snapshots: Sequence[Snapshot], status: Raw) -> tuple[str, ...]:
@@ -67,8 +72,8 @@ def holding_snapshots(snapshots: Sequence[Snapshot], status: Raw) -> tuple[str, 
     if service_ended(status):
         return ()
     written = bool(status.get("epoch"))
-    needy = (s for s in snapshots if s.retained and s.backup is None and s.status.get("status") != FAILED)
-    held = (s for s in needy if not s.deleting and (written or s.status.get("status") == AVAILABLE))
+    needy = (s for s in snapshots if s.retained and s.backup is None and (s.is_due or s.restorable))
+    held = (s for s in needy if not s.deleting and (written or s.restorable))
     return tuple(sorted(s.name for s in held))
 
 
@@ -110,9 +115,12 @@ def delete_snapshots(snapshots: Sequence[Snapshot]) -> Iterator[Delete]:
 
 
 def warn_of_incomplete_backup(live: Raw) -> Iterator[Announce]:
-    """Say that a removal begins although the backup was not completed, if that is so."""
+    """Say that a removal begins although a secondary or the backup may lack commits, if that is so."""
+    if lacks_replication(live) and section(live, "status", "global").get("role") == "primary":
+        message = "the cluster is removed, and its secondaries may lack the last commits"
+        yield Announce(reason="FinalReplicationSkipped", message=message, warning=True)
     if lacks_final_backup(live):
-        cause = "its disks are deleted already" if awaits_final_backup(live) else f"{SKIP_BACKUP} is true"
+        cause = "its disks are deleted already" if awaits_last_commits(live) else f"{SKIP_BACKUP} is true"
     elif _holds(section(live, "status"), INCOMPLETE):
         cause = "spec.backup was removed"
     else:
@@ -121,13 +129,11 @@ def warn_of_incomplete_backup(live: Raw) -> Iterator[Announce]:
     yield Announce(reason="FinalBackupSkipped", message=message, warning=True)
 
 
-def begin_removal(status: Raw) -> dict[str, object]:
-    """Return what the status must say before the first part is deleted."""
-    waits = (WAITS, CLONES, INCOMPLETE)
-    rest = {"conditions": [c for c in status.get("conditions") or () if c["type"] not in waits]}
-    return {"status": DELETING, "clones": None, "snapshots": None, **(rest if _holds(status, *waits) else {})}
-
-
 def _holds(status: Raw, *kinds: str) -> bool:
     """Whether one of these conditions is True."""
     return any(c["type"] in kinds and c["status"] == "True" for c in status.get("conditions") or ())
+
+
+def describe_skip(facts: Facts) -> str:
+    """Return the command with which a user gives up the commits that a deletion waits for."""
+    return f"kubectl -n {facts.cluster.key.namespace} annotate dbcluster {facts.cluster.name} {SKIP_BACKUP}=true"

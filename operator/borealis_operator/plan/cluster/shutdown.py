@@ -1,100 +1,146 @@
-"""Plan the passes over a cluster with `spec.stopped`: its pods end, and all else stays (decision 090).
+"""Plan the passes over a cluster that is being stopped or deleted (decisions 070, 090 and 101).
 
-Invariants: no pod ends before the status says why. With a backup, no storage node ends before the status says that the
-store has every commit and every Snapshot. Storage nodes run for as long as a clone reads them. Certificates are renewed
-as ever, so that they are valid at the start.
+Invariants: no pod ends before the status says why. No storage node ends, and no disk is deleted, before the status says
+that the backup has every commit. Storage nodes run for as long as a clone reads them. Certificates are still renewed.
 """
 
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from borealis_engine.contract.operations import Operation
+from borealis_engine.contract.status import Role
+
 from borealis_operator.api.errors import OperatorError
 from borealis_operator.api.fields import section, timestamp
-from borealis_operator.api.names import INSTANCE, PROXY, STOPPED, STOPPING, STORAGE
+from borealis_operator.api.names import DELETING, GATEWAY, INSTANCE, MATERIALIZER, PROXY, STOPPED, STOPPING, STORAGE
 from borealis_operator.plan.access.endpoints import endpoint_steps
+from borealis_operator.plan.access.gateway_service import gateway_service_steps
 from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps
 from borealis_operator.plan.access.tls.report import CERTIFICATES_READY
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
-from borealis_operator.plan.cluster.backtracks import refused_backtrack_steps
+from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.budgets import budget_steps
-from borealis_operator.plan.cluster.condition_events import condition_events
-from borealis_operator.plan.cluster.deletion import CLONES, SHOWN, WAITS
+from borealis_operator.plan.cluster.departure import departure_conditions
 from borealis_operator.plan.cluster.encryption import key_secret_steps
-from borealis_operator.plan.cluster.final_backup import ask_materializers, explain_backup_wait, report_ended_instances
-from borealis_operator.plan.cluster.maintenance.stop_state import STOP, has_stop_begun, is_backed_up
+from borealis_operator.plan.cluster.final_backup import ask_materializers, explain_backup_wait, judge_final_backup
 from borealis_operator.plan.cluster.pass_plan import BUSY_S, SETTLED_S, URGENT_S, PassPlan
-from borealis_operator.plan.cluster.phase import DELETING
 from borealis_operator.plan.cluster.snapshots import postponed_snapshot_steps
-from borealis_operator.plan.cluster.status import render_status, status_patch
+from borealis_operator.plan.cluster.status import render_status, status_steps
 from borealis_operator.plan.cluster.stored_snapshots import find_unstored, stored_snapshot_steps
 from borealis_operator.plan.cluster.turns import revoke_turns
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.backup import EARLIEST, LATEST, READY
+from borealis_operator.plan.instances.gateway import gateway_steps
 from borealis_operator.plan.instances.materializer import materializer_steps
+from borealis_operator.plan.instances.report import WRITER_AVAILABLE
+from borealis_operator.plan.instances.status import WAITING
 from borealis_operator.plan.storage.configuration_plan import copy_steps
+from borealis_operator.plan.storage.lifecycle.agenda import OperationRequest
+from borealis_operator.plan.storage.lifecycle.deletion import CLONES, INCOMPLETE, SHOWN, WAITS
+from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy, wants_backup
+from borealis_operator.plan.storage.lifecycle.requests import BACKING_UP, REPLICATING
+from borealis_operator.plan.storage.lifecycle.stop import STOP, has_stop_begun, is_backed_up
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.steps import storage_steps
 from borealis_operator.render.objects import rfc3339
 
 WITHOUT_PODS: Final = (CERTIFICATES_READY, "CertificateAuthority", WAITS, CLONES, "Reconciled")  # conditions that stay
 OF_THE_VOLUME: Final = ("StorageHealthy", "PodsRunning")  # those that stay while storage nodes run
+WHILE_DELETED: Final = (*OF_THE_VOLUME, "TasksRunning", READY, CLONES, "Reconciled")
 LAST_KNOWN: Final = ("durableLsn", "storageUsed", "volume", "backup", EARLIEST, LATEST)  # fields that only pods tell
 
 
-def plan_stop(a: Assessment) -> PassPlan:
-    """Plan the work of a pass: instances end first, then the materializer, then the storage nodes."""
+def plan_shutdown(a: Assessment, operation: OperationRequest) -> PassPlan:
+    """Plan the work of a pass: keep the components that the step needs, and end all others."""
     facts = a.facts
-    if not has_stop_begun(facts):
-        return PassPlan(actions=(), delay=URGENT_S)
-    needed, copying = _needs_volume(facts), not is_backed_up(facts)
+    if not operation.step:  # other regions learn of it from the configuration, before the gateway ends
+        return PassPlan(actions=tuple(storage_steps(a.storage)) if facts.gateway else (), delay=URGENT_S)
+    needed = _list_needed(facts, operation)
+    final = MATERIALIZER in needed and GATEWAY not in needed  # both fix the end of the log by leading the volume
     actions = (
         *key_secret_steps(facts),
         *revoke_turns(facts),
-        *_end((*facts.instance_pods, *facts.gateway_pods)),
+        *_end(pod for pod in facts.pods if pod.component not in (*needed, STORAGE)),
         *endpoint_steps(facts, leaving={pod.name for pod in facts.instance_pods}),
         *autoscaler_steps(facts, idle=True),
-        *budget_steps(a, idle=(INSTANCE, PROXY) if needed else (INSTANCE, PROXY, STORAGE)),
+        *budget_steps(a, idle={INSTANCE, PROXY, STORAGE} - needed),
         *access_steps(a.access),
         *proxy_steps(a.access.proxy, idle=True),
         *(storage_steps(a.storage) if needed else (*copy_steps(facts, stopped=True), *_end(facts.storage_pods))),
-        *((*ask_materializers(a), *materializer_steps(a.instances, final=True)) if copying else ()),
-        *(() if copying else _end(facts.materializer_pods)),
+        *((*gateway_steps(a.instances), *gateway_service_steps(facts)) if GATEWAY in needed else ()),
+        *(ask_materializers(a) if final else ()),
+        *(materializer_steps(a.instances, final=final) if MATERIALIZER in needed else ()),
     )
-    return PassPlan(actions=actions, delay=BUSY_S if actions or copying or _find_remaining(facts) else SETTLED_S)
+    return PassPlan(actions=actions, delay=SETTLED_S if operation.step == STOPPED and not actions else BUSY_S)
 
 
-def report_stop(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action, ...]:
+def _list_needed(facts: Facts, operation: OperationRequest) -> set[str]:
+    """Return the components that must run in the present step."""
+    if operation.step == REPLICATING:
+        return {STORAGE, MATERIALIZER, GATEWAY}
+    if operation.step == BACKING_UP or operation.kind is Operation.DELETE:
+        return {STORAGE, MATERIALIZER}
+    return {STORAGE} if _needs_volume(facts) else set()
+
+
+def report_shutdown(a: Assessment, operation: OperationRequest, *, refusal: OperatorError | None) -> tuple[Action, ...]:
     """Plan events and statuses. Conditions that rest on pods go, so that none stays True on old evidence."""
-    facts, cluster, stop = a.facts, a.facts.cluster, _judge(a)
     status = dict(render_status(a, trouble=refusal or a.trouble))
+    report = _report_stop if operation.kind is Operation.STOP else _report_deletion
+    return (*report(a, status), *backtrack_steps(a.facts, a.storage.agenda))
+
+
+def _report_deletion(a: Assessment, status: dict[str, Any]) -> Iterator[Action]:
+    """The removal begins once none of the conditions `deletion.HOLDS` is True."""
+    facts, why = a.facts, "the cluster is being deleted, and its instances are stopped for good"
+    fresh = [condition(kind, False, "Deleting", why) for kind in ("Ready", WRITER_AVAILABLE)]
+    fresh += departure_conditions(facts, a.storage.agenda)
+    if (wants_backup(facts) and status["epoch"]) or facts.cluster.status.condition(INCOMPLETE):
+        fresh.append(judge_final_backup(a))
+    yield from _write(facts, status, fresh, WHILE_DELETED)
+    yield from _report_ended_instances(facts, fresh[0], phase=WAITING)
+
+
+def _report_stop(a: Assessment, status: dict[str, Any]) -> Iterator[Action]:
+    facts, cluster, stop = a.facts, a.facts.cluster, _judge(a)
     kept = (*WITHOUT_PODS, *(OF_THE_VOLUME if _needs_volume(facts) else ()), *(() if is_backed_up(facts) else (READY,)))
     why = f"spec.stopped is true: `borealis start {cluster.name} -n {cluster.key.namespace}` starts the cluster"
     ready = condition("Ready", False, "Stopped", why)
-    status["conditions"] = [
-        *stamp_conditions(
-            [ready, stop], cluster.status.conditions, generation=cluster.generation, now=rfc3339(facts.now)
-        ),
-        *(each for each in status["conditions"] if each["type"] in kept),
-    ]
     status["status"] = DELETING if cluster.deleting else STOPPED if stop["status"] == "True" else STOPPING
     if is_backed_up(facts):
         status = {field: value for field, value in status.items() if field not in LAST_KNOWN}
     if not _needs_volume(facts):
         status |= _render_ended_nodes(a, status)
-    patch = status_patch(cluster.status.raw, status, now=facts.now, refresh=False)
-    return (
-        *condition_events(cluster.status.conditions, status["conditions"]),
-        *([Patch(kind="DBCluster", name=cluster.name, body={"status": patch}, status=True)] if patch else []),
-        *_announce(facts, stop),
-        *report_ended_instances(facts, ready, phase=STOPPED),
-        *(() if is_backed_up(facts) else stored_snapshot_steps(facts, a.instances.backup)),
-        *postponed_snapshot_steps(facts),
-        *refused_backtrack_steps(facts),
+    yield from _write(facts, status, [ready, stop], kept)
+    yield from _announce(facts, stop)
+    yield from _report_ended_instances(facts, ready, phase=STOPPED)
+    yield from () if is_backed_up(facts) else stored_snapshot_steps(facts, a.instances.backup)
+    yield from postponed_snapshot_steps(facts)
+
+
+def _write(facts: Facts, status: dict[str, Any], fresh: list[Condition], kept: tuple[str, ...]) -> Iterator[Action]:
+    """Write a status with the `fresh` conditions, and those of its own whose type is `kept`."""
+    cluster = facts.cluster
+    conditions = stamp_conditions(
+        fresh, cluster.status.conditions, generation=cluster.generation, now=rfc3339(facts.now)
     )
+    conditions += [each for each in status["conditions"] if each["type"] in kept]
+    return status_steps(facts, {**status, "conditions": conditions}, refresh=False)
+
+
+def _report_ended_instances(facts: Facts, ready: Condition, *, phase: str) -> Iterator[Patch]:
+    """Write into each DBInstance that it serves no more; condition `ready` says why."""
+    fresh, now = [ready], rfc3339(facts.now)
+    for instance in facts.instances:
+        before = instance.status.get("conditions") or ()
+        conditions = stamp_conditions(fresh, before, generation=instance.generation, now=now)
+        status = {"status": phase, "role": Role.STOPPED.value, "pod": "", "conditions": conditions}
+        if {key: instance.status.get(key) for key in status} != status:
+            yield Patch(kind="DBInstance", name=instance.name, body={"status": status}, status=True, optional=True)
 
 
 def _end(pods: Iterable[Pod]) -> Iterator[Delete]:
@@ -133,16 +179,11 @@ def _judge(a: Assessment) -> Condition:
 
 
 def _describe_lack(a: Assessment) -> str:
-    """Say what the backup may lack; empty if it is complete, or none is asked for. A wrong field does ask for one."""
-    cluster, reached = a.facts.cluster, a.instances.backup
-    if a.facts.awaits_seed:
-        return ""
-    if reached is None and not any(f"{field}.".startswith("spec.backup.") for field in cluster.wrong_fields):
-        return ""
-    if reached is None or not reached.final:
+    """Say what the backup may lack; empty if it is complete, or none is asked for."""
+    if find_only_copy(a.facts, Removed.STORAGE, backup=a.instances.backup):
         _, cause = explain_backup_wait(a)
         return f"every commit: {cause}; if that lasts, see conditions {READY} and StorageHealthy"
-    unstored = find_unstored(a.facts.snapshots)
+    unstored = find_unstored(a.facts.snapshots) if a.instances.backup and not a.facts.awaits_seed else ()
     return f"Snapshot {unstored[0].name}; if that lasts, see condition {READY}" if unstored else ""
 
 

@@ -11,15 +11,13 @@ Invariant: a start removes the condition before it makes a pod, so the next stop
 from collections.abc import Iterator
 from typing import Final
 
-from borealis_engine.contract.status import Role
+from borealis_engine.contract.operations import Operation
 
-from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.names import STARTING
 from borealis_operator.plan.actions import Action, Announce, Patch
-from borealis_operator.plan.cluster.phase import CREATING
-from borealis_operator.plan.cluster.snapshots import due_snapshots
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.lifecycle.agenda import Agenda
 
 STOP: Final = "Stopped"
 
@@ -34,29 +32,10 @@ def is_backed_up(facts: Facts) -> bool:
     return facts.cluster.status.condition(STOP).get("reason") in ("EndingPods", STOP)
 
 
-def is_stopping(facts: Facts) -> bool:
-    """Return whether this pass stops the cluster, or keeps it stopped."""
-    return facts.cluster.spec.stopped and (has_stop_begun(facts) or not _find_delay(facts))
-
-
-def _find_delay(facts: Facts) -> str:
-    """Say what must be done before a stop begins; empty if nothing. Without a leader, no Snapshot is waited for."""
-    if facts.sealed and facts.awaits_seed:  # its primary may never be heard
-        return ""
-    if not facts.cluster.status.epoch or facts.cluster.status.phase == CREATING:
-        return "the cluster is created"
-    writes = facts.writer is not None and facts.writer.serves(Role.WRITER)
-    if backtracks := [each for each in facts.backtracks if each.is_open and (writes or each.phase == APPLYING)]:
-        return f"Backtrack {backtracks[0].name} is done"
-    relays = facts.leader is not None and facts.leader.serves(Role.GATEWAY)
-    snapshots = due_snapshots(facts.snapshots) if writes or relays else ()
-    return f"Snapshot {snapshots[0].name} is taken" if snapshots else ""
-
-
-def delay_conditions(facts: Facts) -> Iterator[Condition]:
+def delay_conditions(agenda: Agenda) -> Iterator[Condition]:
     """Say what a stop waits for before it begins; nothing unless one does."""
-    if facts.cluster.spec.stopped and (delay := _find_delay(facts)):
-        yield condition(STOP, False, "Waiting", f"the stop begins once {delay}")
+    if wait := agenda.waits.get(Operation.STOP):
+        yield condition(STOP, False, "Waiting", f"the stop has not begun: {wait.message}")
 
 
 def start_steps(facts: Facts) -> Iterator[Action]:

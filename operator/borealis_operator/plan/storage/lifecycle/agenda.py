@@ -1,0 +1,85 @@
+"""Admit the requested operations by the table. Invariant: each request either runs or has a reason to wait."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from borealis_engine.contract.operations import Operation, WaitReason
+
+from borealis_operator.plan.storage.lifecycle.table import TABLE, Verdict
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """Why an operation does not proceed: a code for programs, and a message for people."""
+
+    reason: WaitReason
+    message: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OperationRequest:
+    """An operation that is requested or under way."""
+
+    kind: Operation
+    title: str  # its name in a sentence
+    step: str = ""  # empty until it has begun
+    blocker: Wait | None = None  # why it could not run even alone; only its verdicts `QUEUE` apply meanwhile
+    awaits: Wait | None = None  # what its step waits for while it runs
+
+    def holds_up(self, kind: Operation) -> bool:
+        """Return whether this operation, once admitted, keeps one of `kind` from running."""
+        verdict = TABLE[self.kind][kind]
+        return verdict is Verdict.QUEUE or (verdict in (Verdict.WAIT, Verdict.REFUSE) and not self.blocker)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Agenda:
+    """All requests of a cluster, and those that no other one holds up."""
+
+    requests: tuple[OperationRequest, ...]
+    admitted: tuple[OperationRequest, ...]
+
+    @property
+    def current(self) -> OperationRequest | None:
+        """The operation that the status names: one that runs, else one that cannot begin."""
+        minor = (Operation.INSTANCE_ROLLOUT, Operation.STORAGE_ROLLOUT)
+        return min(self.admitted, key=lambda each: (each.blocker is not None, each.kind in minor), default=None)
+
+    def is_requested(self, kind: Operation) -> bool:
+        """Return whether an operation runs or waits."""
+        return any(each.kind is kind for each in self.requests)
+
+    def find_running(self, *kinds: Operation) -> OperationRequest | None:
+        """Return the operation of one of these kinds that may take its next step."""
+        return next((each for each in self.admitted if each.kind in kinds and not each.blocker), None)
+
+    def find_wait(self, kind: Operation) -> Wait | None:
+        """Return how another operation holds up one of `kind`, whether that is requested or not."""
+        if any(each.kind is kind for each in self.admitted):
+            return None
+        holders = [each for each in self.admitted if each.holds_up(kind)]
+        if refuser := next((each for each in holders if TABLE[each.kind][kind] is Verdict.REFUSE), None):
+            return Wait(WaitReason.REFUSED, f"it is refused because of {refuser.title}")
+        return Wait(WaitReason.OPERATION_IN_PROGRESS, f"it waits for {holders[0].title}") if holders else None
+
+    @property
+    def waits(self) -> dict[Operation, Wait]:
+        """Why each request does not proceed, if it does not."""
+        return {it.kind: wait for it in self.requests if (wait := self.find_wait(it.kind) or it.blocker or it.awaits)}
+
+
+def admit(requests: Iterable[OperationRequest]) -> Agenda:
+    """Decide which operations run.
+
+    Those that have begun come first, and among them a deletion or a stop, which may have terminated pods already.
+    """
+    rank = list(Operation).index
+    ordered = tuple(sorted(requests, key=lambda it: (not it.step, -rank(it.kind) if it.step else rank(it.kind))))
+    admitted: list[OperationRequest] = []
+    for request in ordered * 2:  # twice, for those that were held up by an operation which is pre-empted later
+        if any(each is request or each.holds_up(request.kind) for each in admitted):
+            continue
+        yielding = (it for it in admitted if it.blocker or TABLE[it.kind][request.kind] is Verdict.PREEMPT)
+        displaced = [each for each in yielding if request.holds_up(each.kind)]
+        admitted = [each for each in admitted if each not in displaced] + [request]
+    return Agenda(requests=ordered, admitted=tuple(admitted))

@@ -1,0 +1,88 @@
+"""Decide whether a step would remove the only copy of an acknowledged commit.
+
+Stop, deletion, rollout, rebuild and the disruption budgets ask before they act. A backup or a secondary counts as a
+copy only once it has reported an end of the log that an election has fixed.
+"""
+
+from enum import Enum, auto
+from typing import assert_never
+
+from borealis_engine.contract.mandates import has_whole_log
+from borealis_engine.contract.operations import WaitReason
+from borealis_engine.contract.regions import RelayState
+from borealis_engine.contract.status import BackupStatus, InstanceStatus
+
+from borealis_operator.api.snapshot import pinned_position
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.lifecycle.agenda import Wait
+
+
+class Removed(Enum):
+    """What a step takes away."""
+
+    WRITER = auto()  # its data directory
+    GATEWAY = auto()  # for good, so that other regions get no further log
+    STORAGE = auto()  # all storage pods, or their disks
+    LOG = auto()  # of a secondary that is rebuilt
+
+
+def find_only_copy(facts: Facts, removed: Removed, *, backup: BackupStatus | None = None) -> Wait | None:
+    """Return why the step has to wait; None if it loses nothing. `backup` is how far the backup reaches."""
+    match removed:
+        case Removed.WRITER:
+            return _check_replicas(facts)
+        case Removed.GATEWAY:
+            return _check_secondaries(facts)
+        case Removed.STORAGE:
+            return _check_backup(facts, backup)
+        case Removed.LOG:
+            return _check_snapshots(facts)
+        case _:
+            assert_never(removed)
+
+
+def _check_replicas(facts: Facts) -> Wait | None:
+    """Only the writer has a commit that replay does not reproduce. A silent pod counts with its last status."""
+    for pod in sorted(facts.pods, key=lambda pod: pod.name):
+        if isinstance(status := pod.agent.status, InstanceStatus) and not pod.terminating:
+            if status.replay_error:
+                return Wait(WaitReason.ONLY_COPY, f"{pod.name} has stopped replay (condition ReplayRunning)")
+            if status.differing:
+                return Wait(WaitReason.ONLY_COPY, f"{pod.name} has other rows than the writer (condition CopiesEqual)")
+    return None
+
+
+def _check_secondaries(facts: Facts) -> Wait | None:
+    known, seen = facts.regions, facts.gateway_status
+    if facts.volume is None and not facts.is_secondary:
+        return Wait(WaitReason.SECONDARY_BEHIND, "the volume's configuration is missing, see condition Reconciled")
+    if known is None or not known.seeded or known.mandate.primary != known.region:
+        return None
+    for name in (peer.name for peer in known.peers if peer.name not in known.deleted_peers):
+        if not has_whole_log(name, known.handover, seen):
+            cause = f" ({peer.trouble})" if seen and (peer := seen.find_peer(name)) and peer.trouble else ""
+            return Wait(WaitReason.SECONDARY_BEHIND, f"region {name} has not confirmed the last commits{cause}")
+    return None
+
+
+def _check_backup(facts: Facts, backup: BackupStatus | None) -> Wait | None:
+    if facts.awaits_seed or not wants_backup(facts) or (backup and backup.final):
+        return None
+    return Wait(WaitReason.BACKUP_INCOMPLETE, "the backup may lack the last commits")
+
+
+def wants_backup(facts: Facts) -> bool:
+    """Return whether the spec asks for a backup. An invalid `spec.backup` does."""
+    invalid = any(f"{field}.".startswith("spec.backup.") for field in facts.cluster.wrong_fields)
+    return facts.cluster.spec.backup is not None or invalid
+
+
+def _check_snapshots(facts: Facts) -> Wait | None:
+    """The commits of a diverged region need a Snapshot that does not depend on the log."""
+    known, seen = facts.regions, facts.gateway_status
+    if known is None or not known.seeded or (seen and seen.state is not RelayState.DIVERGED):
+        return None
+    kept = (it for it in facts.snapshots if (it.image or it.released) and not it.deleting)
+    if seen and any(it.rebuilds == known.rebuilds and (pinned_position(it) or 0) >= seen.tip.end for it in kept):
+        return None
+    return Wait(WaitReason.ONLY_COPY, "no Snapshot has the commits of this region that the primary lacks")

@@ -1,0 +1,25 @@
+"""Judge whether a reader could take over, in a switchover within its region or between regions."""
+
+from borealis_engine.contract.encryption import KeyState
+from borealis_engine.contract.status import Role
+
+from borealis_operator.plan.facts import Pod
+
+
+def is_sound_reader(pod: Pod) -> bool:
+    """Whether a pod is a ready reader with the writer's rows, of which nothing is known that fails a promotion."""
+    troubled = pod.cannot_write or has_diverged(pod) or describe_missing_key(pod)
+    return pod.serves(Role.READER) and not pod.terminating and not troubled
+
+
+def describe_missing_key(pod: Pod) -> str:
+    """Say why an instance of an encrypted volume cannot use its data keys; empty if it can, or needs none."""
+    key = pod.instance_status.key if pod.instance_status else None
+    if key is None or (key.unwrapped and key.state is not KeyState.REFUSED):
+        return ""
+    return key.message or "no instance has unwrapped the key ring yet"
+
+
+def has_diverged(pod: Pod) -> bool:
+    """Whether a comparison has found rows that differ from the writer's."""
+    return pod.instance_status is not None and bool(pod.instance_status.differing)

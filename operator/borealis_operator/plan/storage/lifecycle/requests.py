@@ -1,0 +1,179 @@
+"""Find the operations that are requested or under way. Each function here knows one operation only.
+
+Steps are read from the conditions and the volume's configuration, so another operator resumes where this one ends.
+"""
+
+from functools import partial
+from typing import Final
+
+from borealis_engine.contract.mandates import find_obstacle
+from borealis_engine.contract.operations import Operation, WaitReason
+from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState, UnfitReason, read_unfit_reason
+from borealis_engine.contract.status import Role
+
+from borealis_operator.api.backtrack import APPLYING
+from borealis_operator.api.failover import IN_PROGRESS, REQUEST, FailoverReason, read_last_failover
+from borealis_operator.api.names import CREATING, STOPPED
+from borealis_operator.api.pods.gateway import FIELD, GlobalSpec
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.restarts import SCHEDULED
+from borealis_operator.plan.storage.lifecycle.agenda import OperationRequest, Wait
+from borealis_operator.plan.storage.lifecycle.deletion import (
+    INCOMPLETE,
+    REMOVING,
+    UNREPLICATED,
+    clone_conditions,
+    deletion_conditions,
+    service_ended,
+)
+from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.storage.lifecycle.stop import STOP, has_stop_begun, is_backed_up
+
+REPLICATING, BACKING_UP, TERMINATING = "replicating", "backing-up", "terminating"  # steps of a deletion or a stop
+SWITCHOVER_S: Final = 60.0  # a switchover that takes longer has become a failover, which holds nothing up
+_OF_PEER: Final[dict[str, WaitReason]] = {
+    UnfitReason.STOPPING: WaitReason.PEER_STOPPING,
+    UnfitReason.DELETING: WaitReason.PEER_DELETING,
+}
+
+
+def list_requests(facts: Facts) -> list[OperationRequest]:
+    """Return at most one request of each kind."""
+    found = (
+        _find_creation(facts),
+        _find_backtrack(facts),
+        facts.regions and _find_region_switchover(facts, facts.regions),
+        _find_rebuild(facts),
+        _find_switchover(facts),
+        _find_rollout(facts, Operation.INSTANCE_ROLLOUT, "InstancesUpToDate"),
+        _find_rollout(facts, Operation.STORAGE_ROLLOUT, "StorageUpToDate"),
+        _find_stop(facts),
+        _find_deletion(facts),
+    )
+    return [each for each in found if each]
+
+
+def read_global(facts: Facts) -> GlobalSpec | None:
+    """Return `spec.global`; None also while a field of it is wrong, since half a request may mean another one."""
+    cluster = facts.cluster
+    return None if is_unread(facts) else cluster.spec.regions
+
+
+def is_unread(facts: Facts) -> bool:
+    """Return whether `spec.global` has a wrong field. All that it has asked for before stays then."""
+    return any(field.startswith(FIELD) for field in facts.cluster.wrong_fields)
+
+
+def _cite(facts: Facts, kind: str, reason: WaitReason = WaitReason.NOT_READY) -> Wait | None:
+    """Return a wait with the message of a condition; None if the cluster does not have that condition."""
+    written = facts.cluster.status.condition(kind)
+    return Wait(reason, str(written.get("message", ""))) if written else None
+
+
+def _find_creation(facts: Facts) -> OperationRequest | None:
+    status = facts.cluster.status
+    if (status.epoch and status.phase != CREATING) or (facts.regions and facts.regions.rebuilds):
+        return None
+    request = partial(OperationRequest, kind=Operation.CREATE, title="the creation of the cluster")
+    if facts.sealed and facts.awaits_seed:  # the primary may never be reachable
+        return request(step="seeding", blocker=Wait(WaitReason.PEER_NOT_READY, "it needs a copy of the primary's data"))
+    return request(step="starting" if facts.sealed else "provisioning")
+
+
+def _find_backtrack(facts: Facts) -> OperationRequest | None:
+    if not facts.open_backtracks:
+        return None
+    first = facts.open_backtracks[0]
+    request = partial(OperationRequest, kind=Operation.BACKTRACK, title=f"Backtrack {first.name}")
+    if first.phase == APPLYING:
+        return request(step=APPLYING)
+    return request(blocker=None if facts.writer else Wait(WaitReason.NO_WRITER, "the cluster has no writer"))
+
+
+def _find_region_switchover(facts: Facts, known: GlobalConfig) -> OperationRequest | None:
+    request = partial(OperationRequest, kind=Operation.REGION_SWITCHOVER, title="the switchover between regions")
+    asked, seen = read_global(facts), facts.gateway_status or GatewayStatus()
+    if known.handover and not known.drains:
+        wait = Wait(WaitReason.SECONDARY_BEHIND, f"commits wait until region {known.handover.to} can take over")
+        return request(step="handing-over", awaits=wait)
+    primary = seen.find_peer(known.mandate.primary)
+    report = primary.report if primary and not primary.trouble else None
+    if known.granting:  # only this region's gateway can tell the new primary
+        wait = Wait(WaitReason.PEER_NOT_READY, f"region {known.mandate.primary} has not confirmed that it takes over")
+        return request(step="confirming", blocker=None if report else wait, awaits=wait)
+    if report and report.state is RelayState.HOLDING and report.operation != Operation.DELETE:
+        return request(step="receiving")
+    if asked is None or not known.mandate.primary == known.region == asked.region != asked.request.primary:
+        return None
+    if not known.seeded or asked.request.term <= max(known.heeded, known.mandate.term):
+        return None
+    target, obstacle = seen.find_peer(asked.request.primary), find_obstacle(known, asked.request.primary, seen)
+    reason = _OF_PEER.get(read_unfit_reason(target.report if target else None), WaitReason.PEER_NOT_READY)
+    return request(blocker=Wait(reason, obstacle) if obstacle else None)
+
+
+def _find_rebuild(facts: Facts) -> OperationRequest | None:
+    known, seen = facts.regions, facts.gateway_status
+    if known is None or known.mandate.primary == known.region:
+        return None
+    request = partial(OperationRequest, kind=Operation.REBUILD, title="the rebuild of this secondary")
+    if seen and seen.state in (RelayState.DIVERGED, RelayState.OUTDATED):
+        return request(
+            step="preserving", awaits=find_only_copy(facts, Removed.LOG) or _cite(facts, "GlobalReplication")
+        )
+    return (
+        request(step="seeding", awaits=_cite(facts, "GlobalReplication"))
+        if known.rebuilds and not known.seeded
+        else None
+    )
+
+
+def _find_switchover(facts: Facts) -> OperationRequest | None:
+    request = partial(OperationRequest, kind=Operation.SWITCHOVER, title="the switchover")
+    asked, last, writer = facts.cluster.spec.failover, read_last_failover(facts.cluster.status.raw), facts.writer
+    if writer is None or writer.instance_status is None:
+        begun = (last.reason, last.status) == (FailoverReason.REQUESTED, IN_PROGRESS)
+        return request(step="promoting") if begun and facts.now - last.started < SWITCHOVER_S else None
+    valid = not any(field.startswith(REQUEST) for field in facts.cluster.wrong_fields)  # `to` may be left out
+    if asked and valid and asked.epoch == writer.instance_status.epoch and asked.to != writer.instance:
+        return request(blocker=_cite(facts, "SwitchoverReady"))
+    return None
+
+
+def _find_rollout(facts: Facts, kind: Operation, up_to_date: str) -> OperationRequest | None:
+    """A rollout that waits for the maintenance window is not requested yet."""
+    written = facts.cluster.status.condition(up_to_date)
+    if written.get("status") != "False" or written["reason"] == SCHEDULED:
+        return None
+    only_copy = find_only_copy(facts, Removed.WRITER) if kind is Operation.INSTANCE_ROLLOUT else None
+    awaits = only_copy or _cite(facts, up_to_date) if written["reason"] == "Waiting" else None
+    return OperationRequest(kind=kind, title="the rolling restart", step="restarting", awaits=awaits)
+
+
+def _find_stop(facts: Facts) -> OperationRequest | None:
+    if not facts.cluster.spec.stopped:
+        return None
+    request = partial(OperationRequest, kind=Operation.STOP, title="the stop of the cluster")
+    if is_backed_up(facts):
+        return request(step=STOPPED if facts.cluster.status.condition(STOP)["status"] == "True" else TERMINATING)
+    if has_stop_begun(facts):
+        return request(step=BACKING_UP, awaits=_cite(facts, STOP, WaitReason.BACKUP_INCOMPLETE))
+    can_take = facts.leader is not None and facts.leader.serves(Role.WRITER, Role.GATEWAY) and not facts.awaits_seed
+    if due := [each.name for each in facts.snapshots if each.is_due and can_take]:
+        return request(blocker=Wait(WaitReason.SNAPSHOT_PENDING, f"it waits for Snapshot {due[0]}"))
+    return request(blocker=find_only_copy(facts, Removed.WRITER) if facts.writer else None)
+
+
+def _find_deletion(facts: Facts) -> OperationRequest | None:
+    if not facts.cluster.deleting:
+        return None
+    request = partial(OperationRequest, kind=Operation.DELETE, title="the deletion of the cluster")
+    needs = (*deletion_conditions(facts), *clone_conditions(facts))
+    needed = next((Wait(WaitReason(each["type"]), each["message"]) for each in needs), None)
+    if not service_ended(facts.cluster.status.raw):
+        return request(blocker=needed)
+    if facts.cluster.status.condition(UNREPLICATED).get("status") == "True":
+        return request(step=REPLICATING, awaits=_cite(facts, UNREPLICATED, WaitReason.SECONDARY_BEHIND))
+    if facts.cluster.status.condition(INCOMPLETE).get("status") == "True":
+        return request(step=BACKING_UP, awaits=_cite(facts, INCOMPLETE, WaitReason.BACKUP_INCOMPLETE))
+    return request(step=REMOVING, awaits=needed)

@@ -1,0 +1,118 @@
+"""No operation removes the only copy of an acknowledged commit, unless a user gives that commit up."""
+
+from dataclasses import replace
+
+import pytest
+from borealis_engine.contract.status import Role
+
+from ..cluster.test_final_backup import CLAIM, SKIP, metadata
+from ..pods.placed import deleted
+from ..regions.linked import ask, judged, spec_of
+from ..stage import KEY, told
+from .fleet import Fleet, Region, make_fleet
+
+pytestmark = pytest.mark.slow
+
+
+async def carry_out(fleet: Fleet, kind: str, region: Region) -> None:
+    fleet.request(kind, region)
+    await fleet.settle()
+
+
+async def delete_ahead(*, backup: bool = False, stopped: bool = False) -> Fleet:
+    """Delete a primary with a commit that its stopped secondary lacks."""
+    fleet = await make_fleet(backup=backup)
+    await carry_out(fleet, "stop", fleet.us)
+    fleet.commit()
+    await carry_out(fleet, "stop" if stopped else "start", fleet.eu)
+    await carry_out(fleet, "delete", fleet.eu)
+    assert (fleet.eu.waits["delete"], len(fleet.eu.stage.named(CLAIM))) == ("SecondaryBehind", 6)
+    return fleet
+
+
+@pytest.mark.parametrize("state", ["plain", "backup", "stopped", "outdated"])
+async def test_a_deleted_primary_waits_for_its_secondary(state: str) -> None:
+    fleet = await delete_ahead(backup=state == "backup", stopped=state == "stopped")
+    assert (fleet.eu.stage.world.writers(), fleet.eu.stage.status["global"]["role"]) == ([], "primary")
+    assert f"{SKIP}=true" in told(fleet.eu.stage)["ReplicationIncomplete"]["message"]
+    if state == "outdated":
+        fleet.request("rebuild", fleet.us)
+    await carry_out(fleet, "start", fleet.us)
+    assert (fleet.eu.gone, len(fleet.us.log), fleet.us.stage.world.writers()) == (True, 1, [])
+
+
+async def test_a_secondary_counts_only_once_the_end_of_the_log_is_fixed() -> None:
+    fleet = await make_fleet()
+    fleet.eu.stage.world.gateway.elects = False
+    await carry_out(fleet, "delete", fleet.eu)
+    assert fleet.eu.waits == {"delete": "SecondaryBehind"}
+
+
+@pytest.mark.parametrize("way", ["annotation", "no-peer", "no-global", "switchover"])
+async def test_a_user_can_end_the_wait(way: str) -> None:
+    fleet = await delete_ahead(backup=True)
+    stage = fleet.eu.stage
+    if way == "annotation":
+        metadata(stage)["annotations"] = {SKIP: "true"}
+    elif way == "no-peer":
+        ask(stage, peers=[])
+    elif way == "no-global":
+        del spec_of(stage)["global"]
+    else:
+        fleet.us.stage.world.gateway.relays = False
+        await carry_out(fleet, "start", fleet.us)
+        fleet.request("region-switchover", fleet.eu)
+    await fleet.finish()
+    assert (fleet.eu.gone, fleet.us.is_primary) == (True, way == "switchover")
+    assert ("FinalReplicationSkipped" in stage.events()) == (way == "annotation")
+
+
+@pytest.mark.parametrize("order", ["secondary-first", "primary-first", "together"])
+async def test_all_regions_can_be_deleted_in_any_order(order: str) -> None:
+    fleet = await make_fleet()
+    first = fleet.us if order == "secondary-first" else fleet.eu
+    fleet.request("delete", first)
+    if order != "together":
+        await fleet.settle()
+        await carry_out(fleet, "region-failover", fleet.other(first))
+    fleet.commit()
+    await carry_out(fleet, "delete", fleet.other(first))
+    assert (fleet.eu.gone, fleet.us.gone) == (True, True)
+
+
+def diverge_readers(region: Region, tables: tuple[str, ...]) -> None:
+    statuses = region.stage.world.statuses
+    readers = [uid for uid, it in statuses.items() if getattr(it, "role", None) is Role.READER]
+    statuses |= {uid: replace(statuses[uid], differing=tables) for uid in readers}
+
+
+@pytest.mark.parametrize("kind", ["stop", "instance-rollout"])
+async def test_the_writer_stays_while_replicas_have_diverged(kind: str) -> None:
+    fleet = await make_fleet(1)
+    stage = fleet.eu.stage
+    diverge_readers(fleet.eu, ("app.orders",))
+    await carry_out(fleet, kind, fleet.eu)
+    assert (deleted(stage), fleet.eu.waits) == ([], {kind: "OnlyCopy"})
+    budget = next(name for name in stage.named("PodDisruptionBudget") if "instance" in name)
+    assert stage.kube.objects["PodDisruptionBudget", KEY.namespace, budget]["spec"]["minAvailable"] == 2
+    diverge_readers(fleet.eu, ())
+    await fleet.finish()
+
+
+async def test_a_secondary_whose_readers_have_diverged_does_not_take_over() -> None:
+    fleet = await make_fleet()
+    diverge_readers(fleet.us, ("app.orders",))
+    await carry_out(fleet, "region-switchover", fleet.eu)
+    assert (fleet.eu.is_primary, judged(fleet.eu.stage, "GlobalReplication")[1]) == (True, "PeerBehind")
+
+
+async def test_a_stop_as_the_seeding_ends_leaves_no_database_without_its_backup() -> None:
+    fleet = await make_fleet(backup=True)
+    fleet.commit()
+    fleet.us.stage.world.gateway.seeds = False
+    await carry_out(fleet, "rebuild", fleet.us)
+    fleet.request("stop", fleet.us)
+    await fleet.finish()
+    assert (fleet.us.stage.status["status"], fleet.us.place.seeded) == ("stopped", False)
+    fleet.request("start", fleet.us)
+    await fleet.finish()

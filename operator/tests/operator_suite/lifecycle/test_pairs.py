@@ -1,0 +1,114 @@
+"""Every ordered pair of operations: the second one is requested while the first one is held in progress."""
+
+from itertools import combinations, product
+
+import pytest
+from borealis_engine.contract.operations import Operation, WaitReason
+from borealis_engine.contract.regions import GlobalConfig, UnfitReason, read_unfit_reason
+from borealis_operator.plan.storage.lifecycle.agenda import OperationRequest, Wait, admit
+from borealis_operator.plan.storage.lifecycle.table import TABLE, Verdict
+
+from ..stage import told
+from .fleet import Fleet, Region, declare_fleet, make_fleet
+
+KINDS = [kind.value for kind in Operation]
+# What a user sees of the second operation: it Goes on, Waits, is Refused, or Pre-empts. The columns are in the order of
+# the rows. A dot means that it cannot arise in that cluster, such as a rollout without pods; the oracle still applies.
+SEEN = {
+    "create": ".W..WGGWP",
+    "backtrack": "..W.WWWWP",
+    "region-switchover": ".R...WWWG",
+    "rebuild": ".R....GPP",
+    "switchover": ".WP..WWPP",
+    "instance-rollout": ".PPG..GPP",
+    "storage-rollout": ".PPG.G.PP",
+    "stop": ".RW.....P",
+    "delete": ".RG....R.",
+}
+LETTERS = {"OperationInProgress": "W", "Refused": "R"}
+
+
+async def hold(fleet: Fleet, kind: str, region: Region) -> None:
+    """Begin an operation, and keep it from finishing."""
+    world, gateway = region.stage.world, fleet.us.stage.world.gateway
+    region.backtracks_end = region.store_works = gateway.relays = gateway.seeds = False
+    world.no_access = "not yet" if kind == "create" else ""
+    fleet.commit()
+    fleet.request(kind, region)
+    await fleet.run({"create": 8, "rebuild": 5}.get(kind, 1))
+    if kind == "switchover":
+        world.die(region.stage.pod(*world.writers())["metadata"]["uid"])
+        world.deaf = {uid for uid, it in world.statuses.items() if "instance" in it.name}
+    await fleet.run()
+    assert region.operation["kind"] == kind
+
+
+async def observe(fleet: Fleet, first: str, second: str, region: Region) -> str:
+    for _ in range(3):
+        await fleet.run()
+        if letter := LETTERS.get(region.waits.get(second)):
+            return letter
+        ready = told(region.stage)["Ready"]["reason"]
+        ended = region.gone or (second, ready) in (("stop", "Stopped"), ("delete", "Deleting"))
+        if region.waits.get(first) in LETTERS or (ended and first not in region.waits):
+            return "P"
+    return "G"
+
+
+async def check_pair(first: str, second: str) -> None:
+    regions = 2 if {first, second} & {"region-switchover", "rebuild"} else 1
+    fleet = declare_fleet() if "create" in (first, second) else await make_fleet(regions, backup=first in KINDS[-2:])
+    needs_primary = ("backtrack", "region-switchover", "switchover")
+    region = fleet.us if "rebuild" in (first, second) and first not in needs_primary else fleet.eu
+    fleet.request(first, region) if second == "create" else await hold(fleet, first, region)
+    fleet.request(second, {"rebuild": fleet.us, "region-switchover": fleet.eu}.get(second, region))
+    expected = SEEN[first][KINDS.index(second)]
+    await fleet.run(3 if expected == "." else 0)
+    assert expected == "." or await observe(fleet, first, second, region) == expected
+    await fleet.finish()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("first", "second"), list(product(KINDS, repeat=2)))
+async def test_a_pair_settles_as_the_manual_says(first: str, second: str) -> None:
+    await check_pair(first, second)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("first", KINDS)
+async def test_the_removal_of_a_row_is_caught(first: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(TABLE, first, dict.fromkeys(Operation, Verdict.GO))
+    with pytest.raises(AssertionError):
+        await check_pair(first, "stop" if first == "backtrack" else "backtrack")
+
+
+def test_the_table_is_complete_and_both_verdicts_of_a_pair_agree() -> None:
+    assert list(TABLE) == list(Operation)
+    for one, other in product(Operation, repeat=2):
+        there, back = TABLE[one][other], TABLE[other][one]
+        assert (there is Verdict.GO) == (back is Verdict.GO), (one, other)
+        assert not there is back is Verdict.PREEMPT, (one, other)
+    assert {row[Operation.DELETE] for row in TABLE.values()} == {Verdict.GO, Verdict.PREEMPT}
+
+
+@pytest.mark.slow
+def test_of_any_three_requests_each_runs_or_has_a_reason() -> None:
+    states = list(product(("", "begun"), (None, Wait(WaitReason.NOT_READY, "blocked"))))
+    for kinds, chosen in product(combinations(Operation, 3), product(states, repeat=3)):
+        requests = zip(kinds, chosen, strict=True)
+        agenda = admit(OperationRequest(kind=k, title=k, step=step, blocker=wait) for k, (step, wait) in requests)
+        running = {kind for kind in kinds if agenda.find_running(kind)}
+        assert set(kinds) - running == agenda.waits.keys(), agenda
+        assert all(TABLE[one][other] is Verdict.GO for one, other in product(running, repeat=2)), agenda
+
+
+@pytest.mark.parametrize(
+    ("sentence", "reason"),
+    [
+        ("its storage nodes are full; see its condition StorageSpace", UnfitReason.STORAGE_FULL),
+        ("fewer than 4 of its storage nodes work; see its condition StorageHealthy", UnfitReason.NO_QUORUM),
+    ],
+)
+def test_a_region_of_the_last_release_is_understood(sentence: str, reason: UnfitReason) -> None:
+    assert read_unfit_reason(GlobalConfig(region="us", unfit=sentence)) == reason
+    assert read_unfit_reason(GlobalConfig(region="us", unfit="other words", unfit_reason=reason)) == reason
