@@ -65,18 +65,39 @@ def execute() -> None:
     os.execvp(command[0], command)
 
 
+def _create_python(folder: Path, *paths: Path) -> Path:
+    """Return a new Python that finds modules in `paths`, and then wherever this one does."""
+    venv.create(folder, symlinks=True)
+    (packages,) = folder.glob("lib/python*/site-packages")
+    lines = [*map(str, paths), f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})", ""]
+    (packages / "borealis.pth").write_text("\n".join(lines))
+    return folder / "bin" / "python"
+
+
+def _read_scripts(tree: Path) -> dict[str, str]:
+    return dict(tomllib.loads((tree / "pyproject.toml").read_text())["project"]["scripts"])
+
+
+def install_whole(tree: Path, folder: Path) -> Path:
+    """Return a Python with all programs of a tree beside it. Its local mode and its CRDs are the tree's too."""
+    python = _create_python(folder, *((tree / package).parent for package in list_packages(tree)))
+    for name, main in _read_scripts(tree).items():
+        module, function = main.split(":")
+        script = python.with_name(name)
+        script.write_text(f"#!{python}\nfrom {module} import {function}\nraise SystemExit({function}())\n")
+        script.chmod(0o755)
+    return python
+
+
 class Installation:
     """A Python for local mode whose operator and pods are of the release that was installed last."""
 
     def __init__(self, folder: Path) -> None:
-        venv.create(folder, symlinks=True)
-        (packages,) = folder.glob("lib/python*/site-packages")
-        (packages / "borealis.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})\n")
-        self.python = folder / "bin" / "python"
+        self.python = _create_python(folder)
 
     def install(self, tree: Path) -> None:
         """Have new processes run the programs of a tree, and restart the operator if it runs."""
-        for name, main in tomllib.loads((tree / "pyproject.toml").read_text())["project"]["scripts"].items():
+        for name, main in _read_scripts(tree).items():
             script = self.python.with_name(name)
             script.write_text(f'#!/bin/sh\necho $$ > "$0.pid"\nexec {shlex.join(render_command(tree, main))} "$@"\n')
             script.chmod(0o755)

@@ -139,6 +139,7 @@ async def test_a_volume_goes_from_an_earlier_release_to_this_one_and_back(
         await first.lead(SPEC)
         await ask(first, SPEC, "create table t(i int)", "select 1")
         await insert(first, 1)
+        assert (await first.status()).missing_libraries == ()
         async with running(makers[0], HASTY):
             await makers[0].make_image(first, SPEC)
         async with backing_up(makers[0], old_backup):  # it begins with that image

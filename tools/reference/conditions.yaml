@@ -240,11 +240,12 @@ conditions:
         Forbidden: The operator lacks the rights on budgets. Upgrade the chart.
         OtherBudget: A budget of yours selects the same pods, so the operator keeps none beside it.
     TasksRunning:
-      means: The background work of all pods goes on.
+      means: The background work of all pods goes on, and the instances have their native libraries.
       true:
         Running: No pod reports a fault.
       false:
         TaskFailed: A task has ended, hangs or repeats an error. The message names pod, task and cause.
+        LibrariesMissing: An instance runs without a native library. The message names pod and library. Use this release's engine image.
     StorageSpace:
       means: The storage nodes have free space.
       true:

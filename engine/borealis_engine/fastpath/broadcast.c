@@ -29,17 +29,14 @@ void broadcast_append(broadcast_copy *copies, int count, uint32_t generation, co
 }
 
 static int parse(const uint8_t *data, size_t have, const uint8_t *member, peer_ack *ack) {
-  if (have < ACK_HEAD || memcmp(data, FRAME_MAGIC, 4)) return 0;
-  if (data[FRAME_AT_VERSION] != FRAME_VERSION || data[FRAME_TYPE] != ACK) return 0;
-  if (be32(data + FRAME_SIZE) != ACK_HEAD - FRAME_HEAD || memcmp(data + FRAME_SENDER, member, 16)) return 0;
-  uint32_t crc = borealis_crc32c(data, FRAME_CRC, 0);
-  if (borealis_crc32c(data + FRAME_HEAD, ACK_HEAD - FRAME_HEAD, crc) != be32(data + FRAME_CRC)) return 0;
+  if (have < ACK_HEAD || frame_size(data, have, ACK) != ACK_HEAD) return 0;
+  if (memcmp(data + FRAME_SENDER, member, 16) || !frame_is_intact(data, ACK_HEAD)) return 0;
   *ack = (peer_ack){
       .generation = be32(data + FRAME_GENERATION),
       .epoch = be64(data + ACK_EPOCH),
       .flush = be64(data + ACK_FLUSH),
       .beat = be64(data + ACK_BEAT),
-      .feeding = data[ACK_FEEDING],
+      .feeding = data[ACK_FEEDING] != 0,
   };
   return 1;
 }

@@ -19,7 +19,10 @@ static inline size_t frame_size(const uint8_t *data, size_t have, int type) {
   return data[FRAME_AT_VERSION] == FRAME_VERSION && data[FRAME_TYPE] == type ? FRAME_HEAD + (size_t)be32(data + FRAME_SIZE) : 0;
 }
 
+/* Whether a whole frame has identities in ASCII and the right checksum, as proto.frames requires. */
 static inline int frame_is_intact(const uint8_t *data, size_t size) {
+  const uint8_t *from = data + FRAME_SENDER, *to = data + FRAME_RECIPIENT;
+  if ((be64(from) | be64(from + 8) | be64(to) | be64(to + 8)) & 0x8080808080808080u) return 0;
   return borealis_crc32c(data + FRAME_HEAD, size - FRAME_HEAD, borealis_crc32c(data, FRAME_CRC, 0)) == be32(data + FRAME_CRC);
 }
 

@@ -111,9 +111,7 @@ static double clock_of(const node_terms *at, double now) {
 
 /* Size of the frame at `data` if it begins like an append that fits the terms; 0 if not, or too little is there. */
 static size_t append_size(const node_terms *at, const uint8_t *data, size_t have) {
-  if (have < FRAME_CRC || memcmp(data, FRAME_MAGIC, 4)) return 0;
-  if (data[FRAME_AT_VERSION] != FRAME_VERSION || data[FRAME_TYPE] != APPEND) return 0;
-  size_t size = FRAME_HEAD + (size_t)be32(data + FRAME_SIZE);
+  size_t size = frame_size(data, have, APPEND);
   if (size <= APPEND_HEAD || size > APPEND_HEAD + JOURNAL_PIECE) return 0;
   int ours = be32(data + FRAME_GENERATION) == at->generation && memcmp(data + FRAME_RECIPIENT, at->member, 16) == 0;
   return ours ? size : 0;
@@ -122,8 +120,7 @@ static size_t append_size(const node_terms *at, const uint8_t *data, size_t have
 /* Take the frame into the group if it is whole and right and continues the log on the terms; 0 if not. */
 static int add(node *n, group *g, const uint8_t *data, size_t size) {
   const node_terms *at = &n->at;
-  uint32_t crc = borealis_crc32c(data, FRAME_CRC, 0);
-  if (borealis_crc32c(data + FRAME_HEAD, size - FRAME_HEAD, crc) != be32(data + FRAME_CRC)) return 0;
+  if (!frame_is_intact(data, size)) return 0;
   uint64_t flush = g->lsn + g->size, durable = be64(data + APPEND_DURABLE);
   if (be64(data + APPEND_EPOCH) != at->epoch || be64(data + APPEND_STREAM) != at->stream) return 0;
   if (be64(data + APPEND_LSN) != flush) return 0;

@@ -94,11 +94,13 @@ def parse_append(frame: bytes, generation: int, recipient: str) -> tuple[Epoch, 
     """
     if len(frame) <= _APPEND.size:
         return None
-    magic, version, number, _, known, _, to, size, crc, epoch, stream, lsn, durable, beat = _APPEND.unpack_from(frame)
+    magic, version, number, _, known, by, to, size, crc, epoch, stream, lsn, durable, beat = _APPEND.unpack_from(frame)
     if (magic, version, number, known, size) != (MAGIC, VERSION, APPEND, generation, len(frame) - HEADER_SIZE):
         return None
     view = memoryview(frame)
-    if to != _identity(recipient) or crc32c(view[HEADER_SIZE:], crc32c(view[: _HEADER.size])) != crc:
+    if to != _identity(recipient) or not by.isascii():
+        return None
+    if crc32c(view[HEADER_SIZE:], crc32c(view[: _HEADER.size])) != crc:
         return None
     return epoch, stream, lsn, durable, beat, view[_APPEND.size :]
 
@@ -169,13 +171,13 @@ def _parse_ack(frame: Buffer) -> Envelope | None:
     """Parse one whole Ack. None for any other frame, and for a damaged one. Each commit brings six acks."""
     if len(frame) != _ACK.size:
         return None
-    magic, version, number, _, generation, sender, recipient, _, crc, epoch, flush, beat, feeding = _ACK.unpack(frame)
+    magic, version, number, _, generation, sender, to, size, crc, epoch, flush, beat, feeding = _ACK.unpack(frame)
     view = memoryview(frame)
-    if (magic, version, number) != (MAGIC, VERSION, ACK):
+    if (magic, version, number, size) != (MAGIC, VERSION, ACK, _ACK.size - HEADER_SIZE):
         return None
     if crc32c(view[HEADER_SIZE:], crc32c(view[: _HEADER.size])) != crc:
         return None
-    return Envelope(Generation(generation), _name(sender), _name(recipient), Ack(epoch, flush, beat, feeding))
+    return Envelope(Generation(generation), _name(sender), _name(to), Ack(epoch, flush, beat, feeding))
 
 
 def _decode(frame: memoryview) -> tuple[Envelope, int]:

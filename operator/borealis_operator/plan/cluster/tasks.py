@@ -1,4 +1,4 @@
-"""Condition `TasksRunning`: background work in the pods of a cluster that has ended, hangs or keeps failing."""
+"""Condition `TasksRunning`: background work that has ended, hangs or keeps failing, and missing native libraries."""
 
 from typing import Final
 
@@ -7,6 +7,11 @@ from borealis_operator.plan.facts import Facts
 
 TASKS_RUNNING: Final = "TasksRunning"
 SHOWN: Final = 5  # faults in the message
+NEW_POD: Final = "the pod's log says more; deleting the pod starts the work anew"
+REINSTALL: Final = (
+    "commits may be slower, and a cancelled commit may become visible before it is durable: use this release's engine "
+    "image, or in local mode install Borealis with a C compiler, in a directory that the server's user can read"
+)
 
 
 def tasks_condition(facts: Facts) -> Condition:
@@ -17,8 +22,19 @@ def tasks_condition(facts: Facts) -> Condition:
         if (status := pod.instance_status or pod.storage_status) and not pod.terminating
         for work, why in status.faults.items()
     )
-    if not faults:
-        return condition(TASKS_RUNNING, True, "Running", "no pod reports background work that has ended or hangs")
-    more = [f"and {len(faults) - SHOWN} more"] if len(faults) > SHOWN else []
-    remedy = "the pod's log says more; deleting the pod starts the work anew"
-    return condition(TASKS_RUNNING, False, "TaskFailed", "; ".join([*faults[:SHOWN], *more, remedy]))
+    missing = sorted(
+        f"{pod.name} runs without {', '.join(pod.instance_status.missing_libraries)}"
+        for pod in facts.pods
+        if pod.instance_status and pod.instance_status.missing_libraries and not pod.terminating
+    )
+    message = "; ".join([*_list_with_remedy(faults, NEW_POD), *_list_with_remedy(missing, REINSTALL)])
+    if faults:
+        return condition(TASKS_RUNNING, False, "TaskFailed", message)
+    if missing:
+        return condition(TASKS_RUNNING, False, "LibrariesMissing", message)
+    return condition(TASKS_RUNNING, True, "Running", "no pod reports background work that has ended or hangs")
+
+
+def _list_with_remedy(problems: list[str], remedy: str) -> list[str]:
+    more = [f"and {len(problems) - SHOWN} more"] if len(problems) > SHOWN else []
+    return [*problems[:SHOWN], *more, remedy] if problems else []

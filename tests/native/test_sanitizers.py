@@ -1,0 +1,84 @@
+"""The tests of each native library run again under ASan and UBSan, inside real PostgreSQL and mysqld too."""
+
+from collections.abc import Iterator
+
+import pytest
+from borealis_engine.postgres.testing import place
+
+from tests.native.sanitized import SanitizedEngine
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+MISSED_SHARE = 0.1  # of the functions of a library; some run only in a race, or with another version of the server
+NO_FUNCTIONS = {"layout.c", "stamps.c"}  # the second has one only in the benchmarks' build
+STACKED = "preload/test_stacked_libraries.py"
+TESTS = {  # in engine/tests, by the folder of the library that they exercise
+    "fastpath": (
+        "transport/test_wire.py",
+        "core/test_fastpath_quorum.py",
+        "storage/test_node_lender.py",
+        "storage/test_log_tail.py",
+        "client/log/test_leader_lender.py",
+        "postgres/log/test_feed_lender.py",
+    ),
+    "preload": (
+        STACKED,
+        "preload/test_wrapped_calls.py",
+        "images/test_missing_pages.py",
+        "postgres/images/test_lazy_writer.py",
+    ),
+    "postgres/preload": (
+        STACKED,
+        "agent/test_agent_failover.py::test_a_writer_is_never_far_ahead_of_the_volume[postgresql-agents0]",
+        "postgres/preload/test_writer_rules.py",
+        "postgres/images/test_page_checksums.py",
+    ),
+    "mysql/preload": (STACKED, "mysql/test_mysql_preload.py", "agent/mysql/test_agent_mysql_security.py"),
+    "mysql/plugin": ("mysql/plugin/test_plugin_in_mysqld.py",),
+}
+MISTAKES = {
+    "heap-buffer-overflow": "library().borealis_crc32c(bytes(1000), 2000, 0)",
+    "runtime error": "library().leader_covered(None)",
+}
+
+
+@pytest.fixture(scope="module")
+def sanitized() -> Iterator[SanitizedEngine]:
+    with place(on_disk=True) as folder:
+        yield SanitizedEngine(folder)
+
+
+def test_every_library_has_tests(sanitized: SanitizedEngine) -> None:
+    assert {str(each.parent.relative_to(sanitized.package)) for each in sanitized.package.rglob("*.so")} == set(TESTS)
+
+
+@pytest.mark.parametrize("finding", MISTAKES)
+def test_a_mistake_is_reported(sanitized: SanitizedEngine, finding: str) -> None:
+    done = sanitized.run("-c", f"from borealis_engine.fastpath import library; {MISTAKES[finding]}")
+    assert finding in sanitized.take_reports(), done.stderr
+
+
+@pytest.mark.parametrize(
+    "library",
+    [pytest.param(name, marks=pytest.mark.mysql if "mysql" in name else pytest.mark.postgres) for name in TESTS],
+)
+def test_the_sanitizers_find_nothing(sanitized: SanitizedEngine, library: str, request, tmp_path) -> None:
+    if "mysql" in library:
+        request.getfixturevalue("mysql_binaries")
+    options = (
+        "--tb=short",
+        "-p",
+        "no:cacheprovider",
+        f"--basetemp={tmp_path}",
+        "-k",
+        "not valgrind and not sanitizers",
+    )
+    done = sanitized.run("-m", "pytest", *options, *(f"engine/tests/{name}" for name in TESTS[library]))
+    reports = sanitized.take_reports()
+    assert not reports, reports
+    assert done.returncode == 0, done.stdout + done.stderr
+    functions = list(sanitized.list_functions(library))
+    missed = [f"{file}:{name}" for file, name, called in functions if not called]
+    print(f"{len(missed)} of {len(functions)} functions did not run:", *missed)  # noqa: T201
+    sources = {each.name for each in (sanitized.package / library).glob("*.c")} | {file for file, _, _ in functions}
+    assert sources - NO_FUNCTIONS == {file for file, _, called in functions if called}
+    assert len(missed) < MISSED_SHARE * len(functions)
