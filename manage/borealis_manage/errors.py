@@ -1,22 +1,72 @@
-"""Errors of operations: one tree, by what the user has to do. Each message names the remedy.
+"""Errors of operations: one tree, by what the user has to do. The name of the class is the error's code.
 
 CommandError         the operation cannot be done
+├── InvalidArgument  the request is wrong or incomplete
+├── InvalidState     the object's present state does not allow the request
+├── AlreadyExists    another object has the name
 ├── NotFound         no object has the name that the user gave
-├── NotInstalled     this Kubernetes lacks Borealis's CRDs, or no operator acts on them
+├── NotInstalled     the CRDs, the operator or a program are missing or too old
 ├── Unreachable      the API server does not answer
 ├── RequestFailed    the API server refused a request
+├── Unavailable      the database does not answer, or has no endpoint
 ├── StoreUnreadable  the object store of the backups cannot be read
+├── Refused          the operator does not carry out the request until the user acts
+├── Superseded       somebody withdrew the request, or deleted its object, during the wait
+├── OperationFailed  the operation ran and failed
 └── TimedOut         the wait has ended; the operator goes on
 """
 
 import re
-from typing import Final
+from typing import Final, Self
+
+from borealis_manage import Argument, Phrase, Spelling, render_phrase
 
 FIELD: Final = re.compile(r"\b(?:spec|metadata|status)(?:\.[\w-]+|\[[^]]+])*")
 
 
 class CommandError(Exception):
-    """What the user asked for cannot be done; the message says what to do instead."""
+    """What the user asked for cannot be done. Programs test `code`, `reason` and `field`, never the text."""
+
+    def __init__(self, problem: Phrase, *, field: str | Argument = "", remedy: Phrase = "", reason: str = "") -> None:
+        super().__init__(problem)
+        self.problem = problem
+        self.field = field  # at fault: the path of an object's field, or an argument of the request
+        self.remedy = remedy
+        self.reason = reason  # refines the code, as in `Stopped`; for the operator's answers, its reason
+        self.details: list[Phrase] = []  # further lines, such as what has been done so far
+
+    @property
+    def code(self) -> str:
+        """The kind of error, such as `InvalidState`."""
+        return type(self).__name__
+
+    def add_detail(self, detail: Phrase) -> Self:
+        """Append a line, and return the error."""
+        self.details.append(detail)
+        return self
+
+    def describe(self, spell: Spelling) -> str:
+        """Return the message in the words of a front end. It begins with the field, unless the text names that."""
+        field, problem, remedy, *details = (
+            render_phrase(each, spell) for each in ((self.field,), self.problem, self.remedy, *self.details)
+        )
+        text = f"{problem}: {remedy}" if remedy else problem
+        return "\n".join([text if field in text else f"{field}: {text}", *details])
+
+    def __str__(self) -> str:
+        return self.describe(str)
+
+
+class InvalidArgument(CommandError):
+    """The request is wrong or incomplete."""
+
+
+class InvalidState(CommandError):
+    """The present state of an object does not allow the request. Nothing was changed."""
+
+
+class AlreadyExists(CommandError):
+    """Another object has the name that the user gave."""
 
 
 class NotFound(CommandError):
@@ -24,7 +74,7 @@ class NotFound(CommandError):
 
 
 class NotInstalled(CommandError):
-    """This Kubernetes lacks Borealis's CRDs, or no operator acts on them."""
+    """Borealis's CRDs, its operator or a program on this machine are missing or too old."""
 
 
 class Unreachable(CommandError):
@@ -32,19 +82,33 @@ class Unreachable(CommandError):
 
 
 class RequestFailed(CommandError):
-    """The API server refused a request; `code` is the HTTP status, `path` the first field that it names."""
+    """The API server refused a request; `status` is the HTTP status, `path` the first field that it names."""
 
-    def __init__(self, code: int, message: str) -> None:
-        super().__init__(message)
-        named = FIELD.search(message)
-        self.code = code
-        self.path = [
-            int(step) if step.isdigit() else step for step in re.findall(r"[^.\[\]]+", named[0] if named else "")
-        ]
+    def __init__(self, status: int, problem: str, *, remedy: Phrase = "") -> None:
+        field = named[0] if (named := FIELD.search(problem)) else ""
+        super().__init__(problem, field=field, remedy=remedy)
+        self.status = status
+        self.path = [int(step) if step.isdigit() else step for step in re.findall(r"[^.\[\]]+", field)]
+
+
+class Unavailable(CommandError):
+    """The database does not answer, or has no endpoint yet."""
 
 
 class StoreUnreadable(CommandError):
     """The object store of the backups cannot be read."""
+
+
+class Refused(CommandError):
+    """The operator has seen the request, and does not carry it out until the user acts."""
+
+
+class Superseded(CommandError):
+    """Somebody withdrew the request, or deleted its object, during the wait."""
+
+
+class OperationFailed(CommandError):
+    """The operation ran and failed."""
 
 
 class TimedOut(CommandError):

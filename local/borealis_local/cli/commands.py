@@ -170,7 +170,7 @@ def _say_how_to_connect(client: ApiClient, state: State) -> None:
             writer = access.find_login(client, cluster, reader=False)
             reader = access.find_login(client, cluster, reader=True)
         except CommandError as error:
-            output.say(str(error))
+            output.say(output.word(error))
             continue
         output.say(f"{cluster['metadata']['name']} is {(cluster.get('status') or {}).get('status', 'new')}")
         if clusters.is_secondary(cluster):

@@ -90,12 +90,19 @@ def run_ledger(database: GlobalDatabase, *, rate: int = STEADY_RATE, direct: boo
         )
         for first, (region, uri, interval) in enumerate(aims)
     ]
+    with run_clients(workers):
+        ledger.await_commit(database.primary)
+        yield ledger
+
+
+@contextmanager
+def run_clients(workers: Sequence[clients.LedgerClient]) -> Iterator[None]:
+    """Run clients of the ledger in a thread until the block ends."""
     ended = Event()
     with ThreadPoolExecutor(1) as thread:
         working = thread.submit(asyncio.run, _work(workers, ended))
         try:
-            ledger.await_commit(database.primary)
-            yield ledger
+            yield
         finally:
             ended.set()
             working.result()

@@ -13,6 +13,8 @@ import sys
 import tempfile
 import time
 import traceback
+from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
 from types import FrameType
 from typing import Final
@@ -27,6 +29,7 @@ from borealis_local.soak.cycles import Soak
 from borealis_local.soak.disks import verify_disks
 from borealis_local.soak.logs import find_alarms, find_surprises
 from borealis_local.soak.mysql.workload import MysqlWorkload
+from borealis_local.soak.operations.cycles import OperationsSoak, start_regions
 from borealis_local.soak.postgres.workload import PostgresWorkload
 from borealis_local.soak.report import Report
 from borealis_local.soak.startup import start_cluster
@@ -34,8 +37,9 @@ from borealis_local.soak.travel import BriefTravelSoak, TravelSoak
 from borealis_local.soak.workload import DATABASE, Workload
 
 PLACE: Final = "/var/tmp"  # on a disk, and open to the server's user
+STATES: Final = ("state", "second")  # the folder of each region
 SPEC: Final = {"databaseName": DATABASE, "storage": {"size": "20Gi", "replayTarget": "1s"}}
-BRIEF_MINUTES: Final = 2  # a soak with travel that is to be shorter has one restore and one backtrack
+BRIEF_MINUTES: Final = 2  # a shorter soak has one restore and one backtrack with travel, no restore with operations
 HASTY: Final = {names.ENV_COMPARE_IMAGES: "true", names.ENV_HASTY_IMAGES: "true"}
 PATIENCE_S: Final = 300  # after the given minutes something hangs: two cycles on crowded processors take as long
 BROKEN: Final = (AssertionError, CommandError, *DRIVER_ERRORS, subprocess.SubprocessError)
@@ -59,19 +63,22 @@ def main() -> None:
     say(f"seed {given.seed}")
     folder = Path(tempfile.mkdtemp(prefix="borealis-soak-", dir=given.directory))
     folder.chmod(0o755)
-    local = LocalCluster(state=folder / "state", scratch=folder, env=HASTY)
+    env = {} if given.operations and given.minutes < BRIEF_MINUTES else HASTY
+    states = [LocalCluster(state=folder / name, scratch=folder, env=env) for name in STATES[: given.regions]]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("soak: stopped"))  # the cluster is stopped, too
     signal.signal(signal.SIGALRM, _complain)
-    signal.alarm(int(given.minutes * 60) + PATIENCE_S)
+    signal.alarm(int(given.minutes * 60) + PATIENCE_S * given.regions)
     try:
-        _run(_prepare(local, given, report, say), say.began + given.minutes * 60)
+        with ExitStack() as stack:
+            _run(_prepare(states, given, report, say, stack), say.began + given.minutes * 60)
     except BROKEN as error:
         report.findings.append(f"{type(error).__name__}: {error}")
         say(report.findings[-1])
     finally:
         signal.alarm(0)
-        _stop(local, report, say)
-    for surprise in sorted(find_surprises(local.state)):
+        for local in states:
+            _stop(local, report, say)
+    for surprise in sorted(each for local in states for each in find_surprises(local.state)):
         report.surprises.append(surprise)
         say(f"an unexpected error, to be looked into: {surprise}")
     report.minutes = round((time.monotonic() - say.began) / 60, 1)
@@ -86,7 +93,7 @@ def main() -> None:
     sys.exit(1 if report.findings else 0)
 
 
-def _run(soak: Soak, until: float) -> None:
+def _run(soak: Soak | OperationsSoak, until: float) -> None:
     """Run cycles. None begins that would end after `until` if it took as long as the longest one."""
     report, longest = soak.report, 0.0
     while not report.findings and (report.cycles < soak.least_cycles or time.monotonic() + longest < until):
@@ -116,8 +123,15 @@ def _complain(number: int, frame: FrameType | None) -> None:
     raise AssertionError("the time is up, and this still waits:\n" + "".join(traceback.format_stack(frame)[-8:]))
 
 
-def _prepare(local: LocalCluster, given: argparse.Namespace, report: Report, say: Timeline) -> Soak:
+def _prepare(
+    states: Sequence[LocalCluster], given: argparse.Namespace, report: Report, say: Timeline, stack: ExitStack
+) -> Soak | OperationsSoak:
     """Start the cluster, create the tables, and return the soak that is asked for."""
+    if given.operations:
+        return OperationsSoak(
+            start_regions(states, report, stack), report, say, restores=given.minutes >= BRIEF_MINUTES
+        )
+    (local,) = states
     workload: Workload = MysqlWorkload() if report.engine == MYSQL.name else PostgresWorkload()
     travelling = TravelSoak if given.minutes >= BRIEF_MINUTES else BriefTravelSoak
     kind = travelling if given.travel else Soak
@@ -135,11 +149,17 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=5.0, help="for how long it runs, about (default 5)")
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000), help="draws the faults; default: any")
     parser.add_argument("--scale", type=int, help="of TPC-B's tables, up to 15 MB each (default: the minutes, 2 to 5)")
-    parser.add_argument("--travel", action="store_true", help="with Snapshots, clones and backtracks to random times")
+    parser.add_argument("--regions", type=int, choices=(1, 2), default=1, help="with --operations (default 1)")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--operations", action="store_true", help="with stops, switchovers and rollouts that overlap")
+    mode.add_argument("--travel", action="store_true", help="with Snapshots, clones and backtracks to random times")
     parser.add_argument("--plain", action="store_true", help="without encryption")
     parser.add_argument("--report", type=Path, help="write all counts to this file, as JSON")
     parser.add_argument("--directory", type=Path, default=Path(PLACE), help=f"default {PLACE}")
-    return parser.parse_args()
+    given = parser.parse_args()
+    if given.regions > 1 and not given.operations:
+        parser.error("--regions needs --operations")
+    return given
 
 
 if __name__ == "__main__":

@@ -47,7 +47,7 @@ class Injector:
         try:
             return f"{name_of(pod)}{met}" if self._do(fault, pod) else ""
         except RequestFailed as error:
-            if error.code != HTTPStatus.NOT_FOUND:
+            if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return ""  # it was deleted just now
 

@@ -17,6 +17,7 @@ class Report:
     cycles: int = 0
     faults: Counter[str] = field(default_factory=Counter)  # by action and role
     travels: Counter[str] = field(default_factory=Counter)  # clones and backtracks, each compared with the books
+    operations: Counter[str] = field(default_factory=Counter)  # that were asked for, by kind
     epochs: int = 0  # leaderships that began, burnt epochs included
     acked: int = 0
     lost: int = 0  # acknowledged rows that are gone
@@ -55,6 +56,7 @@ class Report:
             "faults": self.faults.total(),
             "epochs": self.epochs,
             **{kind.replace(" ", "_"): count for kind, count in sorted(self.travels.items())},
+            **({"operations": self.operations.total()} if self.operations else {}),
             **({"compared": self.compared} if self.compared else {}),
             "acked": self.acked,
             "lost": self.lost,

@@ -12,9 +12,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import OperationFailed
 from borealis_manage.operations import clusters
-from borealis_manage.operations.backtracks import await_backtrack, begin_backtrack
+from borealis_manage.operations.backtracks import INTERRUPTED, await_backtrack, begin_backtrack
 from borealis_manage.operations.clusters import render_object
 from borealis_manage.operations.times import render_time
 
@@ -162,8 +162,8 @@ class TravelSoak(Soak):
             self._strike(time.monotonic() + self.strike_s)
         try:
             left = await_backtrack(self._client, path, lambda _: None, timeout=IMAGE_S)["status"]["leftTime"]
-        except CommandError as error:
-            if not faults or "unchanged" not in str(error):
+        except OperationFailed as error:
+            if not faults or error.reason == INTERRUPTED:
                 raise
             self._count("failed backtrack", str(error))
         else:

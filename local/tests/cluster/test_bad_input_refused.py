@@ -48,7 +48,7 @@ def refusal(client: ApiClient, kind: str, spec: dict[str, Any], name: str = "bad
     with pytest.raises(RequestFailed) as caught:
         create(client, kind, name, spec)
     head = f'{kind}.borealis.dev "{name}" is invalid: '
-    assert caught.value.code == 422, caught.value
+    assert caught.value.status == 422, caught.value
     assert str(caught.value).startswith(head), caught.value
     return str(caught.value).removeprefix(head)
 
@@ -190,7 +190,7 @@ def test_what_cannot_change(client: ApiClient, change: dict[str, Any], told: str
         create(client, "DBCluster", "fixed", spec)
     with pytest.raises(RequestFailed) as caught:
         client.request("PATCH", f"{BASE}/dbclusters/fixed", {"spec": change}, kind=MERGE)
-    assert caught.value.code == 422
+    assert caught.value.status == 422
     assert str(caught.value) == f'DBCluster.borealis.dev "fixed" is invalid: {told}'
 
 
@@ -219,7 +219,7 @@ def test_a_protected_cluster_is_not_deleted(client: ApiClient) -> None:
     path = f"{BASE}/dbclusters/kept"
     with pytest.raises(RequestFailed) as caught:
         client.request("DELETE", path)
-    assert caught.value.code == 403
+    assert caught.value.status == 403
     assert str(caught.value) == (
         "dbclusters.borealis.dev \"kept\" is forbidden: ValidatingAdmissionPolicy 'borealis-deletion-protection' with "
         "binding 'borealis-deletion-protection' denied request: spec.deletionProtection is true; to delete this "

@@ -31,7 +31,7 @@ def test_only_the_token_opens(state: State) -> None:
     stranger = replace(client, credentials=lambda: {"Authorization": f"Bearer {new_identity(1).token}"})
     with pytest.raises(RequestFailed) as refused:
         stranger.request("GET", "/api/v1/secrets")
-    assert refused.value.code == 401
+    assert refused.value.status == 401
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,6 @@ from borealis_manage.cli.options import (
     YesOption,
     on_kubernetes,
 )
-from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, deletion, scaling
 from borealis_manage.operations.deletion import DeletionPlan
@@ -61,9 +60,9 @@ def _render_row(cluster: Object) -> tuple[str, ...]:
     return (
         metadata["namespace"],
         metadata["name"],
-        "deleting" if clusters.is_deleted(cluster) else status.get("status", "new"),
+        clusters.phase_of(cluster),
         status.get("engineVersion", "-"),
-        f"{status.get('readers', 0)}/{clusters.wanted_readers(cluster)}",
+        "/".join(map(str, clusters.count_readers(cluster))),
         status.get("storage", "-"),
         output.render_age(metadata["creationTimestamp"]),
         *(clusters.global_status(cluster).get(field, "-") for field in ("region", "role")),
@@ -123,10 +122,9 @@ def delete(
     client = target.connect()
     with output.unless_missing(ignore=ignore_not_found):
         plan = deletion.plan_deletion(client, cluster)
-        holds = _explain_holds(target, plan, with_snapshots=with_snapshots)
-        protected = ["spec.deletionProtection is true: lift it with --disable-protection"] * plan.protected
-        if reasons := (holds if wait else []) + ([] if disable_protection else protected):
-            raise CommandError(f"{cluster} is not deleted:\n  " + "\n  ".join(reasons))
+        holds = deletion.list_holds(plan, with_snapshots=with_snapshots)
+        with output.errors_to_stderr(flags=target.flags):
+            deletion.check_deletion(plan, holds if wait else (), lift_protection=disable_protection)
         output.note(client.locate(f"deleting DBCluster {cluster}"))
         if not yes and not (clusters.is_deleted(plan.cluster) and not with_snapshots):
             output.confirm(_render_question(plan, with_snapshots=with_snapshots))
@@ -134,7 +132,9 @@ def delete(
         if wait:
             with output.awaiting(f"waiting for {cluster}") as progress:
                 deletion.await_deletion(client, plan.cluster, progress, timeout)
-        output.say("\n  ".join([f"{cluster} is {'deleted' if wait else 'being deleted'}", *holds]))
+        output.say(f"{cluster} is {'deleted' if wait else 'being deleted'}")
+        for hold in holds:
+            output.say(f"  {output.word(hold, target.flags)}")
         _say_what_regions_need(cluster, plan)
 
 
@@ -149,26 +149,10 @@ def _is_primary(plan: DeletionPlan) -> bool:
     return clusters.global_status(plan.cluster).get("role") == "primary"
 
 
-def _explain_holds(target: Target, plan: DeletionPlan, *, with_snapshots: bool) -> list[str]:
-    """Return a line with a remedy for each thing that would hold the deletion until a person acts."""
-    holds = [
-        f"clone {name} reads its pages: run `{target.spell(f'delete {name}')}`, or set its spec.source.mode to copy"
-        for name in plan.clones
-    ]
-    if plan.snapshots and not with_snapshots:
-        holds.append(f"only its disks keep {_name_snapshots(plan)}: add --with-snapshots, or set spec.backup first")
-    return holds
-
-
-def _name_snapshots(plan: DeletionPlan) -> str:
-    names = [each["metadata"]["name"] for each in plan.snapshots]
-    return f"Snapshot{'s' if len(names) > 1 else ''} {', '.join(names)}"
-
-
 def _render_question(plan: DeletionPlan, *, with_snapshots: bool) -> str:
     url = plan.cluster["spec"].get("backup", {}).get("url")
     lost = f"Its backup stays in {url}." if url else "It has no backup, so all its data is lost."
     if peers := [each["region"] for each in plan.cluster["spec"].get("global", {}).get("peers", ())]:
         lost = f"{lost if url else 'It has no backup.'} Its other regions stay: {', '.join(peers)}."
-        lost += " It is their primary: only a switchover before this loses nothing." * _is_primary(plan)
-    return f"{lost}{f' {_name_snapshots(plan)} will go too.' if with_snapshots and plan.snapshots else ''} Go on?"
+        lost += " It is their primary: the deletion waits until they have every commit." * _is_primary(plan)
+    return f"{lost}{f' {plan.snapshot_names} will go too.' if with_snapshots and plan.snapshots else ''} Go on?"

@@ -18,7 +18,7 @@ from borealis_manage.cli.options import (
 )
 from borealis_manage.cli.spec_options import SpecOptions
 from borealis_manage.kube.client import ApiClient, Object
-from borealis_manage.operations import creation
+from borealis_manage.operations import clusters, creation
 from borealis_manage.operations.creation import ClusterPlan
 
 
@@ -77,7 +77,7 @@ def create_cluster(target: Target, name: str, spec: SpecOptions, how: CreationOp
     if how.form:
         output.show(made, how.form)
     elif how.wait:
-        _say_how_to_connect(target, name, made["status"])
+        _say_how_to_connect(target, name, made)
     else:
         output.say(f"{name} is created; `{target.spell(f'status {name}')}` shows how far it is")
 
@@ -95,9 +95,10 @@ def carry_out(
         return creation.await_cluster(client, plan.name, progress, seconds, readers=readers)
 
 
-def _say_how_to_connect(target: Target, name: str, status: Object) -> None:
+def _say_how_to_connect(target: Target, name: str, cluster: Object) -> None:
+    status, secondary = cluster["status"], clusters.is_secondary(cluster)
     output.say(f"{name} is ready")
-    output.say(f"  writer    {status['endpoint']}:{status['port']}")
+    output.say("  writer    " + ("in the primary region" if secondary else f"{status['endpoint']}:{status['port']}"))
     output.say(f"  readers   {status['readerEndpoint']}:{status['port']}")
     output.say(f"  login     Secret {status['masterUserSecret']['name']} has user, password and URI")
-    output.say(f"  for SQL   {target.spell(f'sql {name}')}")
+    output.say(f"  for SQL   {target.spell(f'sql {name}' + ' --reader' * secondary)}")

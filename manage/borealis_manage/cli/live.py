@@ -30,7 +30,7 @@ def poll(read: Callable[[], T]) -> Iterator[tuple[T, str]]:
         try:
             value, trouble, at = read(), "", datetime.now(UTC)
         except CommandError as error:
-            trouble = f"Not updated since {at:%H:%M:%S} UTC, and trying again: {error}"
+            trouble = f"Not updated since {at:%H:%M:%S} UTC, and trying again: {output.word(error)}"
 
 
 def watch(read: Callable[[], T], render: Callable[[T], Text]) -> None:

@@ -90,10 +90,14 @@ class Target:
 
     def spell(self, words: str) -> str:
         """Return a command line for the user to run next, which leads to the same place."""
+        return f"{output.program_name()} {words} {self.flags}".rstrip()
+
+    @property
+    def flags(self) -> str:
+        """The options that the user has given, as a shell takes them."""
         state = None if str(self.state) == os.environ.get(ENV_STATE) else self.state
         given = {"-n": self.namespace, "--context": self.context, "--kubeconfig": self.kubeconfig, "--state": state}
-        flags = [f"{flag} {shlex.quote(str(value))}" for flag, value in given.items() if value]
-        return " ".join([output.program_name(), words, *flags])
+        return " ".join(f"{flag} {shlex.quote(str(value))}" for flag, value in given.items() if value)
 
 
 def with_options(**groups: type) -> Callable[[Command], Command]:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from rich.console import Console
 from rich.table import Column, Table
 from rich.text import Text
 
+from borealis_manage import Argument, Phrase, Reference, render_phrase
 from borealis_manage.errors import CommandError, NotFound
 from borealis_manage.kube.scalars import TAG, needs_quotes
 from borealis_manage.progress import Progress
@@ -39,6 +41,20 @@ def respell(text: str) -> str:
     return _COMMAND.sub(program_name(), text)
 
 
+def spell(reference: Reference, flags: str = "") -> str:
+    """Return an argument as its flag, and an action as its command line, to which `flags` are added."""
+    if isinstance(reference, Argument):
+        return f"--{reference.name} {reference.value}".rstrip()
+    words = (program_name(), reference.name, reference.subject, word((reference.argument,)), flags)
+    return f"`{' '.join(filter(None, words))}`"
+
+
+def word(text: Phrase | CommandError, flags: str = "") -> str:
+    """Return what an operation says, in the words of the command line."""
+    spelling = partial(spell, flags=flags)
+    return text.describe(spelling) if isinstance(text, CommandError) else render_phrase(text, spelling)
+
+
 def _literal(text: str) -> Text:
     return Text(escape(text))
 
@@ -48,9 +64,9 @@ def say(text: str) -> None:
     out.print(_literal(respell(text)))
 
 
-def note(text: str) -> None:
+def note(text: Phrase | CommandError) -> None:
     """Print one line to stderr, where it does not disturb a script that reads the output."""
-    err.print(_literal(respell(text)))
+    err.print(_literal(respell(word(text))))
 
 
 def pass_on(text: str) -> None:
@@ -81,8 +97,9 @@ def progress(first: str, *, aside: bool = False) -> Iterator[Progress]:
     console, began, last = err if aside else out, time.monotonic(), ""
     with console.status(_literal(first)) if console.is_terminal else nullcontext() as status:
 
-        def show_change(text: str) -> None:
+        def show_change(phrase: Phrase) -> None:
             nonlocal last
+            text = word(phrase)
             if text != last and status:
                 status.update(_literal(text))
             elif text != last:
@@ -106,12 +123,12 @@ def awaiting(first: str, *, aside: bool = True, undo: str = "") -> Iterator[Prog
 
 
 @contextmanager
-def errors_to_stderr(kind: type[CommandError] = CommandError, *, status: int = 1) -> Iterator[None]:
-    """Print an error of that kind on stderr, and exit with `status`."""
+def errors_to_stderr(kind: type[CommandError] = CommandError, *, status: int = 1, flags: str = "") -> Iterator[None]:
+    """Print an error of that kind on stderr, and exit with `status`. The commands that it names get `flags`."""
     try:
         yield
     except kind as error:
-        note(f"{program_name()}: {error}")
+        note(f"{program_name()}: {word(error, flags)}")
         raise typer.Exit(status) from error
 
 
@@ -123,7 +140,7 @@ def unless_missing(*, ignore: bool) -> Iterator[None]:
     except NotFound as error:
         if not ignore:
             raise
-        note(str(error))
+        note(error)
 
 
 class _Dumper(yaml.SafeDumper):

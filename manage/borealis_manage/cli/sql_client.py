@@ -83,7 +83,7 @@ def _converse(session: SqlSession, database: str, program: ClientProgram) -> Non
         except CommandError as error:
             if not session.usable:
                 raise
-            output.note(str(error))
+            output.note(error)
 
 
 def _show(answer: Answer) -> None:

@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Final
 
 from borealis_engine.contract.encryption import INACCESSIBLE
+from borealis_engine.contract.operations import WaitReason
 from borealis_engine.contract.text import escape_line
 from rich import box
 from rich.console import Console, Group, RenderableType
@@ -15,6 +16,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from borealis_manage.cli import output
+from borealis_manage.operations.lifecycle import NOT_BEGUN
 from borealis_manage.operations.status.overview import (
     STOPPED,
     Finding,
@@ -38,6 +40,7 @@ PHASES: Final = {  # in the headline
     "deleting": "being deleted",
     INACCESSIBLE: "stopped until its key is back",
 }
+PROXY_STATES: Final = {"Ready": "ready", "Degraded": "one pod is ready", "Secondary": "runs only in the primary"}
 BEHIND: Final = 1 << 20  # bytes; a current copy under load lacks less all the time
 PAGE_NODES: Final = 4  # of a zone that are listed by name while they are well
 
@@ -187,9 +190,10 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
         rest = ", ".join(filter(None, details))
         return canvas.text(main) + canvas.text(f" ({rest})" if main and rest else rest, "dim")
 
+    yield from ((label, fact(*parts)) for label, *parts in _list_operations(overview))
     if overview.status == STOPPED:
         yield "Stopped", fact("its disks stay", output.respell(f"`borealis start {overview.name}` starts it"))
-    else:
+    elif overview.writer or overview.status not in ("stopping", "deleting"):  # otherwise no commit needs one
         yield "Quorum", _describe_quorum(overview.quorum, canvas)
     yield from ((label, fact(*parts)) for label, *parts in _list_endpoints(overview))
     if overview.epoch and (overview.volume_size or overview.storage_used or overview.durable_lsn):
@@ -199,14 +203,7 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
         yield "Encrypted", fact(overview.kms_key_id, overview.key_version and f"version {overview.key_version}")
     if overview.source:
         yield "Source", fact(overview.source)
-    yield (
-        "Backtrack",
-        fact(
-            *_describe_range(
-                overview.backtrack, "spec.backtrackWindow", until="its stop" if overview.status == STOPPED else "now"
-            )
-        ),
-    )
+    yield "Backtrack", fact(*_describe_backtrack(overview))
     yield "Backup", fact(*_describe_range(overview.backup, "spec.backup"))
     if overview.backup_url:
         yield "", fact("", overview.backup_url)
@@ -215,6 +212,34 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
     if overview.maintenance_window:
         yield "Window", fact(overview.maintenance_window, "UTC")
     yield from (("Pending", fact(each.description, _describe_turn(each))) for each in overview.pending_maintenance)
+
+
+def _list_operations(overview: Overview) -> Iterator[tuple[str, ...]]:
+    """Yield the label, the kind and the details of the operation that runs, and of each one that waits."""
+    if (operation := overview.operation) is None:
+        return
+    if operation.kind:
+        step = "not begun" if operation.step == NOT_BEGUN else operation.step
+        yield "Operation", operation.kind, step, operation.since and f"since {operation.since}"
+    for each in operation.waiting:
+        yield "Refused" if each.reason == WaitReason.REFUSED else "Waiting", each.kind, output.respell(each.message)
+
+
+def _describe_backtrack(overview: Overview) -> tuple[str, str]:
+    if overview.role == "secondary":
+        return "only in the primary", ""
+    if overview.status == "deleting" and not overview.writer:
+        return "not possible", "the cluster is being deleted"
+    until = "its stop" if overview.status in ("stopping", STOPPED) else "now"
+    return _describe_range(overview.backtrack, "spec.backtrackWindow", until=until)
+
+
+def _count_readers(overview: Overview) -> tuple[int, int]:
+    """Return how many readers serve, and how many should. In a secondary, all instances are readers."""
+    serving, wanted = overview.readers, overview.readers_wanted
+    if overview.role == "secondary":
+        serving, wanted = sum(each.state == "reader" for zone in overview.zones for each in zone.instances), wanted + 1
+    return serving, max(serving, wanted)
 
 
 def _describe_turn(restart: PendingRestart) -> str:
@@ -233,15 +258,12 @@ def _list_endpoints(overview: Overview) -> Iterator[tuple[str, ...]]:
     elif overview.endpoint:
         yield "Writer", overview.endpoint, f"epoch {overview.epoch}" if overview.writer else "none now"
     if overview.reader_endpoint:
-        ready = f"{overview.readers} of {max(overview.readers, overview.readers_wanted)} ready"
-        if secondary:  # the instance that would be the writer reads too
-            serving = sum(each.state == "reader" for zone in overview.zones for each in zone.instances)
-            ready = f"{serving} of {max(serving, overview.readers_wanted + 1)} ready"
+        ready = "{} of {} ready".format(*_count_readers(overview))
         lagging = len(overview.readers_lagging)
         instead = "leads to the writer" if overview.writer and overview.readers <= lagging else ""
         yield "Readers", overview.reader_endpoint, ready, f"{lagging} left out for lag" if lagging else "", instead
     if overview.proxy_endpoint:
-        state = {"Ready": "ready", "Degraded": "one pod is ready"}.get(overview.proxy_state, "not ready")
+        state = PROXY_STATES.get(overview.proxy_state, STOPPED if overview.status == STOPPED else "not ready")
         yield "Proxy", overview.proxy_endpoint, state
     for custom in overview.custom_endpoints:
         members = [name.removeprefix(f"{overview.name}-") for name in custom.members]
@@ -298,7 +320,7 @@ def draw_list(overviews: Sequence[Overview], canvas: Canvas, *, namespaces: bool
             canvas.text(f"{each.namespace}/{each.name}" if namespaces else each.name),
             canvas.text(f"{each.status} ({each.role})" if each.role else each.status),
             f"{each.quorum.current}/{each.quorum.copies}",
-            f"{each.readers}/{max(each.readers, each.readers_wanted)}",
+            "{}/{}".format(*_count_readers(each)),
             canvas.text(f"{worst} (+{more})" if more > 0 else worst, COLOURS[each.health]),
         )
     return Group(table, Text(), Text(output.respell("`borealis status NAME` shows one of them."), "dim"))

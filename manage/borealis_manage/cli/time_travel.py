@@ -19,7 +19,7 @@ from borealis_manage.cli.options import (
 )
 from borealis_manage.errors import CommandError
 from borealis_manage.operations import backtracks, clusters, creation
-from borealis_manage.operations.copy_keys import AskedKey, change_key
+from borealis_manage.operations.copy_keys import AskedKey
 from borealis_manage.operations.times import parse_point
 from borealis_manage.operations.waiting import FOR_THE_OPERATOR
 
@@ -64,10 +64,8 @@ def backtrack(
     """
     if [bool(to), bool(snapshot), undo].count(True) != 1:
         raise CommandError("give one of --to, --snapshot and --undo")
-    if not cluster:  # a script's variable that is not set must not choose the only cluster
-        raise CommandError("the name of the DBCluster is empty: see `borealis list`")
     client = target.connect()
-    live = clusters.select_cluster(client, client.namespace, cluster)
+    live = clusters.read_named(client, cluster)
     cluster, point = live["metadata"]["name"], backtracks.plan_backtrack(client, live, _parse_point(to, snapshot))
     output.note(f"{client.locate(f'taking DBCluster {cluster}')} back to {_describe_point(point)}")
     if not yes and output.is_interactive():
@@ -112,8 +110,8 @@ def clone(
     live = clusters.select_cluster(client, client.namespace, source)
     source, point = live["metadata"]["name"], _parse_point(to, snapshot)
     output.note(client.locate(f"cloning DBCluster {source} as {name}"))
-    spec = change_key(live["spec"], AskedKey(key_id=kms_key_id, secret=kms_secret))
-    plan = creation.plan_clone(client, {**live, "spec": spec}, name, point, copy_on_write=copy_on_write)
+    key = AskedKey(key_id=kms_key_id, secret=kms_secret)
+    plan = creation.plan_clone(client, live, name, point, copy_on_write=copy_on_write, key=key)
     made = carry_out(client, plan, f"cloning {source}", timeout, aside=bool(form))
     if form:
         output.show(made, form)

@@ -11,12 +11,14 @@ from urllib.parse import quote, urlencode
 
 import urllib3
 
+from borealis_manage import Argument
 from borealis_manage.errors import CommandError, NotInstalled, RequestFailed, Unreachable
 
 Object = dict[str, Any]
 TIMEOUT_S = 10.0
 APPLY = "application/apply-patch+yaml"
 NOT_UP = "borealis local is not up: start it with `borealis local up`"
+ELSEWHERE = (", or choose another ", Argument("context"))
 OWN_KINDS = re.compile(r"/apis/borealis\.dev/[^/]+/")
 NO_SUCH_PATH = ("404 page not found", "the server could not find the requested resource")
 NOT_ALLOWED = re.compile(r'User ".*" cannot \w+ (resource|path)')  # how the authorizer words a refusal
@@ -109,11 +111,12 @@ class ApiClient:
         cause = error.__cause__ if isinstance(error, urllib3.exceptions.NewConnectionError) else error
         timed_out = isinstance(cause, urllib3.exceptions.TimeoutError)
         reason = "timed out" if timed_out else getattr(cause, "strerror", None) or cause
-        return Unreachable(f"{self.place} does not answer ({reason}): check the network, or choose another --context")
+        return Unreachable(f"{self.place} does not answer ({reason})", remedy=("check the network", *ELSEWHERE))
 
     def _explain_impostor(self, answer: str) -> Unreachable:
         return Unreachable(
-            f"{self.place} does not answer as an API server ({answer}): check the kubeconfig's server, and any proxy"
+            f"{self.place} does not answer as an API server ({answer})",
+            remedy="check the kubeconfig's server, and any proxy",
         )
 
     def _explain_refusal(self, path: str, code: int, answer: str) -> CommandError:
@@ -123,14 +126,16 @@ class ApiClient:
             message = answer.strip()
         if code == 404 and OWN_KINDS.match(path) and message.startswith(NO_SUCH_PATH):
             return NotInstalled(
-                f"{self.place} lacks Borealis's CRDs: install its chart (`helm install borealis helm/borealis`), "
-                "or choose another --context"
+                f"{self.place} lacks Borealis's CRDs",
+                remedy=("install its chart (`helm install borealis helm/borealis`)", *ELSEWHERE),
             )
         if code == 401:
-            message = f"{self.place} does not accept your credentials: log in again, or renew the kubeconfig"
-        elif code == 403 and NOT_ALLOWED.search(message):
-            remedy = f"ask an administrator for that right in {self.place}, or choose another --namespace or --context"
-            message = f"{message}: {remedy}"
+            return RequestFailed(
+                code, f"{self.place} does not accept your credentials", remedy="log in again, or renew the kubeconfig"
+            )
+        if code == 403 and NOT_ALLOWED.search(message):
+            ask = f"ask an administrator for that right in {self.place}, or choose another "
+            return RequestFailed(code, message, remedy=(ask, Argument("namespace"), " or ", Argument("context")))
         return RequestFailed(code, message)
 
     def is_up(self) -> bool:
@@ -187,7 +192,7 @@ class ApiClient:
         try:
             self.request("DELETE", path, {"propagationPolicy": "Background", "preconditions": {"uid": uid}})
         except RequestFailed as error:
-            if error.code != 404:
+            if error.status != 404:
                 raise
 
     def find(self, path: str) -> Object | None:
@@ -197,7 +202,7 @@ class ApiClient:
         try:
             return dict(self.request("GET", path))
         except RequestFailed as error:
-            if error.code == 404:
+            if error.status == 404:
                 return None
             raise
 

@@ -11,7 +11,8 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, POSTGRESQL, EngineProfile
 
-from borealis_manage.errors import CommandError
+from borealis_manage import Argument, see
+from borealis_manage.errors import CommandError, InvalidArgument, InvalidState, NotFound, Unavailable
 from borealis_manage.kube import tunnel
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
@@ -63,8 +64,8 @@ def find_address(client: ApiClient, cluster: Mapping[str, Any], host: str) -> st
     return str(service["spec"]["clusterIP"])
 
 
-def _no_endpoint(cluster: Mapping[str, Any]) -> CommandError:
-    return CommandError(f"{cluster['metadata']['name']} has no endpoint yet ({clusters.progress(cluster)})")
+def _no_endpoint(cluster: Mapping[str, Any]) -> Unavailable:
+    return Unavailable(f"{cluster['metadata']['name']} has no endpoint yet ({clusters.progress(cluster)})")
 
 
 def choose_endpoint(cluster: Mapping[str, Any], *, custom: str, instance: str) -> str:
@@ -80,7 +81,7 @@ def choose_endpoint(cluster: Mapping[str, Any], *, custom: str, instance: str) -
     if host := hosts.get(custom) if custom else hosts.get(instance) or hosts.get(f"{name}-{instance}"):
         return host
     known = f"use one of {', '.join(hosts)}" if hosts else f"status.{field} lists none"
-    raise CommandError(f'{name} has no {kind} "{custom or instance}": {known}')
+    raise NotFound(f'{name} has no {kind} "{custom or instance}"', remedy=known)
 
 
 def choose_proxy(cluster: Mapping[str, Any]) -> str:
@@ -89,10 +90,10 @@ def choose_proxy(cluster: Mapping[str, Any]) -> str:
     if host := (cluster.get("status") or {}).get("proxyEndpoint"):
         return str(host)
     if (engine := clusters.engine_of(cluster)) is not POSTGRESQL:
-        raise CommandError(f"--proxy: there is no proxy for {engine.title}; leave it out")
+        raise InvalidArgument(f"there is no proxy for {engine.title}", field=Argument("proxy"), remedy="leave it out")
     if (cluster["spec"].get("proxy") or {}).get("enabled"):
-        raise CommandError(f"the proxy of {name} has no Service yet: see `borealis status`")
-    raise CommandError(f"{name} has no proxy: set spec.proxy.enabled to true")
+        raise Unavailable(f"the proxy of {name} has no Service yet", remedy=see("status"))
+    raise InvalidState(f"{name} has no proxy", field="spec.proxy.enabled", remedy="set spec.proxy.enabled to true")
 
 
 def find_login(client: ApiClient, cluster: Mapping[str, Any], *, reader: bool, endpoint: str = "") -> Login:
@@ -139,7 +140,7 @@ def reach(
     """
     clusters.require_running(cluster)
     if not reader and not endpoint:
-        clusters.require_primary(cluster, "write", instead="to read here, add --reader")
+        clusters.require_primary(cluster, "write", instead=("to read here, add ", Argument("reader")))
     login, metadata = find_login(client, cluster, reader=reader, endpoint=endpoint), cluster["metadata"]
     if reaches_services(client):
         yield login
@@ -152,7 +153,7 @@ def reach(
         except CommandError as error:
             if opened.trouble:
                 way = endpoint or ("a reader" if reader else "the writer")
-                raise CommandError(f"{error}\nThe tunnel to {way}: {opened.trouble}") from error
+                error.add_detail(f"The tunnel to {way}: {opened.trouble}")
             raise
 
 
@@ -163,7 +164,7 @@ def _find_pods(client: ApiClient, namespace: str, name: str, *, reader: bool, en
     if endpoint and endpoint == status.get("proxyEndpoint"):
         selector = f"borealis.dev/cluster={name},borealis.dev/component=proxy,borealis.dev/role=serving"
         if not (pods := _list_ready(client, namespace, selector)):
-            raise CommandError(f"no pod of {endpoint} is ready: see `borealis status`")
+            raise Unavailable(f"no pod of {endpoint} is ready", remedy=see("status"))
         return pods
     if endpoint:
         return _find_members(client, cluster, endpoint)
@@ -172,7 +173,9 @@ def _find_pods(client: ApiClient, namespace: str, name: str, *, reader: bool, en
         pods += [pod for pod in _list_ready(client, namespace, status["selector"]) if pod not in lagging]
     pods += [status["writer"]] if status.get("writer") else []
     if not pods:
-        raise CommandError(f"{name} has no writer ({clusters.progress(cluster)})")
+        raise Unavailable(
+            f"{name} has no {'reader' if clusters.is_secondary(cluster) else 'writer'} ({clusters.progress(cluster)})"
+        )
     return pods
 
 
@@ -183,7 +186,7 @@ def _find_members(client: ApiClient, cluster: Object, endpoint: str) -> list[str
     members += [each for e in status.get("customEndpoints") or () if e["endpoint"] == endpoint for each in e["members"]]
     selector = f"borealis.dev/cluster={metadata['name']},borealis.dev/instance in ({','.join(members)})"
     if not members or not (pods := _list_ready(client, metadata["namespace"], selector)):
-        raise CommandError(f"{endpoint} leads to no instance that serves: see `borealis status`")
+        raise Unavailable(f"{endpoint} leads to no instance that serves", remedy=see("status"))
     return pods
 
 

@@ -1,12 +1,16 @@
 """Backtracks: a running cluster goes back in time, in place."""
 
 from collections.abc import Mapping
+from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_manage import Argument
+from borealis_manage.errors import InvalidState, OperationFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, snapshots
-from borealis_manage.operations.waiting import FOR_THE_OPERATOR, Wait
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
 from borealis_manage.progress import Progress
+
+INTERRUPTED: Final = "Interrupted"  # the only reason of a failed Backtrack that may have changed the database
 
 
 def plan_backtrack(client: ApiClient, cluster: Object, point: Mapping[str, str]) -> dict[str, str]:
@@ -23,13 +27,18 @@ def plan_backtrack(client: ApiClient, cluster: Object, point: Mapping[str, str])
         each["metadata"]["name"]: each.get("status") or {} for each in listed if clusters.belongs_to(each, cluster)
     }
     if under_way := [name for name, status in earlier.items() if status.get("status") not in ("completed", "failed")]:
-        raise CommandError(f"Backtrack {under_way[0]} is under way: see `kubectl get backtracks -o wide`")
+        raise InvalidState(
+            f"Backtrack {under_way[0]} is under way",
+            reason="BacktrackRunning",
+            remedy="see `kubectl get backtracks -o wide`",
+        )
     if point:
         return dict(point)
     if done := [(status["leftTime"], name) for name, status in earlier.items() if "leftTime" in status]:
         return {"undo": max(done)[1]}
-    raise CommandError(
-        f"{cluster['metadata']['name']} has no completed Backtrack: name a time from before it with --to"
+    raise InvalidState(
+        f"{cluster['metadata']['name']} has no completed Backtrack",
+        remedy=("name a time from before it with ", Argument("to")),
     )
 
 
@@ -42,16 +51,22 @@ def begin_backtrack(client: ApiClient, namespace: str, cluster: str, target: Map
 
 
 def await_backtrack(client: ApiClient, path: str, progress: Progress, *, timeout: float) -> Object:
-    """Return a Backtrack once it is completed; CommandError if it fails."""
-    wait = Wait(progress, timeout, "the Backtrack is not done")
-    while True:
-        backtrack = wait.read(client, path)
-        status = backtrack.get("status") or {}
-        message = next((each["message"] for each in status.get("conditions", ())), FOR_THE_OPERATOR)
-        if status.get("status") == "failed":
-            interrupted = any(each.get("reason") == "Interrupted" for each in status.get("conditions", ()))
-            raise CommandError(message if interrupted else f"the database is unchanged: {message}")
-        if status.get("status") == "completed":
-            progress(message)
-            return backtrack
-        wait.pause(message, noticed=bool(status))
+    """Return a Backtrack once it is completed."""
+    done = Wait(progress, timeout, "the Backtrack is not done").for_object(client, path, backtrack_progress)
+    progress(_explain(done)[1])
+    return done
+
+
+def backtrack_progress(backtrack: Object) -> Verdict:
+    """Judge a Backtrack; OperationFailed has the reason of its condition."""
+    status, (reason, message) = backtrack.get("status") or {}, _explain(backtrack)
+    if status.get("status") == "failed":
+        raise OperationFailed(
+            message if reason == INTERRUPTED else f"the database is unchanged: {message}", reason=reason
+        )
+    return DONE if status.get("status") == "completed" else Pending(message, noticed=bool(status), reason=reason)
+
+
+def _explain(backtrack: Object) -> tuple[str, str]:
+    condition = next(iter(conditions_of(backtrack).values()), {})
+    return condition.get("reason", ""), condition.get("message", FOR_THE_OPERATOR)

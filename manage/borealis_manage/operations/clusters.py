@@ -6,7 +6,8 @@ from urllib.parse import quote
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, EngineProfile
 
-from borealis_manage.errors import CommandError, NotFound
+from borealis_manage import Action, Argument, Phrase, list_parts, see
+from borealis_manage.errors import InvalidArgument, InvalidState, NotFound, NotInstalled
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations.waiting import FOR_THE_OPERATOR, conditions_of
 
@@ -41,15 +42,31 @@ def select_cluster(client: ApiClient, namespace: str, name: str) -> Object:
     """
     if name:
         if (found := client.find(cluster_path(namespace, name))) is None:
-            raise NotFound(client.locate(f'there is no DBCluster "{name}"', namespace) + ": see `borealis list -A`")
+            raise NotFound(
+                client.locate(f'there is no DBCluster "{name}"', namespace),
+                remedy=("see ", Action("list", argument="-A")),
+            )
         return found
     clusters = client.items(cluster_path(namespace))
     if not clusters:
-        raise NotFound(client.locate("there is no DBCluster", namespace) + ": make one with `borealis create NAME`")
+        raise NotFound(
+            client.locate("there is no DBCluster", namespace), remedy=("make one with ", Action("create", "NAME"))
+        )
     if len(clusters) > 1:
         names = ", ".join(each["metadata"]["name"] for each in clusters)
-        raise CommandError(f"there are several clusters ({names}): name one (`borealis local` takes it as --cluster)")
+        raise InvalidArgument(
+            f"there are several clusters ({names})",
+            reason="Ambiguous",
+            remedy=("name one (", Action("local"), " takes it as ", Argument("cluster"), ")"),
+        )
     return clusters[0]
+
+
+def read_named(client: ApiClient, name: str) -> Object:
+    """Return the DBCluster for a disruptive request. An unset variable of a script must not choose the only one."""
+    if not name:
+        raise InvalidArgument("the name of the DBCluster is empty", remedy=see("list"))
+    return select_cluster(client, client.namespace, name)
 
 
 def change_spec(client: ApiClient, cluster: Object, fields: Mapping[str, Any]) -> Object:
@@ -79,7 +96,11 @@ def engine_of(cluster: Mapping[str, Any]) -> EngineProfile:
     """Return the SQL engine of a DBCluster; CommandError if only a later release knows it."""
     name = (cluster.get("spec") or {}).get("engine") or DEFAULT_ENGINE.name
     if name not in ENGINES:
-        raise CommandError(f'spec.engine is "{name}", which this command does not know: install a newer one')
+        raise NotInstalled(
+            f'spec.engine is "{name}", which this command does not know',
+            field="spec.engine",
+            remedy="install a newer one",
+        )
     return ENGINES[name]
 
 
@@ -100,10 +121,37 @@ def is_stopped(cluster: Mapping[str, Any]) -> bool:
 
 
 def require_running(cluster: Mapping[str, Any]) -> None:
-    """Raise CommandError if a cluster is meant to be stopped."""
+    """Raise InvalidState if a cluster is meant to be stopped."""
     if is_stopped(cluster):
         name = cluster["metadata"]["name"]
-        raise CommandError(f"spec.stopped of {name} is true: start it first, with `borealis start {name}`")
+        raise InvalidState(
+            f"spec.stopped of {name} is true",
+            field="spec.stopped",
+            reason="Stopped",
+            remedy=("start it first, with ", Action("start", name)),
+        )
+
+
+def require_undeleted(cluster: Mapping[str, Any], consequence: str, *, remedy: Phrase = "") -> None:
+    """Raise InvalidState if a cluster is being deleted. `consequence` follows "and"."""
+    if is_deleted(cluster):
+        name = cluster["metadata"]["name"]
+        raise InvalidState(f"{name} is being deleted, and {consequence}", reason="Deleting", remedy=remedy)
+
+
+def phase_of(cluster: Mapping[str, Any]) -> str:
+    """Return status.status; `deleting` as soon as that is asked for, and `new` until an operator has acted."""
+    return "deleting" if is_deleted(cluster) else (cluster.get("status") or {}).get("status") or "new"
+
+
+def count_readers(cluster: Mapping[str, Any]) -> tuple[int, int]:
+    """Return how many instances serve as readers, and how many should.
+
+    In a secondary, the instance that would be the writer reads too, although status.readers does not count it.
+    """
+    serving, extra = (cluster.get("status") or {}).get("readers") or 0, is_secondary(cluster)
+    serving += extra and (serving > 0 or is_ready(cluster))
+    return serving, max(serving, wanted_readers(cluster) + extra)
 
 
 def global_status(cluster: Mapping[str, Any]) -> Object:
@@ -116,15 +164,17 @@ def is_secondary(cluster: Mapping[str, Any]) -> bool:
     return global_status(cluster).get("role") == "secondary"
 
 
-def require_primary(cluster: Mapping[str, Any], doing: str, *, instead: str = "") -> None:
-    """Raise CommandError if a cluster is a secondary. `doing` follows "to", and `instead` is another remedy."""
+def require_primary(cluster: Mapping[str, Any], doing: str, *, instead: Phrase = "") -> None:
+    """Raise InvalidState if a cluster is a secondary. `doing` follows "to", and `instead` is another remedy."""
     if is_secondary(cluster):
         known = global_status(cluster)
         primary = known.get("switchingTo") or known.get("primary")
         where = f"region {primary}" if primary else "the primary"
-        raise CommandError(
-            f"{cluster['metadata']['name']} is a secondary here, and has no writer: to {doing}, "
-            f"name the --context of {where}{instead and f'; {instead}'}"
+        other = ("; ", *list_parts(instead)) if instead else ()
+        raise InvalidState(
+            f"{cluster['metadata']['name']} is a secondary here, and has no writer",
+            reason="Secondary",
+            remedy=(f"to {doing}, name the ", Argument("context"), f" of {where}", *other),
         )
 
 
@@ -146,9 +196,9 @@ def is_available(cluster: Mapping[str, Any]) -> bool:
     return bool(is_observed(cluster) and status.get("status") == "available" and complete)
 
 
-def is_ready(pod: Mapping[str, Any]) -> bool:
-    """Return whether a pod passes its readiness probe."""
-    return conditions_of(pod).get("Ready", {}).get("status") == "True"
+def is_ready(obj: Mapping[str, Any]) -> bool:
+    """Return whether condition Ready of a pod or a DBCluster is True."""
+    return conditions_of(obj).get("Ready", {}).get("status") == "True"
 
 
 def progress(cluster: Mapping[str, Any]) -> str:

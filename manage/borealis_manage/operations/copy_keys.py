@@ -6,7 +6,8 @@ from typing import Any, Final
 
 from borealis_engine.contract.encryption import SECRET_SCHEME, VAULT_SCHEME
 
-from borealis_manage.errors import CommandError
+from borealis_manage import Argument
+from borealis_manage.errors import InvalidArgument
 from borealis_manage.kube.client import Object
 
 SCHEMES: Final = (SECRET_SCHEME, VAULT_SCHEME)  # a key without either is in AWS KMS
@@ -29,7 +30,11 @@ def change_key(spec: Mapping[str, Any], asked: AskedKey) -> Object:
     key_id = asked.key_id or spec.get("kmsKeyId", "")
     if not key_id:
         if asked.secret:
-            raise CommandError("--kms-secret is for a key in AWS KMS or Vault: name one with --kms-key-id")
+            raise InvalidArgument(
+                "it is for a key in AWS KMS or Vault",
+                field=Argument("kms-secret"),
+                remedy=("name one with ", Argument("kms-key-id")),
+            )
         return dict(spec)
     rest = {field: value for field, value in spec.items() if field != "kmsSecret"}
     return {**rest, "storageEncrypted": True, **_render_key(key_id, asked.secret or _find_secret(key_id, spec))}
@@ -44,9 +49,11 @@ def add_backup_key(spec: Mapping[str, Any], backup_key: str, asked: AskedKey) ->
     if backup_key and made["kmsKeyId"] != backup_key:
         secret = asked.source_secret or _find_secret(backup_key, spec) or _find_secret(backup_key, made)
         made["source"] = {**made["source"], **_render_key(backup_key, secret)}
-    for fields, option in ((made, "--kms-secret"), (made["source"], "--source-kms-secret")):
+    for fields, option in ((made, Argument("kms-secret")), (made["source"], Argument("source-kms-secret"))):
         if fields.get("kmsKeyId", "").startswith(VAULT_SCHEME) and "kmsSecret" not in fields:
-            raise CommandError(f"{fields['kmsKeyId']} is needed: name a Secret with VAULT_ADDR in {option}")
+            raise InvalidArgument(
+                f"{fields['kmsKeyId']} is needed", field=option, remedy=("name a Secret with VAULT_ADDR in ", option)
+            )
     return made
 
 

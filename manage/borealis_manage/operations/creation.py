@@ -6,14 +6,16 @@ out. A cluster that exists is never changed: a repeated request waits for it, an
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
-from borealis_manage.errors import CommandError, RequestFailed
+from borealis_manage import Action, see
+from borealis_manage.errors import AlreadyExists, InvalidArgument, Refused, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, inheritance, snapshots
-from borealis_manage.operations.copy_keys import AskedKey, change_key
-from borealis_manage.operations.waiting import Wait, conditions_of
+from borealis_manage.operations.copy_keys import SAME_KEY, AskedKey, change_key
+from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
 from borealis_manage.progress import Progress
 
 DEFAULT_READERS: Final = 1  # of spec.readers, as the CRD has it
@@ -37,9 +39,10 @@ def plan_cluster(client: ApiClient, name: str, asked: Mapping[str, Any]) -> Clus
     """Plan a cluster with the fields `asked`; CommandError if one of that name differs from them."""
     if (live := find_earlier(client, name)) is not None:
         if differing := list(_find_differences(asked, live["spec"], "spec")):
-            raise CommandError(
-                f"{client.locate(f'there is another DBCluster {name}')}, which differs in {', '.join(differing)}: "
-                "choose another name, or change that one with `borealis scale` or `kubectl edit`"
+            raise AlreadyExists(
+                f"{client.locate(f'there is another DBCluster {name}')}, which differs in {', '.join(differing)}",
+                field=differing[0],
+                remedy=("choose another name, or change that one with ", Action("scale"), " or `kubectl edit`"),
             )
         return ClusterPlan(name=name, spec=dict(asked), exists=True)
     return plan_new(client, name, asked)
@@ -58,15 +61,21 @@ def plan_new(client: ApiClient, name: str, asked: Mapping[str, Any]) -> ClusterP
 
 
 def plan_clone(
-    client: ApiClient, source: Object, name: str, point: Mapping[str, str], *, copy_on_write: bool
+    client: ApiClient,
+    source: Object,
+    name: str,
+    point: Mapping[str, str],
+    *,
+    copy_on_write: bool,
+    key: AskedKey = SAME_KEY,
 ) -> ClusterPlan:
     """Plan a clone of a DBCluster. `point` has `time`, `lsn` or `snapshot`, or is empty for the present."""
     origin = {} if "snapshot" in point else {"cluster": source["metadata"]["name"]}
     origin |= {**point, "mode": "copyOnWrite" if copy_on_write else "copy"}
-    spec = inheritance.inherit(source["spec"]) | {"readers": 0, "source": origin}
+    spec = inheritance.inherit(change_key(source["spec"], key)) | {"readers": 0, "source": origin}
     if (live := find_earlier(client, name)) is not None:
         if any(live["spec"].get(field) != spec.get(field) for field in ("source", "kmsKeyId")):
-            raise CommandError(f'there is another DBCluster "{name}": choose another name')
+            raise AlreadyExists(f'there is another DBCluster "{name}"', remedy="choose another name")
         return ClusterPlan(name=name, spec=spec, exists=True)
     if "snapshot" in point:
         snapshots.require_own(client, source, point["snapshot"])
@@ -78,10 +87,14 @@ def plan_clone(
 def find_earlier(client: ApiClient, name: str) -> Object | None:
     """Return the DBCluster that has the name of a new one, or None; CommandError if it is being deleted."""
     if not name:
-        raise CommandError("the name of the new DBCluster is empty: give one, such as shop")
+        raise InvalidArgument("the name of the new DBCluster is empty", remedy="give one, such as shop")
     live = client.find(clusters.cluster_path(client.namespace, name))
     if live is not None and clusters.is_deleted(live):
-        raise CommandError(f"DBCluster {name} is being deleted: choose another name, or see `borealis delete {name}`")
+        raise AlreadyExists(
+            f"DBCluster {name} is being deleted",
+            reason="Deleting",
+            remedy=("choose another name, or ", *see("delete", name)),
+        )
     return live
 
 
@@ -114,7 +127,7 @@ def create_planned(client: ApiClient, plan: ClusterPlan) -> Object:
     try:
         return client.create(clusters.cluster_path(client.namespace), render_cluster(plan))
     except RequestFailed as error:
-        if error.code != HTTPStatus.CONFLICT:
+        if error.status != HTTPStatus.CONFLICT:
             raise
     plan_cluster(client, plan.name, plan.spec)  # another request came first, and must have asked for the same
     return clusters.select_cluster(client, client.namespace, plan.name)
@@ -126,26 +139,30 @@ def render_cluster(plan: ClusterPlan) -> Object:
 
 
 def await_cluster(client: ApiClient, name: str, progress: Progress, seconds: float, *, readers: bool = False) -> Object:
-    """Return a DBCluster once its writer serves, and with `readers` these too. CommandError if the operator refuses."""
-    wait = Wait(progress, seconds, f"{name} is not ready")
-    while True:
-        cluster = wait.read(client, clusters.cluster_path(client.namespace, name))
-        status, conditions = cluster.get("status") or {}, conditions_of(cluster)
-        lacks_readers = readers and status.get("readers", 0) < clusters.wanted_readers(cluster)
-        if conditions.get("Ready", {}).get("status") == "True" and not lacks_readers:
-            return cluster
-        if status.get("status") in ("stopping", "stopped"):
-            clusters.require_running(cluster)
-        require_hope(cluster)
-        wait.pause(f"{name}: {describe_wait(cluster)}", noticed=bool(status))
+    """Return a DBCluster once its writer serves, and with `readers` these too."""
+    path, judge = clusters.cluster_path(client.namespace, name), partial(creation_progress, readers=readers)
+    return Wait(progress, seconds, f"{name} is not ready").for_object(client, path, judge)
+
+
+def creation_progress(cluster: Object, *, readers: bool = False) -> Verdict:
+    """Judge a new cluster; Refused if it will not serve until its user acts."""
+    status = cluster.get("status") or {}
+    if clusters.is_ready(cluster) and not (readers and status.get("readers", 0) < clusters.wanted_readers(cluster)):
+        return DONE
+    if status.get("status") in ("stopping", "stopped"):
+        clusters.require_running(cluster)
+    require_hope(cluster)
+    return Pending(f"{cluster['metadata']['name']}: {describe_wait(cluster)}", noticed=bool(status))
 
 
 def require_hope(cluster: Mapping[str, Any]) -> None:
-    """Raise CommandError if a new cluster will not serve until its user acts."""
+    """Raise Refused if a new cluster will not serve until its user acts."""
     for each in conditions_of(cluster).values():
         if each.get("reason") in REFUSALS or NOT_RESTORED in each.get("message", ""):
             name = cluster["metadata"]["name"]
-            raise CommandError(f"{each['message']}\nDBCluster {name} goes on trying until you delete it")
+            raise Refused(each["message"], reason=each["reason"]).add_detail(
+                f"DBCluster {name} goes on trying until you delete it"
+            )
 
 
 def describe_wait(cluster: Mapping[str, Any]) -> str:

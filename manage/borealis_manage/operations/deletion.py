@@ -4,16 +4,22 @@ A deletion cannot be taken back, and the operator holds it for as long as Snapsh
 plan finds those first, and its caller can refuse before anything has begun.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_engine.contract.operations import Operation
+
+from borealis_manage import Action, Argument, Parts
+from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
-from borealis_manage.operations import clusters, snapshots
-from borealis_manage.operations.waiting import Wait, conditions_of
+from borealis_manage.operations import clusters, lifecycle, snapshots
+from borealis_manage.operations.problems import HOLDS
+from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
 from borealis_manage.progress import Progress
 
-HOLDS: Final = ("SnapshotsExist", "ClonesExist", "BackupIncomplete")  # conditions that are True while a deletion waits
+PROTECTION: Final = "spec.deletionProtection"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,12 +31,16 @@ class DeletionPlan:
     snapshots: tuple[Object, ...]  # that only the cluster's disks keep: the deletion waits until they are deleted
     clones: tuple[str, ...]  # that read the cluster's pages for good: the deletion waits until they are changed
 
+    @property
+    def snapshot_names(self) -> str:
+        """The `snapshots`, for a message."""
+        names = [each["metadata"]["name"] for each in self.snapshots]
+        return f"Snapshot{'s' if len(names) > 1 else ''} {', '.join(names)}"
+
 
 def plan_deletion(client: ApiClient, name: str) -> DeletionPlan:
     """Return what holds up the deletion of a cluster until a person acts."""
-    if not name:
-        raise CommandError("the name of the DBCluster is empty: see `borealis list`")
-    cluster = clusters.select_cluster(client, client.namespace, name)
+    cluster = clusters.read_named(client, name)
     own = (each for each in snapshots.list_snapshots(client, name) if clusters.belongs_to(each, cluster))
     readers = (cluster.get("status") or {}).get("clones") or ()
     clones = (each for each in clusters.list_clusters(client) if each["metadata"]["name"] in readers)
@@ -53,11 +63,37 @@ def _never_copies(clone: Object) -> bool:
     return clone["spec"].get("source", {}).get("mode") == "copyOnWrite" and not clusters.is_deleted(clone)
 
 
+def list_holds(plan: DeletionPlan, *, with_snapshots: bool) -> list[Parts]:
+    """Return a line with a remedy for each thing that would hold the deletion until a person acts."""
+    holds: list[Parts] = [
+        (f"clone {name} reads its pages: run ", Action("delete", name), ", or set its spec.source.mode to copy")
+        for name in plan.clones
+    ]
+    if plan.snapshots and not with_snapshots:
+        kept = f"only its disks keep {plan.snapshot_names}: add "
+        holds.append((kept, Argument("with-snapshots"), ", or set spec.backup first"))
+    return holds
+
+
+def check_deletion(plan: DeletionPlan, holds: Sequence[Parts], *, lift_protection: bool) -> None:
+    """Raise InvalidState if the cluster is protected, or if there are `holds` that the caller does not accept."""
+    protected = plan.protected and not lift_protection
+    protection = (f"{PROTECTION} is true: lift it with ", Argument("disable-protection"))
+    if lines := [*holds, *[protection] * protected]:
+        raise InvalidState(
+            (
+                f"{plan.cluster['metadata']['name']} is not deleted:",
+                *(part for line in lines for part in ("\n  ", *line)),
+            ),
+            field=PROTECTION if protected else "",
+            reason="Protected" if protected else "Held",
+        )
+
+
 def begin_deletion(client: ApiClient, plan: DeletionPlan, *, lift_protection: bool, with_snapshots: bool) -> None:
     """Ask for the deletion. It checks the protection itself, because the chart's policy for that is optional."""
     metadata = plan.cluster["metadata"]
-    if plan.protected and not lift_protection:
-        raise CommandError(f"spec.deletionProtection of {metadata['name']} is true: set it to false first")
+    check_deletion(plan, (), lift_protection=lift_protection)
     if plan.protected:
         clusters.change_spec(client, plan.cluster, {"deletionProtection": False})
     client.delete(clusters.cluster_path(client.namespace, metadata["name"]), metadata["uid"])
@@ -68,8 +104,17 @@ def begin_deletion(client: ApiClient, plan: DeletionPlan, *, lift_protection: bo
 def await_deletion(client: ApiClient, cluster: Object, progress: Progress, seconds: float) -> None:
     """Return once a DBCluster is gone."""
     name, uid = cluster["metadata"]["name"], cluster["metadata"]["uid"]
-    wait = Wait(progress, seconds, f"{name} is not deleted")
-    while (live := wait.find(client, clusters.cluster_path(client.namespace, name))) and live["metadata"]["uid"] == uid:
-        conditions, begun = conditions_of(live), (live.get("status") or {}).get("status") == "deleting"
-        held = [conditions[kind]["message"] for kind in HOLDS if conditions.get(kind, {}).get("status") == "True"]
-        wait.pause(f"{name}: {'; '.join(held) or 'removing pods and disks'}", noticed=begun or bool(held))
+    wait, path = Wait(progress, seconds, f"{name} is not deleted"), clusters.cluster_path(client.namespace, name)
+    wait.until(partial(wait.find, client, path), partial(deletion_progress, uid=uid))
+
+
+def deletion_progress(live: Object | None, *, uid: str) -> Verdict:
+    """Judge the deletion of the cluster with `uid` by the object that has its name now, if any."""
+    if live is None or live["metadata"]["uid"] != uid:
+        return DONE
+    if wait := lifecycle.find_wait(live, Operation.DELETE):
+        return wait
+    conditions, begun = conditions_of(live), (live.get("status") or {}).get("status") == "deleting"
+    held = [conditions[kind]["message"] for kind in HOLDS if conditions.get(kind, {}).get("status") == "True"]
+    name = live["metadata"]["name"]
+    return Pending(f"{name}: {'; '.join(held) or 'removing pods and disks'}", noticed=begun or bool(held))

@@ -16,11 +16,13 @@ from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.kms.errors import KmsError
 from borealis_engine.kms.wrapping import open_kms_key, unwrap_ring
 
-from borealis_manage.errors import CommandError, NotFound
+from borealis_manage import Action, Argument, see
+from borealis_manage.errors import InvalidArgument, InvalidState, NotFound, OperationFailed
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations import clusters
 from borealis_manage.operations.object_stores import StoreAccess, mount_keys, read_keys, read_store
 
+URL, UID = Argument("url"), Argument("uid")
 FIELDS: Final = {LogName.AUDIT: "spec.audit", LogName.SERVER: "spec.serverLogExport"}
 
 
@@ -57,20 +59,22 @@ def read_records(connect: Callable[[], ApiClient], query: LogQuery, deliver: Cal
 def _find_store(connect: Callable[[], ApiClient], query: LogQuery) -> tuple[str, StoreAccess]:
     """Return the name of the cluster, and the store of its logs."""
     if query.url and not query.cluster:
-        raise CommandError("name the DBCluster whose log is at --url")
+        raise InvalidArgument(("name the DBCluster whose log is at ", URL))
     if query.url:
         return query.cluster, StoreAccess(url=query.url, keys=read_keys(connect, query.secret), field="spec.logStore")
     try:
         live = clusters.select_cluster(connect(), connect().namespace, query.cluster)
     except NotFound as error:
-        raise NotFound(f"{error}. For a deleted cluster, name the object store with --url and --secret") from error
+        error.add_detail(("For a deleted cluster, name the object store with ", URL, " and ", Argument("secret")))
+        raise
     name, spec = live["metadata"]["name"], live["spec"]
     key = next((key for key in ("logStore", "backup") if spec.get(key)), "")
     if not key:
-        raise CommandError(
-            f"{name} has no object store for logs: set spec.logStore or spec.backup, or name a former one with --url. "
-            f"`borealis logs {name} instances` shows what the pods still have"
-        )
+        raise InvalidState(
+            f"{name} has no object store for logs",
+            field="spec.logStore",
+            remedy=("set spec.logStore or spec.backup, or name a former one with ", URL),
+        ).add_detail((Action("logs", name, "instances"), " shows what the pods still have"))
     keys = read_keys(connect, query.secret or spec[key].get("secret", {}).get("name", ""))
     return name, StoreAccess(
         url=spec[key]["url"], keys=keys, spec=spec, uid=live["metadata"]["uid"], field=f"spec.{key}"
@@ -88,9 +92,18 @@ async def _choose_logs(store: ObjectStore, cluster: str, uid: str, log: LogName)
         return having[uid or next(iter(having))]
     choices = "; ".join(f"uid {each}, last written at {logs.runs[-1].at}" for each, logs in having.items())
     if having and not uid:
-        raise CommandError(f"{store.url} has logs of {len(having)} clusters named {cluster}: {choices}. Give --uid")
-    others = f". Others of that name, which --uid chooses: {choices}" if having else ""
-    raise NotFound(f"{store.url} has no {log} log of {cluster}: it takes {FIELDS[log]}; see `borealis status`{others}")
+        raise InvalidArgument(
+            f"{store.url} has logs of {len(having)} clusters named {cluster} ({choices})",
+            field=UID,
+            reason="Ambiguous",
+            remedy=("Give ", UID),
+        )
+    others = (". Others of that name, which ", UID, f" chooses: {choices}") if having else ()
+    raise NotFound(
+        f"{store.url} has no {log} log of {cluster}",
+        field=FIELDS[log],
+        remedy=(f"it takes {FIELDS[log]}; ", *see("status"), *others),
+    )
 
 
 def _unwrap_keys(connect: Callable[[], ApiClient], logs: StoredLogs, secret: str) -> KeyRing | None:
@@ -105,5 +118,7 @@ def _unwrap_keys(connect: Callable[[], ApiClient], logs: StoredLogs, secret: str
         try:
             return unwrap_ring(open_kms_key(key_id, folder if secret else None), wrapped)
         except KmsError as error:
-            hint = "" if key_id.startswith(SECRET_SCHEME) else ". --kms-secret names a Secret with the KMS's settings"
-            raise CommandError(f"the log is encrypted under {key_id}: {error}{hint}") from error
+            hint = (Argument("kms-secret"), " names a Secret with the KMS's settings")
+            raise OperationFailed(
+                f"the log is encrypted under {key_id}: {error}", remedy="" if key_id.startswith(SECRET_SCHEME) else hint
+            ) from error

@@ -1,9 +1,14 @@
 """Switchovers on request: `spec.failover` names the epoch that is to end, and the operator does the rest."""
 
-from borealis_manage.errors import CommandError, NotFound, NotInstalled
+from functools import partial
+
+from borealis_engine.contract.operations import Operation
+
+from borealis_manage import Action, Argument, see
+from borealis_manage.errors import InvalidState, NotFound, NotInstalled, OperationFailed, Superseded
 from borealis_manage.kube.client import ApiClient, Object
-from borealis_manage.operations import clusters
-from borealis_manage.operations.waiting import FOR_THE_OPERATOR, Wait, conditions_of
+from borealis_manage.operations import clusters, lifecycle
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
 from borealis_manage.progress import Progress
 
 
@@ -13,25 +18,34 @@ def plan_failover(client: ApiClient, cluster: Object, to: str) -> Object | None:
     NotFound if the cluster has no such instance, and CommandError if it has no writer or no second instance.
     """
     name, status = cluster["metadata"]["name"], cluster.get("status") or {}
-    if clusters.is_deleted(cluster):
-        raise CommandError(f"{name} is being deleted, and its writer stays")
+    clusters.require_undeleted(cluster, "its writer stays")
     clusters.require_running(cluster)
-    clusters.require_primary(cluster, "change the writer", instead="`borealis global switchover` moves it here")
+    clusters.require_primary(cluster, "change the writer", instead=(Action("global switchover"), " moves it here"))
     if not status.get("writer") or not status.get("epoch"):
-        raise CommandError(f"{name} has no writer that could hand over: see `borealis status {name}`")
+        raise InvalidState(f"{name} has no writer that could hand over", reason="NoWriter", remedy=see("status", name))
     listed = client.items(clusters.object_path("dbinstances", cluster["metadata"]["namespace"]))
     own = (each for each in listed if each["spec"]["clusterName"] == name)
     pods = {each["metadata"]["name"]: (each.get("status") or {}).get("pod") for each in own}
     spellings = (to, f"{name}-{to}") if to else ()  # `borealis status` shows the second without the cluster's name
     target = next((instance for each in spellings for instance, pod in pods.items() if each in (instance, pod)), "")
     if to and not target:
-        raise NotFound(f'--to: {name} has no instance "{to}": name one of {", ".join(sorted(pods))}')
+        raise NotFound(
+            f'{name} has no instance "{to}"', field=Argument("to"), remedy=f"name one of {', '.join(sorted(pods))}"
+        )
     if target and pods[target] == status["writer"]:
         if is_failing_over(cluster):
-            raise CommandError(f"{target} is giving up the writer's role: try again once {name} is available")
+            raise InvalidState(
+                f"{target} is giving up the writer's role",
+                reason="FailingOver",
+                remedy=f"try again once {name} is available",
+            )
         return None
     if len(pods) < 2:
-        raise CommandError(f"{name} has no reader that could take over: run `borealis scale {name} --readers 1`")
+        raise InvalidState(
+            f"{name} has no reader that could take over",
+            reason="NoReader",
+            remedy=("run ", Action("scale", name, Argument("readers", "1"))),
+        )
     return {"epoch": status["epoch"], **({"to": target} if target else {})}
 
 
@@ -44,39 +58,46 @@ def request_failover(client: ApiClient, cluster: Object, request: Object | None)
     """Set spec.failover, or remove it for None. Return the DBCluster; NotInstalled if its CRD lacks the field."""
     changed = clusters.change_spec(client, cluster, {"failover": request and {"to": None, **request}})
     if request and "failover" not in changed["spec"]:
-        raise NotInstalled("the CRD of DBCluster has no spec.failover: upgrade Borealis, and apply its CRDs first")
+        raise NotInstalled(
+            "the CRD of DBCluster has no spec.failover",
+            field="spec.failover",
+            remedy="upgrade Borealis, and apply its CRDs first",
+        )
     return changed
 
 
 def await_failover(client: ApiClient, name: str, request: Object, progress: Progress, seconds: float) -> Object:
-    """Return a DBCluster once a later epoch has a writer.
+    """Return a DBCluster once a later epoch has a writer."""
+    path, judge = clusters.cluster_path(client.namespace, name), partial(failover_progress, request=request)
+    return Wait(progress, seconds, f"{name} has not failed over").for_object(client, path, judge)
 
-    CommandError if the request is withdrawn or the cluster stopped, or if that writer is the old one or a wrong one.
-    """
-    wait = Wait(progress, seconds, f"{name} has not failed over")
-    while True:
-        cluster = wait.read(client, clusters.cluster_path(client.namespace, name))
-        status = cluster.get("status") or {}
-        if status.get("epoch", 0) > request["epoch"] and status.get("writer"):
-            _require_successor(status, request.get("to", ""))
-            return cluster
-        clusters.require_running(cluster)
-        if cluster["spec"].get("failover") != request and not is_failing_over(cluster):
-            raise CommandError(f"{name} has not failed over: somebody has changed or removed spec.failover")
-        conditions = conditions_of(cluster)
-        if is_failing_over(cluster):
-            wait.pause(f"{name}: {(status.get('lastFailover') or {}).get('candidate', 'a reader')} takes over")
-        elif postponed := conditions.get("SwitchoverReady"):
-            wait.pause(f"{name}: {postponed['message']} (--cancel withdraws the request)")
-        else:
-            wait.pause(FOR_THE_OPERATOR, noticed=clusters.is_observed(cluster))
+
+def failover_progress(cluster: Object, *, request: Object) -> Verdict:
+    """Judge a request. It fails if it is withdrawn, if the cluster is stopped, or if a wrong instance takes over."""
+    name, status = cluster["metadata"]["name"], cluster.get("status") or {}
+    if status.get("epoch", 0) > request["epoch"] and status.get("writer"):
+        _require_successor(status, request.get("to", ""))
+        return DONE
+    clusters.require_running(cluster)
+    if is_failing_over(cluster):
+        return Pending(f"{name}: {(status.get('lastFailover') or {}).get('candidate', 'a reader')} takes over")
+    if cluster["spec"].get("failover") != request:
+        raise Superseded(
+            f"{name} has not failed over: somebody has changed or removed spec.failover", field="spec.failover"
+        )
+    if wait := lifecycle.find_wait(cluster, Operation.SWITCHOVER, cancel=Argument("cancel")):
+        return wait
+    if postponed := conditions_of(cluster).get("SwitchoverReady"):
+        message = (f"{name}: {postponed['message']} (", Argument("cancel"), " withdraws the request)")
+        return Pending(message, reason=postponed["reason"])
+    return Pending(FOR_THE_OPERATOR, noticed=clusters.is_observed(cluster))
 
 
 def _require_successor(status: Object, to: str) -> None:
     writer, last = status["writer"], status.get("lastFailover") or {}
     unwanted = to and writer.rpartition("-")[0] != to  # a pod has the name of its DBInstance, and a suffix
     if unwanted or (last.get("newEpoch") == status["epoch"] and last.get("oldWriter") == writer):
-        raise CommandError(
-            f"{to or 'the reader'} has not taken over, and {writer} writes in epoch {status['epoch']}: "
-            "see `borealis logs`, and try again"
+        raise OperationFailed(
+            f"{to or 'the reader'} has not taken over, and {writer} writes in epoch {status['epoch']}",
+            remedy=(*see("logs"), ", and try again"),
         )

@@ -14,7 +14,8 @@ from urllib.parse import unquote, urlsplit
 from borealis_engine.contract.engines import MYSQL, POSTGRESQL
 from borealis_engine.contract.extensions import ALLOWED, PRELOADED, SCHEMA
 
-from borealis_manage.errors import CommandError
+from borealis_manage import Argument
+from borealis_manage.errors import CommandError, InvalidArgument
 from borealis_manage.importing.importer import Importer, ServerAway
 from borealis_manage.importing.mysql import survey as mysql_survey
 from borealis_manage.importing.mysql.dump_file import DumpFile
@@ -34,6 +35,7 @@ from borealis_manage.progress import Progress
 Source: TypeAlias = Database | MysqlServer | DumpFile
 DATABASE_NAME: Final = re.compile(r"(?!pg_|postgres$|template[01]$)[a-z_][a-z0-9_]*")  # as spec.databaseName
 OTHER_NAME: Final = "app"
+FROM, INSIDE, TO = Argument("from"), Argument("from-inside"), Argument("to")
 READY_S, SETTLE_S = 600.0, 15.0
 LOG_LINES: Final = 500
 GIB: Final = 1 << 30
@@ -92,7 +94,11 @@ def open_import(
     if cluster:
         clusters.require_primary(cluster, "import")
     if cluster and (other := clusters.engine_of(cluster)) is not engine:
-        raise CommandError(f"{name} runs {other.title}, and --from is for {engine.title}: name another --cluster")
+        raise InvalidArgument(
+            (f"{name} runs {other.title}, and ", FROM, f" is for {engine.title}"),
+            field=FROM,
+            remedy=("name another ", Argument("cluster")),
+        )
     if isinstance(source, Database):
         given, replaced = parse_uri(to, "--to"), parse_uri(inside, "--from-inside")
         with _reach(client, cluster, direct="host" in given or "hostaddr" in given) as login:
@@ -133,11 +139,17 @@ def _complete_postgres(to: Mapping[str, str], login: access.Login | None) -> Dat
 
 def _check_mysql_options(source: MysqlServer | DumpFile, to: str, inside: str) -> None:
     if inside:
-        raise CommandError("--from-inside is for PostgreSQL: a MySQL cluster never connects to the source")
+        raise InvalidArgument(
+            (INSIDE, " is for PostgreSQL: a MySQL cluster never connects to the source"), field=INSIDE
+        )
     if to and not is_mysql(to):
-        raise CommandError("--from is for MySQL, so --to must begin with mysql://")
+        raise InvalidArgument((FROM, " is for MySQL, so ", TO, " must begin with mysql://"), field=TO)
     if isinstance(source, MysqlServer) and unquote(urlsplit(to).path[1:]) not in ("", source.database):
-        raise CommandError("a database of MySQL keeps its name, which its views and routines use: name none in --to")
+        raise InvalidArgument(
+            "a database of MySQL keeps its name, which its views and routines use",
+            field=TO,
+            remedy=("name none in ", TO),
+        )
 
 
 def _complete_mysql(to: str, login: access.Login | None) -> MysqlUri:

@@ -14,7 +14,8 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from borealis_manage.errors import CommandError, NotFound, RequestFailed, Unreachable
+from borealis_manage import Argument, list_parts
+from borealis_manage.errors import CommandError, NotFound, OperationFailed, RequestFailed, Unreachable
 from borealis_manage.kube.client import TIMEOUT_S, ApiClient, Object
 from borealis_manage.operations import clusters, pods
 
@@ -80,11 +81,15 @@ def find_sources(client: ApiClient, cluster: Object, which: str, notify: Notify)
         except CommandError as error:
             notify(f"without the operator's log: {error}")
     if not found and not own and clusters.is_stopped(cluster):
-        raise NotFound(f"{name} is stopped, and its logs have gone with its pods: --exported reads those in the store")
+        raise NotFound(
+            f"{name} is stopped, and its logs have gone with its pods",
+            reason="Stopped",
+            remedy=(Argument("exported"), " reads those in the store"),
+        )
     if not found:
         names = ", ".join(sorted(pod["metadata"]["name"].removeprefix(f"{name}-") for pod in own)) or "none"
         choices = "" if which in GROUPS else f"name one of {', '.join(GROUPS)}, or a pod; "
-        raise NotFound(f'{name} has no pod for "{which}": {choices}its pods are {names}')
+        raise NotFound(f'{name} has no pod for "{which}"', remedy=f"{choices}its pods are {names}")
     return sorted(found, key=lambda source: source.name)
 
 
@@ -113,7 +118,9 @@ def _find_operator(client: ApiClient, cluster: Object) -> list[LogSource]:
         return [LogSource(name="operator", path=LOCAL_OPERATOR, about=about)]
     if found := pods.list_operator_pods(client):
         return [replace(describe_source(pod), about=about) for pod in found]
-    raise NotFound(f"no pod in {client.place} has the label {pods.OPERATOR_SELECTOR}: install the operator's chart")
+    raise NotFound(
+        f"no pod in {client.place} has the label {pods.OPERATOR_SELECTOR}", remedy="install the operator's chart"
+    )
 
 
 def read_log(client: ApiClient, source: LogSource, wanted: LogRange, *, follow: bool = False) -> Iterator[LogLine]:
@@ -156,7 +163,9 @@ def read_logs(client: ApiClient, sources: Sequence[LogSource], wanted: LogRange,
         except CommandError as error:
             failures.append(f"cannot read the log of {source.name}: {error}")
             if len(failures) == len(sources):
-                raise CommandError(failures[-1]) from error
+                raise OperationFailed(
+                    (f"cannot read the log of {source.name}: ", *list_parts(error.problem)), remedy=error.remedy
+                ) from error
             notify(failures[-1])
 
     return heapq.merge(*map(read, sources), key=lambda line: line.time)
@@ -261,7 +270,7 @@ class LogFollower:
             except Unreachable:  # silence, or a lost API server, which the look for new pods reports
                 pass
             except CommandError as error:
-                if not (isinstance(error, RequestFailed) and error.code == 404):  # pods come and go
+                if not (isinstance(error, RequestFailed) and error.status == 404):  # pods come and go
                     self._deliver(f"cannot read the log of {self._source.name}: {error}")
                 self._lead_in = LEAD_IN  # a pod that starts has written its first lines before the next attempt
             time.sleep(LOOK_S)

@@ -9,17 +9,19 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from borealis_engine.backup.store.errors import StoreFailed
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.proto.backup import ObjectMalformed
 
+from borealis_manage import Argument
 from borealis_manage.errors import NotFound, StoreUnreadable
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access
 
 T = TypeVar("T")
+SECRET: Final = Argument("secret")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,11 +36,11 @@ class StoreAccess:
     field: str = "spec.backup"  # that names the store; errors point there
 
 
-def read_keys(connect: Callable[[], ApiClient], secret: str, option: str = "--secret") -> Mapping[str, bytes]:
+def read_keys(connect: Callable[[], ApiClient], secret: str, option: str | Argument = SECRET) -> Mapping[str, bytes]:
     """Return the values of a Secret; none if no Secret is named. NotFound mentions the `option` that names another."""
     keys = access.read_secret(connect(), connect().namespace, secret) if secret else {}
     if keys is None:
-        raise NotFound(connect().locate(f'there is no Secret "{secret}"') + f": make it, or give {option}")
+        raise NotFound(connect().locate(f'there is no Secret "{secret}"'), remedy=("make it, or give ", option))
     return keys
 
 

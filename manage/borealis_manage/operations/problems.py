@@ -7,10 +7,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 Object = Mapping[str, Any]
-NOTICES: Final = ("SnapshotsExist", "ClonesExist", "BackupIncomplete", "NameReserved", "StorageReplacement")
+HOLDS: Final = ("SnapshotsExist", "ClonesExist", "BackupIncomplete", "ReplicationIncomplete")  # of a deletion
+NOTICES: Final = (*HOLDS, "NameReserved", "StorageReplacement")
 IN_ORDER: Final = (  # reasons that are no problem
     "NotCompared",  # of an Unknown that a sound cluster has for up to a day
     "Scheduled",  # restarts wait for the maintenance window
+    "NoEvidence",  # no pod that could tell answers, and another condition names the cause
+    "Synchronizing",  # storage nodes catch up for some seconds after an election
     "Stopped",
     "Secondary",  # it is meant to have no writer
 )

@@ -1,9 +1,11 @@
 """The number of readers."""
 
-from borealis_manage.errors import CommandError
+from functools import partial
+
+from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, creation
-from borealis_manage.operations.waiting import Wait
+from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait
 from borealis_manage.progress import Progress
 
 MANAGED_BY, MANAGER = "app.kubernetes.io/managed-by", "borealis"  # the label of the operator's DBInstances
@@ -13,9 +15,10 @@ def set_readers(client: ApiClient, cluster: Object, readers: int) -> Object:
     """Set spec.readers, and return the DBCluster. CommandError if an autoscaler would undo that."""
     name = cluster["metadata"]["name"]
     if cluster["spec"].get("readerAutoscaling"):
-        raise CommandError(
-            f"spec.readerAutoscaling sets the readers of {name}: change its minReaders and maxReaders, or remove it, "
-            "with `kubectl edit`"
+        raise InvalidState(
+            f"spec.readerAutoscaling sets the readers of {name}",
+            field="spec.readerAutoscaling",
+            remedy="change its minReaders and maxReaders, or remove it, with `kubectl edit`",
         )
     return clusters.change_spec(client, cluster, {"readers": readers})
 
@@ -26,10 +29,13 @@ def await_readers(client: ApiClient, name: str, progress: Progress, seconds: flo
     instances = client.items(clusters.object_path("dbinstances", client.namespace))
     labels = [each["metadata"].get("labels") or {} for each in instances if each["spec"]["clusterName"] == name]
     own = sum(each.get(MANAGED_BY) != MANAGER for each in labels)
-    while True:
-        cluster = wait.read(client, clusters.cluster_path(client.namespace, name))
-        clusters.require_running(cluster)
-        surplus = (cluster.get("status") or {}).get("readers", 0) - clusters.wanted_readers(cluster)
-        if clusters.is_observed(cluster) and 0 <= surplus <= own:
-            return cluster
-        wait.pause(f"{name}: {creation.describe_wait(cluster)}", noticed=clusters.is_observed(cluster))
+    return wait.for_object(client, clusters.cluster_path(client.namespace, name), partial(scaling_progress, own=own))
+
+
+def scaling_progress(cluster: Object, *, own: int) -> Verdict:
+    """Judge a change of spec.readers. `own` is the number of DBInstances that the user has created."""
+    clusters.require_running(cluster)
+    observed = clusters.is_observed(cluster)
+    if observed and 0 <= (cluster.get("status") or {}).get("readers", 0) - clusters.wanted_readers(cluster) <= own:
+        return DONE
+    return Pending(f"{cluster['metadata']['name']}: {creation.describe_wait(cluster)}", noticed=observed)

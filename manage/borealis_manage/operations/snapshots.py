@@ -6,10 +6,11 @@ from http import HTTPStatus
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
 
-from borealis_manage.errors import CommandError, NotFound, RequestFailed
+from borealis_manage import Action, see
+from borealis_manage.errors import InvalidArgument, NotFound, OperationFailed, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
-from borealis_manage.operations.waiting import FOR_THE_OPERATOR, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
 from borealis_manage.progress import Progress
 
 
@@ -21,7 +22,7 @@ def snapshot_path(client: ApiClient, name: str = "") -> str:
 def select_snapshot(client: ApiClient, name: str) -> Object:
     """Return the Snapshot of that name; NotFound if there is none."""
     if not name or (found := client.find(snapshot_path(client, name))) is None:
-        raise NotFound(client.locate(f'there is no Snapshot "{name}"') + ": see `borealis snapshot list`")
+        raise NotFound(client.locate(f'there is no Snapshot "{name}"'), remedy=see("snapshot list"))
     return found
 
 
@@ -35,11 +36,13 @@ def require_own(client: ApiClient, cluster: Object, name: str) -> Object:
     """Return a Snapshot of this DBCluster; CommandError if the name is that of another's."""
     own, found = cluster["metadata"], select_snapshot(client, name)
     if (owner := found["spec"]["clusterName"]) != own["name"]:
-        raise CommandError(f"Snapshot {name} is of DBCluster {owner}, not of {own['name']}: name that one, or another")
+        raise InvalidArgument(
+            f"Snapshot {name} is of DBCluster {owner}, not of {own['name']}", remedy="name that one, or another"
+        )
     if not clusters.belongs_to(found, cluster):
-        raise CommandError(
-            f"Snapshot {name} is of an earlier DBCluster {owner}, not of the present one (uid {own['uid']}): "
-            f"choose another, or restore it with `borealis snapshot restore {name} NEW`"
+        raise InvalidArgument(
+            f"Snapshot {name} is of an earlier DBCluster {owner}, not of the present one (uid {own['uid']})",
+            remedy=("choose another, or restore it with ", Action("snapshot restore", name, "NEW")),
         )
     return found
 
@@ -71,7 +74,7 @@ def begin_snapshot(client: ApiClient, cluster: Object, name: str = "", *, retain
     try:
         return client.create(snapshot_path(client), manifest), True
     except RequestFailed as error:
-        if error.code != HTTPStatus.CONFLICT:
+        if error.status != HTTPStatus.CONFLICT:
             raise
     return require_own(client, cluster, name), False
 
@@ -82,15 +85,16 @@ def invent_name(cluster: str) -> str:
 
 
 def await_snapshot(client: ApiClient, name: str, progress: Progress, seconds: float) -> Object:
-    """Return a Snapshot once it can be restored; CommandError if it has failed."""
+    """Return a Snapshot once it can be restored."""
     wait = Wait(progress, seconds, f"Snapshot {name} is not taken")
-    while True:
-        snapshot = wait.read(client, snapshot_path(client, name))
-        status = snapshot.get("status") or {}
-        if status.get("status") == "available":
-            return snapshot
-        _refuse_failed(snapshot)
-        wait.pause(_describe(snapshot), noticed=bool(status))
+    return wait.for_object(client, snapshot_path(client, name), snapshot_progress)
+
+
+def snapshot_progress(snapshot: Object) -> Verdict:
+    """Judge a Snapshot; OperationFailed if it cannot be taken."""
+    _refuse_failed(snapshot)
+    status = snapshot.get("status") or {}
+    return DONE if status.get("status") == "available" else Pending(_describe(snapshot), noticed=bool(status))
 
 
 def _describe(snapshot: Object) -> str:
@@ -99,7 +103,7 @@ def _describe(snapshot: Object) -> str:
 
 def _refuse_failed(snapshot: Object) -> None:
     if (snapshot.get("status") or {}).get("status") == "failed":
-        raise CommandError(f"Snapshot {snapshot['metadata']['name']} has failed: {_describe(snapshot)}")
+        raise OperationFailed(f"Snapshot {snapshot['metadata']['name']} has failed: {_describe(snapshot)}")
 
 
 def delete_snapshot(client: ApiClient, snapshot: Object) -> None:

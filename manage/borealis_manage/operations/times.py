@@ -10,7 +10,7 @@ from functools import cache
 from typing import Final
 from zoneinfo import ZoneInfo, available_timezones
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import InvalidArgument
 
 EXAMPLE: Final = "write RFC 3339 with a zone (2026-03-01T14:30:00Z), or how long ago (-90s, -5m, -1d2h)"
 MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
@@ -52,11 +52,11 @@ def parse_seconds(given: str | float) -> float:
     with suppress(ValueError):
         if (seconds := float(given)) >= 0:
             return seconds
-    raise CommandError("write seconds (90), or a duration such as 90s, 5m or 1h30m")
+    raise InvalidArgument("write seconds (90), or a duration such as 90s, 5m or 1h30m")
 
 
 def parse_time(text: str, now: datetime) -> datetime:
-    """Return the time in UTC that `text` means; CommandError with an example if it means none, or several."""
+    """Return the time in UTC that `text` means; InvalidArgument with an example if it means none, or several."""
     words = " ".join(text.split()).strip("'\"")
     with suppress(ValueError, OverflowError):
         if words.startswith("-") and (ago := parse_duration(words[1:])) is not None:
@@ -64,13 +64,15 @@ def parse_time(text: str, now: datetime) -> datetime:
         found = next(filter(None, (form.fullmatch(words) for form in _FORMS)), None)
         meant = _read_form(found.groupdict()) if found else [datetime.fromisoformat(words.upper())]
         if not all(moment.tzinfo for moment in meant):
-            raise CommandError(f'"{text}" has no zone: {EXAMPLE}')
+            raise InvalidArgument(f'"{text}" has no zone', remedy=EXAMPLE)
         if len(distinct := {moment.astimezone(UTC): moment.isoformat() for moment in meant}) > 1:
-            raise CommandError(f'"{text}" is ambiguous: write {" or ".join(sorted(distinct.values()))}')
+            raise InvalidArgument(
+                f'"{text}" is ambiguous', reason="Ambiguous", remedy=f"write {' or '.join(sorted(distinct.values()))}"
+            )
         if distinct:
             return next(iter(distinct))
-        raise CommandError(f'"{text}" names no zone that has this time: {EXAMPLE}')
-    raise CommandError(f'"{text}" is not a time: {EXAMPLE}')
+        raise InvalidArgument(f'"{text}" names no zone that has this time', remedy=EXAMPLE)
+    raise InvalidArgument(f'"{text}" is not a time', remedy=EXAMPLE)
 
 
 def _read_form(parts: dict[str, str]) -> list[datetime]:

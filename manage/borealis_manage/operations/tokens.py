@@ -8,7 +8,8 @@ from typing import Any, Final
 from borealis_engine.contract import logins
 from borealis_engine.contract.logins import IdentityKind, RoleMapping
 
-from borealis_manage.errors import CommandError, RequestFailed
+from borealis_manage import Argument
+from borealis_manage.errors import InvalidArgument, InvalidState, NotFound, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access, clusters
 
@@ -34,18 +35,32 @@ def choose_mapping(cluster: Mapping[str, Any], role: str, identity: str) -> Role
     """Return the mapping to make a token for. CommandError says why there is none."""
     name, spec = cluster["metadata"]["name"], cluster["spec"]
     if not spec.get("enableIAMDatabaseAuthentication"):
-        raise CommandError(f"{name} takes no tokens: set {logins.ENABLE_FIELD} and {logins.MAPPINGS_FIELD}")
+        raise InvalidState(
+            f"{name} takes no tokens",
+            field=logins.ENABLE_FIELD,
+            remedy=f"set {logins.ENABLE_FIELD} and {logins.MAPPINGS_FIELD}",
+        )
     entries: Sequence[Mapping[str, str]] = (spec.get("iam") or {}).get("roleMappings") or ()
     own = [entry for entry in entries if entry["role"] == role]
     if not own:
         known = ", ".join(sorted({entry["role"] for entry in entries})) or "none"
-        raise CommandError(f'no entry of {logins.MAPPINGS_FIELD} is for role "{role}": add one; {name} has: {known}')
+        raise InvalidArgument(
+            f'no entry of {logins.MAPPINGS_FIELD} is for role "{role}"',
+            field=logins.MAPPINGS_FIELD,
+            remedy=f"add one; {name} has: {known}",
+        )
     made = [RoleMapping(role=role, kind=kind, name=entry[kind]) for kind in MADE_HERE for entry in own if kind in entry]
     if not made:
-        raise CommandError(f'role "{role}" is for users of an OIDC issuer: give its ID token as the password')
+        raise InvalidArgument(
+            f'role "{role}" is for users of an OIDC issuer', remedy="give its ID token as the password"
+        )
     if chosen := next((each for each in made if identity in ("", each.name)), None):
         return chosen
-    raise CommandError(f'--identity: role "{role}" has no "{identity}"; use {", ".join(each.name for each in made)}')
+    raise InvalidArgument(
+        f'role "{role}" has no "{identity}"',
+        field=Argument("identity"),
+        remedy=f"use {', '.join(each.name for each in made)}",
+    )
 
 
 def _request_token(client: ApiClient, namespace: str, name: str, audience: str) -> str:
@@ -54,10 +69,14 @@ def _request_token(client: ApiClient, namespace: str, name: str, audience: str) 
     try:
         answer = client.request("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}/token", body)
     except RequestFailed as error:
-        if error.code != 404:
+        if error.status != 404:
             raise
         missing = client.locate(f"ServiceAccount {name}", namespace)
-        raise CommandError(f"there is no {missing}: create it, or correct {logins.MAPPINGS_FIELD}") from error
+        raise NotFound(
+            f"there is no {missing}",
+            field=logins.MAPPINGS_FIELD,
+            remedy=f"create it, or correct {logins.MAPPINGS_FIELD}",
+        ) from error
     return str(answer["status"]["token"])
 
 
@@ -70,7 +89,9 @@ def _sign_for_rds(client: ApiClient, cluster: Object, mapping: RoleMapping) -> s
     secret = access.read_secret(client, cluster["metadata"]["namespace"], mapping.name) or {}
     key = [secret.get(name, b"").decode(errors="replace") for name in (logins.KEY_ID, logins.SECRET_KEY)]
     if not all(key):
-        raise CommandError(f"Secret {mapping.name} is missing, or lacks {logins.KEY_ID} or {logins.SECRET_KEY}: add it")
+        raise NotFound(
+            f"Secret {mapping.name} is missing, or lacks {logins.KEY_ID} or {logins.SECRET_KEY}", remedy="add it"
+        )
     url = f"https://{access.endpoint_name(cluster, reader=False)}:{clusters.engine_of(cluster).port}/"
     request = AWSRequest(method="GET", url=url, params={"Action": "connect", "DBUser": mapping.role})
     SigV4QueryAuth(Credentials(*key), "rds-db", logins.AWS_REGION, logins.LIFETIME_S).add_auth(request)
@@ -90,5 +111,7 @@ def sign_for_sts(url: str, region: str, audience: str) -> str:
         credentials = Session().get_credentials()
         SigV4Auth(credentials and credentials.get_frozen_credentials(), "sts", region).add_auth(request)
     except (BotoCoreError, ClientError) as error:
-        raise CommandError(f"there is no AWS identity to sign with ({error}): log in, or set AWS_PROFILE") from error
+        raise InvalidState(
+            f"there is no AWS identity to sign with ({error})", remedy="log in, or set AWS_PROFILE"
+        ) from error
     return logins.AWS_PREFIX + base64.urlsafe_b64encode(json.dumps(dict(request.headers)).encode()).decode().rstrip("=")

@@ -16,7 +16,14 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, EngineProfile
 
-from borealis_manage.errors import CommandError
+from borealis_manage import Argument, see
+from borealis_manage.errors import (
+    InvalidArgument,
+    InvalidState,
+    NotInstalled,
+    OperationFailed,
+    Unavailable,
+)
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.access import Login, endpoint_name, find_address, find_login, read_master, read_secret
 
@@ -68,7 +75,7 @@ def offers_tls(host: str, port: int, engine: EngineProfile = DEFAULT_ENGINE) -> 
             connection.sendall(SSL_REQUEST)
             return connection.recv(1) == b"S"
     except OSError as error:
-        raise CommandError(f"{host}:{port} does not answer ({error}): see `borealis status`") from error
+        raise Unavailable(f"{host}:{port} does not answer ({error})", remedy=see("status")) from error
 
 
 def _read_capabilities(connection: socket.socket) -> int:
@@ -91,12 +98,12 @@ def find_trust(
     name = cluster["metadata"]["name"]
     secret = read_secret(client, cluster["metadata"]["namespace"], f"{name}-server-ca") or {}
     if not (authority := secret.get("ca.crt")):
-        raise CommandError(f"Secret {name}-server-ca has no ca.crt to verify the server with: see `borealis status`")
+        raise Unavailable(f"Secret {name}-server-ca has no ca.crt to verify the server with", remedy=see("status"))
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_bytes(authority + (_read_system_roots(name) if secret.get("system-roots") else b""))
     except OSError as error:
-        raise CommandError(f"cannot write the cluster's CA to {file}: {error.strerror}") from error
+        raise OperationFailed(f"cannot write the cluster's CA to {file}: {error.strerror}") from error
     hosts = secret.get("hosts", b"").decode().splitlines()
     host = choose_host(endpoint or endpoint_name(cluster, reader=reader), hosts)
     return Trust(host=host, authority=file, certified=tuple(hosts))
@@ -110,17 +117,23 @@ def find_multi_host_uri(client: ApiClient, cluster: Mapping[str, Any], authority
     name, login = cluster["metadata"]["name"], find_login(client, cluster, reader=False)
     if login.engine is MYSQL:
         remedy = f"try each of `hosts` in Secret {name}-master, and keep the one whose @@super_read_only is 0"
-        raise CommandError(f"--multi-host: MySQL's drivers cannot choose the writer among hosts; {remedy}")
+        raise InvalidArgument(
+            "MySQL's drivers cannot choose the writer among hosts", field=Argument("multi-host"), remedy=remedy
+        )
     values = read_master(client, cluster)
     if "multi-host-uri" not in values:
-        raise CommandError(f"Secret {name}-master has no multi-host-uri: upgrade the operator")
+        raise NotInstalled(f"Secret {name}-master has no multi-host-uri", remedy="upgrade the operator")
     names, options = values["hosts"].split(","), urlsplit(values["multi-host-uri"]).query
     addresses = [find_address(client, cluster, host) for host in names] if client.local else []
     if authority is None:
         return f"{login.uri_at(addresses or names)}?{options}"
     certified = find_trust(client, cluster, login, authority, reader=False).certified
     if lacking := [host for host in names if choose_host(host, certified) != host]:
-        raise CommandError(f"the certificate of spec.tls.serverSecret lacks {', '.join(lacking)}: add these names")
+        raise InvalidState(
+            f"the certificate of spec.tls.serverSecret lacks {', '.join(lacking)}",
+            field="spec.tls.serverSecret",
+            remedy="add these names",
+        )
     query = {"hostaddr": ",".join(addresses)} if addresses else {}
     query |= {"sslmode": "verify-full", "sslrootcert": str(authority)}
     return f"{login.uri_at(names)}?{options}&{urlencode(query, safe='/,', quote_via=quote)}"
@@ -135,8 +148,9 @@ def choose_host(endpoint: str, hosts: Sequence[str]) -> str:
 
 def _read_system_roots(cluster: str) -> bytes:
     if (path := ssl.get_default_verify_paths().cafile) is None:
-        raise CommandError(
-            f"the certificate of {cluster} comes without its root, and this machine has no file of roots: add ca.crt "
-            "to the Secret of spec.tls.serverSecret, or name a file in SSL_CERT_FILE"
+        raise InvalidState(
+            f"the certificate of {cluster} comes without its root, and this machine has no file of roots",
+            field="spec.tls.serverSecret",
+            remedy="add ca.crt to the Secret of spec.tls.serverSecret, or name a file in SSL_CERT_FILE",
         )
     return Path(path).read_bytes()

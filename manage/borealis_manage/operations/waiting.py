@@ -1,10 +1,17 @@
-"""The wait for the operator. It polls, so it needs no right to watch."""
+"""The one loop that waits for the operator. It polls, so it needs no privilege to watch.
+
+Each operation has a pure function `..._progress(object)`, which returns DONE or Pending, and raises CommandError if the
+request has failed. A front end that must not block calls that function itself.
+"""
 
 import time
-from collections.abc import Mapping
-from typing import Any, Final
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final, TypeAlias, TypeVar
 
-from borealis_manage.errors import CommandError, NotInstalled, RequestFailed, TimedOut, Unreachable
+from borealis_manage import Phrase, list_parts
+from borealis_manage.errors import NotInstalled, RequestFailed, Superseded, TimedOut, Unreachable
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.progress import Progress
 
@@ -15,10 +22,29 @@ UNNOTICED_S: Final = 45.0  # longer than a new operator needs to take the Lease 
 AWAY_S: Final = 60.0  # longer than an API server needs to restart
 BUSY: Final = (429, 500, 502, 503, 504)  # HTTP statuses that pass
 FOR_THE_OPERATOR: Final = "waiting for the operator"
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    """The request is carried out."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pending:
+    """The request is not carried out yet."""
+
+    message: Phrase
+    noticed: bool = True  # whether an operator has seen the request
+    reason: str = ""  # the operator's code for the wait, if it gives one
+
+
+Verdict: TypeAlias = Done | Pending
+DONE: Final = Done()
 
 
 class Wait:
-    """Paces a loop that looks at an object, reports its progress, and ends it in time."""
+    """Looks at an object until a request is done, reports its progress, and gives up in time."""
 
     def __init__(self, progress: Progress, seconds: float, overdue: str) -> None:
         """Begin a wait. `overdue` begins the message of TimedOut, as in "shop is not ready"."""
@@ -26,6 +52,18 @@ class Wait:
         self._began = time.monotonic()
         self._uid = ""  # of the object that the first look has found
         self._client: ApiClient | None = None  # that of the first look, with its connection
+
+    def until(self, read: Callable[[], T], judge: Callable[[T], Verdict]) -> T:
+        """Return the first result of `read` that `judge` calls done."""
+        noticed = False
+        while isinstance(verdict := judge(seen := read()), Pending):
+            noticed = noticed or verdict.noticed
+            self.pause(replace(verdict, noticed=noticed))
+        return seen
+
+    def for_object(self, client: ApiClient, path: str, judge: Callable[[Object], Verdict]) -> Object:
+        """Return the object at `path` once `judge` calls it done."""
+        return self.until(partial(self.read, client, path), judge)
 
     def find(self, client: ApiClient, path: str) -> Object | None:
         """Return the object at `path`, or None. It outlasts an API server that is away for a short time."""
@@ -35,35 +73,43 @@ class Wait:
             try:
                 return kept.find(path)
             except (Unreachable, RequestFailed) as error:
-                if isinstance(error, RequestFailed) and error.code not in BUSY:
+                if isinstance(error, RequestFailed) and error.status not in BUSY:
                     raise
                 if time.monotonic() - began >= AWAY_S:
-                    raise Unreachable(f"{error}\nThe request stands, and the operator goes on with it") from error
-                self.pause(str(error))
+                    raise Unreachable(error.problem, remedy=error.remedy).add_detail(
+                        "The request stands, and the operator goes on with it"
+                    ) from error
+                self.pause(Pending(error.problem))
 
-    def read(self, client: ApiClient, path: str) -> Object:
-        """Return the object at `path`; CommandError if somebody deletes it, even if a new one has taken its name."""
+    def read(self, client: ApiClient, path: str, *, deleting: bool = False) -> Object:
+        """Return the object at `path`; Superseded if it is gone, even if a new one has taken its name.
+
+        A deletion that has only begun counts too, unless the caller knew that the object is `deleting`.
+        """
         found = self.find(client, path)
         if (
             found is None
-            or found["metadata"].get("deletionTimestamp")
+            or (found["metadata"].get("deletionTimestamp") and not deleting)
             or self._uid not in ("", found["metadata"]["uid"])
         ):
-            raise CommandError(f"{self._overdue}: somebody has deleted it, or its namespace")
+            raise Superseded(f"{self._overdue}: somebody has deleted it, or its namespace", reason="Deleted")
         self._uid = found["metadata"]["uid"]
         return found
 
-    def pause(self, message: str, *, noticed: bool = True) -> None:
-        """Report `message` and sleep. NotInstalled if the operator has not `noticed` the request for long."""
+    def pause(self, pending: Pending) -> None:
+        """Report the wait, and sleep. NotInstalled if no operator has noticed the request for long."""
         waited = time.monotonic() - self._began
-        if not noticed and waited > UNNOTICED_S:
+        if not pending.noticed and waited > UNNOTICED_S:
             raise NotInstalled(
-                f"no operator has acted for {waited:.0f} s, and the request waits for one: install Borealis's chart, "
-                "or see why its pod does not run with `kubectl get pods -A -l app.kubernetes.io/part-of=borealis`"
+                f"no operator has acted for {waited:.0f} s, and the request waits for one",
+                reason="NoOperator",
+                remedy="install Borealis's chart, or see why its pod does not run with "
+                "`kubectl get pods -A -l app.kubernetes.io/part-of=borealis`",
             )
         if waited > self._seconds:
-            raise TimedOut(f"{self._overdue} after {self._seconds:.0f} s, and goes on trying: {message}")
-        self._progress(message)
+            overdue = f"{self._overdue} after {self._seconds:.0f} s, and goes on trying: "
+            raise TimedOut((overdue, *list_parts(pending.message)), reason=pending.reason)
+        self._progress(pending.message)
         time.sleep(min(POLL_S, max(SHORTEST_S, POLL_SHARE * waited)))
 
 

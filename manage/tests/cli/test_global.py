@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 from borealis_engine.contract.regions import GatewayStatus, Mandate, PeerStatus, RegionReport, RelayState, Tip
 from borealis_manage.cli.regions import view
-from borealis_manage.errors import CommandError, RequestFailed
+from borealis_manage.errors import InvalidArgument, RequestFailed
 from borealis_manage.operations import backups, clusters, creation, waiting
 from borealis_manage.operations.inheritance import inherit
 from borealis_manage.operations.regions import joining, members, standing, switchovers, takeovers
@@ -42,6 +42,10 @@ class Region:
 
     def change(self, **spec):
         clusters.change_spec(self.client, self.read(), spec)
+
+    def begin_deletion(self):
+        self.home.hold("shop", "borealis.dev/test")
+        self.client.delete(clusters.cluster_path(self.name, "shop"), self.read()["metadata"]["uid"])
 
     def set_password(self, password, secret="shop-master"):
         data = {"password": base64.b64encode(password.encode()).decode()}
@@ -191,6 +195,73 @@ def test_add_succeeds_only_once_each_region_hears_the_other(run, eu, us, option)
     assert f"({option} names another address)" in said
 
 
+@pytest.mark.parametrize("option", ["--address", "--to-address"])
+def test_a_new_address_replaces_the_one_in_use_only_if_the_gateway_answers_there(run, eu, us, meanwhile, option):
+    witness, moved, region = (us, eu, "eu") if option == "--address" else (eu, us, "us")
+    words = ("global", "add", "shop", "--to-namespace", us.name, option)
+
+    def addresses():
+        return witness.peers()[region][0], members.read_member(moved.client, "shop").named_address
+
+    meanwhile(lambda: witness.report("eu", 1, peers=[{"region": region, "state": "unreachable"}]))
+    said = run(*words, "wrong.invalid:1", "--timeout", "0.5", code=1).stderr
+    assert addresses() == (moved.entry()[0], "")
+    assert f"{option}: region" in said
+    assert f"at wrong.invalid:1, so the address stays {moved.entry()[0]}" in said
+    witness.obey()
+    meanwhile(Mock(side_effect=KeyboardInterrupt))
+    run(*words, "wrong.invalid:1", "--no-wait", code=130)
+    assert addresses() == (moved.entry()[0], "")
+    meanwhile(witness.obey)
+    run(*words, "right.invalid:1")
+    assert addresses() == ("right.invalid:1", "right.invalid:1")
+    run(*words, "")
+    assert addresses() == (moved.entry()[0], "")
+
+
+def test_a_switchover_to_a_region_that_is_stopped_or_being_deleted_is_refused(run, eu, us):
+    words = ("global", "switchover", "shop", "--to-namespace", us.name, "--no-wait")
+    us.change(stopped=True)
+    assert "--to: region us is stopped" in run(*words, code=1).stderr
+    us.change(stopped=False)
+    us.begin_deletion()
+    assert "--to: region us is being deleted" in run(*words, code=1).stderr
+    for operation, state in (("stop", "stopped"), ("delete", "being deleted")):
+        eu.report("eu", 1, peers=[{"region": "us", "state": "following", "operation": operation}])
+        assert f"region us is {state}" in run("global", "switchover", "shop", "--no-wait", code=1).stderr
+    assert request_of(eu) == (None, None)
+
+
+def test_a_switchover_names_the_settings_that_its_target_does_not_share(run, eu, us):
+    words = ("global", "switchover", "shop", "--to-namespace", us.name, "--no-wait")
+    assert "warning" not in run(*words).stderr
+    eu.change(parameters={"work_mem": "8MB"}, backup={"url": "s3://eu/shop"})
+    assert "region us differs in spec.parameters, spec.backup," in run(*words).stderr
+
+
+def test_a_primary_whose_deletion_waits_can_switch_over(run, eu, us, meanwhile):
+    eu.begin_deletion()
+    meanwhile(lambda: (eu.obey(), eu.home.hold("shop")), lambda: us.report("us", 2))
+    said = run("global", "switchover", "shop", "--to-namespace", us.name, "--timeout", "20").stdout
+    assert "region us is the primary of shop, in term 2" in said
+
+
+def test_a_region_can_leave_a_primary_whose_deletion_waits(run_in, eu, us, meanwhile):
+    eu.begin_deletion()
+    meanwhile(us.obey)
+    run_in(us, "global", "remove", "shop", "--peer", f"namespace={eu.name}", "--timeout", "20")
+    assert (eu.peers(), us.asked()) == ({}, None)
+
+
+def test_a_stopped_region_does_not_call_the_others_unreachable(run, eu, us):
+    eu.report("eu", 1, peers=[{"region": "us", "state": "unreachable"}])
+    eu.home.report("DBCluster", "shop", status="stopped")
+    said = " ".join(run("global", "status").stdout.split())
+    assert "in term 1, and is stopped" in said
+    assert "eu primary stopped - - us secondary - - -" in said
+    assert "does not answer" not in said
+
+
 def test_add_does_not_blame_the_spec_that_it_has_corrected(us, meanwhile):
     refusal = {"type": "Reconciled", "status": "False", "reason": next(iter(creation.REFUSALS)), "message": "old"}
     us.home.report("DBCluster", "shop", conditions=[refusal | SINCE])
@@ -231,7 +302,7 @@ def test_add_refuses_before_it_changes_anything(add, eu, new_region):
 def test_a_secondary_of_an_encrypted_cluster_needs_its_own_key(eu, new_region):
     eu.home.put("DBCluster", "safe", engineVersion="17", storageEncrypted=True, kmsKeyId="secret://eu-key")
     primary, client = members.read_member(eu.client, "safe"), new_region().client
-    with pytest.raises(CommandError, match="--kms-key-id"):
+    with pytest.raises(InvalidArgument, match="kms-key-id"):
         joining.plan_join(primary, client, [], joining.JoinRequest())
     request = joining.JoinRequest(spec={"storageEncrypted": True, "kmsKeyId": "secret://us-key"})
     plan = joining.plan_join(primary, client, [], request)
@@ -479,6 +550,7 @@ def test_the_other_commands_know_a_secondary(run_in, us):
     for words in (["sql", "shop"], ["failover", "shop"], ["backtrack", "shop", "--undo"]):
         assert "is a secondary here" in run_in(us, *words, code=1).stderr
     assert run_in(us, "list").stdout.split()[-2:] == ["us", "secondary"]
+    assert " 1/2 " in run_in(us, "list").stdout
     assert "in region eu" in run_in(us, "status").stdout
     assert "global" not in inherit(us.read()["spec"])
     us.change(backup={"url": "s3://us/shop"})

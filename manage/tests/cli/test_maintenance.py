@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import InvalidState
 from borealis_manage.operations import clusters, failovers, inheritance, scaling
 from borealis_manage.operations.maintenance import restarts
 
@@ -45,9 +45,9 @@ def test_what_needs_a_running_cluster_says_how_to_start_it(run, home):
 
 def test_a_stop_ends_the_waits_that_need_pods(home):
     home.put("DBCluster", "shop", stopped=True, failover={"epoch": 4})
-    with pytest.raises(CommandError, match="`borealis start shop"):
+    with pytest.raises(InvalidState, match="`start shop`"):
         failovers.await_failover(home.client, "shop", {"epoch": 4}, print, 0)
-    with pytest.raises(CommandError, match="`borealis start shop"):
+    with pytest.raises(InvalidState, match="`start shop`"):
         scaling.await_readers(home.client, "shop", print, 0)
 
 

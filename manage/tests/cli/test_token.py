@@ -75,4 +75,4 @@ def test_a_token_request_has_the_defaults_and_bounds_of_kubernetes(home):
     ):
         with pytest.raises(RequestFailed) as refusal:
             home.client.request(*request)
-        assert refusal.value.code == code
+        assert refusal.value.status == code

@@ -79,9 +79,7 @@ async def test_a_restore_has_the_key_of_its_backup_unless_another_is_named(tmp_p
     spec = await asyncio.to_thread(find_restored_spec, StoreAccess(url=backup.url, spec=live), "shop", None, "", asked)
     assert (find_keys(spec), find_keys(spec["source"]), spec.get("storageEncrypted", False)) == (own, source, bool(own))
     if stored.startswith("vault://"):
-        with pytest.raises(
-            CommandError, match="vault://t/old is needed: name a Secret with VAULT_ADDR in --kms-secret"
-        ):
+        with pytest.raises(CommandError, match="vault://t/old is needed: name a Secret with VAULT_ADDR in kms-secret"):
             await asyncio.to_thread(find_restored_spec, StoreAccess(url=backup.url), "shop", None)
 
 
@@ -90,5 +88,5 @@ def test_a_copy_keeps_the_secret_of_its_source_only_for_the_same_kms():
     assert change_key(source, AskedKey()) == source
     assert find_keys(change_key(source, AskedKey(key_id="vault://t/new"))) == keyed("vault://t/new", "v")
     assert find_keys(change_key(source, AskedKey(key_id="alias/new"))) == keyed("alias/new")
-    with pytest.raises(CommandError, match="--kms-key-id"):
+    with pytest.raises(CommandError, match="kms-key-id"):
         change_key({}, AskedKey(secret="v"))

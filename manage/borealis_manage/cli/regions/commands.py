@@ -22,11 +22,12 @@ from borealis_manage.cli.options import (
 from borealis_manage.cli.regions import view
 from borealis_manage.cli.regions.options import Destination, GatewayOptions, PeersOption, SecondaryOptions, read_peers
 from borealis_manage.errors import CommandError, RequestFailed, TimedOut, Unreachable
+from borealis_manage.operations import clusters
 from borealis_manage.operations.regions import joining, members, standing, switchovers, takeovers
 from borealis_manage.operations.regions.joining import JoinRequest, Side
 from borealis_manage.operations.regions.members import Member
 from borealis_manage.operations.status.overview import render_plainly
-from borealis_manage.operations.waiting import FOR_THE_OPERATOR, Wait
+from borealis_manage.operations.waiting import FOR_THE_OPERATOR
 from borealis_manage.progress import Progress
 
 app = typer.Typer(help="Follow a cluster in other regions.", no_args_is_help=True, rich_markup_mode=None)
@@ -122,15 +123,16 @@ def _in_steps() -> Iterator[Progress]:
         output.note("interrupted: the same command goes on from here")
         raise
     except TimedOut as error:
-        raise TimedOut(f"{error}\nThe same command goes on from here") from error
+        error.add_detail("The same command goes on from here")
+        raise
     except (RequestFailed, Unreachable) as error:
-        raise CommandError(f"{error}\nThe steps before stay done, and the same command goes on from here") from error
+        error.add_detail("The steps before stay done, and the same command goes on from here")
+        raise
 
 
 def _read_named(target: Target, cluster: str) -> Member:
-    if not cluster:  # a script's variable that is not set must not choose the only cluster
-        raise CommandError("the name of the DBCluster is empty: see `borealis list`")
-    return members.read_member(target.connect(), cluster)
+    client = target.connect()
+    return Member(client, clusters.read_named(client, cluster))
 
 
 def _assess(member: Member) -> standing.Standing:
@@ -196,6 +198,8 @@ def _switch_over(
     target: Target, member: Member, to: str, successor: Member | None, seconds: float | None
 ) -> tuple[Member, str]:
     to = switchovers.plan_switchover(member, to, successor)
+    if successor and (differing := switchovers.list_differences(member, successor)):
+        output.note(f"warning: region {to} differs in {', '.join(differing)}, and keeps its own settings")
     member = switchovers.request_switchover(member, to, successor)
     if member.primary != to:
         output.note(f"moving the writer of {member.place} from region {member.region} to {to}")
@@ -204,25 +208,13 @@ def _switch_over(
     undo = target.spell(f"global switchover {member.name} --cancel")
     try:
         with output.awaiting(FOR_THE_OPERATOR, undo=undo) as progress:
-            member = switchovers.await_handover(member, to, progress, seconds)
+            member = switchovers.await_handover(member, to, successor, progress, seconds)
     except TimedOut as error:
-        raise TimedOut(f"{error}\nUntil {member.region} has handed over, `{undo}` withdraws the request") from error
-    member = _await_takeover(member, to, successor, seconds)
+        error.add_detail(f"Until {member.region} has handed over, `{undo}` withdraws the request")
+        raise
+    with output.awaiting(FOR_THE_OPERATOR) as progress:
+        member = switchovers.finish_switchover(member, successor, progress, seconds, warn=output.note)
     return member, f"region {to} is the primary of {member.name}, in term {member.term}"
-
-
-def _await_takeover(member: Member, to: str, successor: Member | None, seconds: float) -> Member:
-    """The writer has moved, so no error may read as if it had not."""
-    try:
-        successor = successor and switchovers.align_spec(successor, member.term)
-    except CommandError as error:
-        output.note(f"warning: the spec.global of {to} still names the old primary, which does no harm: {error}")
-    try:
-        with output.awaiting(FOR_THE_OPERATOR) as progress:
-            return switchovers.await_takeover(member, to, successor, progress, seconds)
-    except CommandError as error:
-        back = f"with its --context, `borealis global switchover {member.name}` moves the writer away"
-        raise CommandError(f"{error}\nRegion {to} stays the primary: {back}") from error
 
 
 def _cancel(member: Member, seconds: float | None) -> tuple[Member, str]:
@@ -258,12 +250,12 @@ def failover(
     member = _read_named(target, cluster)
     takeovers.check_failover(member)
     if not takeovers.is_taking_over(member):
-        _warn_of_loss(_assess(member), allowed=allow_data_loss)
+        _warn_of_loss(_assess(member))
+        member = takeovers.request_failover(member, allow_data_loss=allow_data_loss)
         output.note(f"failing over to region {member.region}, {member.place}")
-        member = takeovers.request_failover(member)
     if wait:
         with output.awaiting(FOR_THE_OPERATOR) as progress:
-            member = members.await_writer(member, Wait(progress, timeout, f"region {member.region} has no writer"))
+            member = members.await_writer(member, progress, timeout)
     if form:
         output.show(member.cluster, form)
     else:
@@ -271,7 +263,7 @@ def failover(
         output.say(f"region {member.region} {'is' if wait else 'will be'} the primary of {cluster}{term}")
 
 
-def _warn_of_loss(seen: standing.Standing, *, allowed: bool) -> None:
+def _warn_of_loss(seen: standing.Standing) -> None:
     output.note(view.describe_stake(seen))
     for finding in seen.findings:
         output.note(f"! {finding}")
@@ -282,8 +274,6 @@ def _warn_of_loss(seen: standing.Standing, *, allowed: bool) -> None:
         output.note(f"region {seen.primary} is not heard. If it still runs, it goes on writing: keep its clients away")
     if seen.max_rpo:
         output.note("spec.global.maxRpo is set here, so commits will wait until another region follows this one")
-    if not allowed:
-        raise CommandError("nothing was changed: add --allow-data-loss to fail over")
 
 
 @app.command()

@@ -3,8 +3,8 @@
 from borealis_engine.contract.regions import RelayState
 
 from borealis_manage.cli import output
-from borealis_manage.cli.status_view import render_lag
-from borealis_manage.operations.regions.standing import RegionSummary, Standing
+from borealis_manage.cli.status_view import PHASES, render_lag
+from borealis_manage.operations.regions.standing import WITHOUT_GATEWAY, RegionSummary, Standing
 
 COLUMNS = ("REGION", "ROLE", "STATE", "LAG", "BEHIND")
 
@@ -14,6 +14,8 @@ def show_standing(standing: Standing) -> None:
     roles = {standing.region: "the primary", "": "a secondary without a database or a primary"}
     role = roles.get(standing.primary, f"a secondary of {standing.primary}")
     moving = f", and hands over to {standing.switching_to}" if standing.switching_to else ""
+    if standing.status in WITHOUT_GATEWAY:
+        moving += f", and is {PHASES.get(standing.status, standing.status)}"
     output.say(f"{standing.name} in region {standing.region} is {role} in term {standing.term}{moving}\n")
     output.show_columns(COLUMNS, [_render_row(each, standing.region) for each in standing.regions])
     output.say(f"\nAt stake: {describe_stake(standing)}")
@@ -25,7 +27,7 @@ def show_standing(standing: Standing) -> None:
             output.say(f"{region}: {message}")
     for finding in standing.findings:
         output.say(f"! {finding}")
-    if not standing.fresh:
+    if not standing.fresh and standing.state not in WITHOUT_GATEWAY:
         output.say("Note: the figures may be a minute old: the gateway does not answer, or you may not get pods/proxy")
 
 
@@ -45,7 +47,7 @@ def describe_stake(standing: Standing) -> str:
 
 
 def _render_row(region: RegionSummary, own: str) -> tuple[str, ...]:
-    if (region.region, region.state) == (own, RelayState.DISCONNECTED):  # its figures are of the last contact
+    if region.region == own and region.state in (RelayState.DISCONNECTED, *WITHOUT_GATEWAY):  # its figures are old
         return region.region, region.role, region.state, "-", "-"
     lag = "-" if region.lag_seconds is None else render_lag(region.lag_seconds)
     behind = "-" if region.lag_bytes is None else _render_bytes(region.lag_bytes)

@@ -75,9 +75,9 @@ def _lock(source: ImportSession, tables: Sequence[str]) -> bool:
         try:
             source.run(statement)
         except StatementRefused as error:
-            if error.code in _LOCK_ERRORS:
+            if error.number in _LOCK_ERRORS:
                 return False
-            if error.code not in _DENIED:
+            if error.number not in _DENIED:
                 raise
         else:
             return True

@@ -42,7 +42,7 @@ class StatementRefused(CommandError):
 
     def __init__(self, label: str, code: int, reason: str) -> None:
         super().__init__(f"the {label} says: {reason} (error {code})")
-        self.code, self.reason = code, reason
+        self.number, self.answer = code, reason
 
 
 class ImportSession:
@@ -82,7 +82,7 @@ class ImportSession:
         try:
             self.run(statement)
         except StatementRefused as error:
-            return error.reason
+            return error.answer
         return ""
 
     def ask(self, query: str) -> list[tuple[str, ...]]:

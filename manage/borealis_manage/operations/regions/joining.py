@@ -6,22 +6,33 @@ The primary learns of the secondary last. So it keeps no log for one that an int
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from http import HTTPStatus
 from itertools import chain, count
 from typing import Any, Final
 
-from borealis_engine.contract.regions import MAX_SECONDARIES, REGION, RelayState, is_address
+from borealis_engine.contract.regions import MAX_SECONDARIES, REGION, GatewayStatus, RelayState, is_address
 
-from borealis_manage.errors import CommandError, NotInstalled, RequestFailed
+from borealis_manage import Action, Argument, list_parts
+from borealis_manage.errors import (
+    AlreadyExists,
+    InvalidArgument,
+    InvalidState,
+    NotInstalled,
+    Refused,
+    RequestFailed,
+)
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, creation, inheritance
 from borealis_manage.operations.creation import ClusterPlan
-from borealis_manage.operations.regions import members, passwords, standing
-from borealis_manage.operations.regions.members import ADDRESS, Member
-from borealis_manage.operations.waiting import Wait, conditions_of
+from borealis_manage.operations.regions import addresses, members, passwords, standing
+from borealis_manage.operations.regions.members import Member
+from borealis_manage.operations.waiting import DONE, Verdict, Wait, conditions_of
 from borealis_manage.progress import Progress
 
 OF_THE_DATABASE: Final = ("engine", "engineVersion", "masterUsername", "databaseName")  # the same in all regions
 OF_THE_REGION: Final = ("availabilityZones", "logStore", "serverLogExport")  # they name its zones and its store
+OWN_ADDRESS, NEW_ADDRESS = Argument("address"), Argument("to-address")
+OWN_REGION, NEW_REGION = Argument("region"), Argument("to-region")
 OF_THE_KEY: Final = ("storageEncrypted", "kmsKeyId", "kmsSecret")
 
 
@@ -55,6 +66,7 @@ class JoinPlan:
     others: tuple[Member, ...]  # further secondaries that the user has named
     service_type: str  # asked for; empty if each side keeps its own
     exposed: bool  # whether a gateway without a type needs a load balancer
+    replaced: Mapping[str, str]  # by region: the address in use, if its side asks for another one
 
     @property
     def unnamed(self) -> list[str]:
@@ -68,13 +80,16 @@ def plan_join(primary: Member, client: ApiClient, others: Sequence[Member], requ
     found = creation.find_earlier(client, primary.name)
     earlier = found and Member(client, found)
     if earlier and not earlier.region:
-        raise CommandError(f"{earlier.place} exists, and is no secondary: delete it, or choose another --to-namespace")
+        raise AlreadyExists(
+            f"{earlier.place} exists, and is no secondary",
+            remedy=("delete it, or choose another ", Argument("to-namespace")),
+        )
     for each in (*others, *([earlier] if earlier else [])):
         members.require_related(primary, each)
-    own = _name_region(request.primary, primary.region, "--region", taken=[request.secondary.region])
-    new = _name_region(request.secondary, earlier.region if earlier else "", "--to-region", taken=[own.region])
+    own = _name_region(request.primary, primary.region, OWN_REGION, taken=[request.secondary.region])
+    new = _name_region(request.secondary, earlier.region if earlier else "", NEW_REGION, taken=[own.region])
     if not earlier and not request.secondary.region and new.region not in request.secondary.hints:
-        new = _name_region(request.secondary, "", "--to-region", taken=[own.region, *primary.peers])
+        new = _name_region(request.secondary, "", NEW_REGION, taken=[own.region, *primary.peers])
     _check_room(primary, own.region, new.region, exists=bool(earlier))
     if earlier:
         planned = replace(creation.plan_cluster(client, primary.name, request.spec), spec=earlier.cluster["spec"])
@@ -89,30 +104,44 @@ def plan_join(primary: Member, client: ApiClient, others: Sequence[Member], requ
         others=tuple(others),
         service_type=request.service_type,
         exposed=client.server != primary.client.server and not (client.local and primary.client.local),
+        replaced={
+            **_find_replaced(primary, own, [earlier, *others] if earlier else others),
+            **(_find_replaced(earlier, new, [primary]) if earlier else {}),
+        },
     )
+
+
+def _find_replaced(member: Member, side: Side, peers: Sequence[Member]) -> dict[str, str]:
+    used = [each.peers[side.region]["address"] for each in peers if side.region in each.peers]
+    return {side.region: used[0]} if used and side.address not in (None, member.named_address) else {}
 
 
 def _check_primary(primary: Member, client: ApiClient, request: JoinRequest) -> None:
     if (client.server, client.namespace) == (primary.client.server, primary.client.namespace):
-        raise CommandError(
-            f"{primary.place} is the primary: name the secondary's place with --to-context, --to-kubeconfig or "
-            "--to-namespace"
-        )
-    if clusters.is_deleted(primary.cluster):
-        raise CommandError(f"{primary.name} is being deleted, and gets no secondary")
+        places = (Argument("to-context"), ", ", Argument("to-kubeconfig"), " or ", Argument("to-namespace"))
+        raise InvalidArgument(f"{primary.place} is the primary", remedy=("name the secondary's place with ", *places))
+    clusters.require_undeleted(primary.cluster, "gets no secondary")
     clusters.require_running(primary.cluster)
     clusters.require_primary(primary.cluster, "add a region")
-    for option, address in (("--address", request.primary.address), ("--to-address", request.secondary.address)):
+    for option, address in ((OWN_ADDRESS, request.primary.address), (NEW_ADDRESS, request.secondary.address)):
         if address and not is_address(address):
-            raise CommandError(f'{option}: "{address}" is no host with a port: use a form such as eu.example.org:7403')
+            raise InvalidArgument(
+                f'"{address}" is no host with a port', field=option, remedy="use a form such as eu.example.org:7403"
+            )
 
 
-def _name_region(side: Side, present: str, option: str, *, taken: Sequence[str]) -> Side:
+def _name_region(side: Side, present: str, option: Argument, *, taken: Sequence[str]) -> Side:
     """Return a side with its name: the present one, the one asked for, a hint, or else a number."""
     if present and side.region not in ("", present):
-        raise CommandError(f"{option}: the cluster is region {present}, which cannot change: leave the option out")
+        raise InvalidArgument(
+            f"the cluster is region {present}, which cannot change", field=option, remedy="leave the option out"
+        )
     if side.region and not REGION.fullmatch(side.region):
-        raise CommandError(f"{option}: use lower case letters, digits and '-', such as eu-west")
+        raise InvalidArgument(
+            f'"{side.region}" is not a valid name',
+            field=option,
+            remedy="use lower case letters, digits and '-', such as eu-west",
+        )
     names = chain(side.hints, (f"region-{number}" for number in count(1)))
     free = next(name for name in names if REGION.fullmatch(name) and name not in taken)
     return replace(side, region=present or side.region or free)
@@ -121,18 +150,23 @@ def _name_region(side: Side, present: str, option: str, *, taken: Sequence[str])
 def _check_room(primary: Member, own: str, new: str, *, exists: bool) -> None:
     """A new cluster may take the name of a region that is not heard, whose cluster may have been lost."""
     if new == own or (not exists and primary.find_state(new) not in ("", standing.UNREACHABLE)):
-        raise CommandError(f"{primary.name} has a region {new} elsewhere: choose another name with --to-region")
+        raise AlreadyExists(
+            f"{primary.name} has a region {new} elsewhere",
+            field=NEW_REGION,
+            remedy=("choose another name with ", NEW_REGION),
+        )
     if new not in primary.peers and len(primary.peers) >= MAX_SECONDARIES:
-        raise CommandError(
-            f"spec.global.peers: {primary.name} has {MAX_SECONDARIES} secondaries, and can have no more: "
-            "take one out with `borealis global remove`"
+        raise InvalidState(
+            f"{primary.name} has {MAX_SECONDARIES} secondaries, and can have no more",
+            field="spec.global.peers",
+            remedy=("take one out with ", Action("global remove")),
         )
 
 
 def _plan_secondary(primary: Member, asked: Mapping[str, Any], place: Object) -> ClusterPlan:
     original = primary.cluster["spec"]
     if not (version := original.get("engineVersion") or primary.cluster.get("status", {}).get("engineVersion")):
-        raise CommandError(f"{primary.name} has no status.engineVersion yet: wait until it serves")
+        raise InvalidState(f"{primary.name} has no status.engineVersion yet", remedy="wait until it serves")
     dropped = (*OF_THE_REGION, *OF_THE_KEY)
     inherited = {key: value for key, value in inheritance.inherit(original).items() if key not in dropped}
     inherited |= {"engineVersion": version, "readers": clusters.wanted_readers(primary.cluster)}
@@ -140,11 +174,16 @@ def _plan_secondary(primary: Member, asked: Mapping[str, Any], place: Object) ->
     spec = creation.merge(creation.merge(inherited, asked), {"global": place})
     for key in (*OF_THE_DATABASE, "source"):
         if spec.get(key) != inherited.get(key):
-            raise CommandError(f"spec.{key}: a secondary has the database of its primary: leave it out of --set")
+            raise InvalidArgument(
+                "a secondary has the database of its primary",
+                field=f"spec.{key}",
+                remedy=("leave it out of ", Argument("set")),
+            )
     if original.get("kmsKeyId") and not spec.get("kmsKeyId"):
-        raise CommandError(
-            f"spec.kmsKeyId: {primary.name} is encrypted, so its secondary must be: "
-            "name a key of the secondary's region with --kms-key-id"
+        raise InvalidArgument(
+            f"{primary.name} is encrypted, so its secondary must be",
+            field="spec.kmsKeyId",
+            remedy=("name a key of the secondary's region with ", Argument("kms-key-id")),
         )
     unasked = {key: value for key, value in original.items() if key not in spec and key != "global"}
     left_out = (*inheritance.list_left_out(unasked), *(f"spec.{key}" for key in OF_THE_REGION if key in unasked))
@@ -155,9 +194,12 @@ def _try_creation(client: ApiClient, plan: ClusterPlan) -> None:
     try:
         client.create(clusters.cluster_path(client.namespace), creation.render_cluster(plan), dry_run=True)
     except RequestFailed as error:
-        if 'unknown field "spec.global"' in str(error):
-            raise NotInstalled(f"the CRD in {client.place} has no spec.global: upgrade Borealis there") from error
-        raise CommandError(f"{client.locate('the secondary cannot be made')}: {error}") from error
+        if (error.status, error.field) == (HTTPStatus.BAD_REQUEST, "spec.global"):  # an unknown field
+            raise NotInstalled(
+                f"the CRD in {client.place} has no spec.global", field=error.field, remedy="upgrade Borealis there"
+            ) from error
+        error.add_detail(f"So {client.locate('the secondary cannot be made')}")
+        raise
 
 
 def join(plan: JoinPlan, progress: Progress, seconds: float) -> Member:
@@ -166,7 +208,7 @@ def join(plan: JoinPlan, progress: Progress, seconds: float) -> Member:
     passwords.read_password(plan.primary)  # who may not read it gets no secondary, so no gateway is exposed in vain
     primary = _open_gateway(plan, plan.primary, own, Wait(progress, seconds, f"{own.region} has no gateway"))
     passwords.copy_password(primary, plan.client, plan.secondary.spec)
-    entries = {**primary.peers, **{each.region: each.render_entry() for each in (primary, *plan.others)}}
+    entries = {**primary.peers, **{each.region: _render_entry(plan, each) for each in (primary, *plan.others)}}
     place = {
         **members.render_request(own.region, max(primary.term, 1)),
         "peers": [entry for region, entry in entries.items() if region != new.region],
@@ -176,9 +218,21 @@ def join(plan: JoinPlan, progress: Progress, seconds: float) -> Member:
     secondary = Member(plan.client, creation.create_planned(plan.client, replace(plan.secondary, spec=spec)))
     passwords.adopt_copy(secondary)
     secondary = _open_gateway(plan, secondary, new, Wait(progress, seconds, f"{new.region} has no gateway"))
-    entries[new.region] = secondary.render_entry()
-    secondary, *_ = [members.amend(each, partial(_add_peers, entries)) for each in (secondary, *plan.others, primary)]
-    return secondary
+    entries[new.region] = _render_entry(plan, secondary)
+    add = partial(_add_peers, entries)
+    secondary, *others, primary = [members.amend(each, add) for each in (secondary, *plan.others, primary)]
+    followers = [secondary, *others] if plan.secondary.exists else [*others, secondary]
+    for member, side, argument, peers in (
+        (primary, own, OWN_ADDRESS, followers),
+        (secondary, new, NEW_ADDRESS, [primary, *others]),
+    ):
+        if side.region in plan.replaced:
+            addresses.replace_address(member, replace(argument, value=side.address or ""), peers, progress, seconds)
+    return members.read_member(plan.client, secondary.name)
+
+
+def _render_entry(plan: JoinPlan, member: Member) -> Object:
+    return {**member.render_entry(), "address": plan.replaced.get(member.region, member.address)}
 
 
 def _add_peers(entries: Mapping[str, Object], member: Member) -> Object:
@@ -194,68 +248,86 @@ def _choose_service(plan: JoinPlan, asked: Object) -> Object:
 
 def _open_gateway(plan: JoinPlan, member: Member, side: Side, wait: Wait) -> Member:
     """Return a region once its gateway has a certificate and an address."""
-    if side.address is not None:
-        annotations = {"annotations": {ADDRESS: side.address or None}}
-        member = replace(member, cluster=clusters.change_cluster(member.client, member.cluster, metadata=annotations))
+    if side.address is not None and side.region not in plan.replaced:
+        member = addresses.record_address(member, side.address)
     member = members.amend(member, lambda live: {"region": side.region, **_choose_service(plan, live.asked)})
-    option = "--address" if side is plan.sides[0] else "--to-address"
-    if member.asked.get("gateway", {}).get("type") == "NodePort" and not member.named_address:
-        raise CommandError(f"{option}: name a node and the port of Service {member.name}-gateway in {side.region}")
-    while True:
-        member = member.reread(wait)
-        observed, certificate = clusters.is_observed(member.cluster), member.known.get("certificate")
-        if observed:
-            _require_admission(member)
-        if observed and certificate and _has_address(member):
-            return member
-        if observed and side is plan.sides[1]:
-            creation.require_hope(member.cluster)
-        lack = f"an address of Service {member.name}-gateway ({option} names one)" if certificate else "its gateway"
-        why = member.explain("Reconciled") or member.explain("GlobalRole") or f"waiting for {lack}"
-        wait.pause(f"{side.region}: {why}", noticed=bool(member.known) or observed)
-
-
-def _require_admission(member: Member) -> None:
-    """A volume keeps the name of its region after it has left, which shows only once it has spec.global again."""
-    if not member.peers and (former := member.known.get("region", member.region)) != member.region:
+    option = OWN_ADDRESS if side is plan.sides[0] else NEW_ADDRESS
+    named = bool(member.named_address if side.address is None else side.address)
+    if member.asked.get("gateway", {}).get("type") == "NodePort" and not named:
+        raise InvalidArgument(
+            f"name a node and the port of Service {member.name}-gateway in {side.region}", field=option
+        )
+    member, _ = wait.until(
+        lambda: (live := member.reread(wait), named or _has_service_address(live)),
+        lambda seen: gateway_progress(seen[0], has_address=seen[1], argument=option),
+    )
+    if former := _find_former_name(member):
         members.amend(member, lambda _: None)
-        raise CommandError(f"{member.place} was region {former} before, and keeps that name: give --region {former}")
-    if conditions_of(member.cluster).get("GlobalRole", {}).get("reason") == "Refused":
-        raise CommandError(f"{member.place}: {member.explain('GlobalRole')}")
+        raise InvalidArgument(
+            f"{member.place} was region {former} before, and keeps that name",
+            field=OWN_REGION,
+            remedy=("give ", replace(OWN_REGION, value=former)),
+        )
+    return member
 
 
-def _has_address(member: Member) -> bool:
+def gateway_progress(member: Member, *, has_address: bool, argument: Argument) -> Verdict:
+    """Judge whether other regions can be told of a gateway. A former name of the region ends the wait, too."""
+    observed, certificate = clusters.is_observed(member.cluster), member.known.get("certificate")
+    if observed:
+        if _find_former_name(member):
+            return DONE
+        if conditions_of(member.cluster).get("GlobalRole", {}).get("reason") == "Refused":
+            raise Refused(f"{member.place}: {member.explain('GlobalRole')}")
+        if certificate and has_address:
+            return DONE
+        if argument == NEW_ADDRESS:
+            creation.require_hope(member.cluster)
+    address = (f"waiting for an address of Service {member.name}-gateway (", argument, " names one)")
+    lack = address if certificate else "waiting for its gateway"
+    why = list_parts(member.explain("Reconciled") or member.explain("GlobalRole") or lack)
+    return replace(member.report_wait(*why), noticed=bool(member.known) or observed)
+
+
+def _find_former_name(member: Member) -> str:
+    """A volume keeps the name of its region after it has left, which shows only once it has spec.global again."""
+    former = str(member.known.get("region", ""))
+    return former if not member.peers and former != member.region else ""
+
+
+def _has_service_address(member: Member) -> bool:
     """For a moment, the status of a Service that becomes a load balancer still has its cluster IP."""
-    if member.named_address or member.asked.get("gateway", {}).get("type") != "LoadBalancer":
-        return bool(member.address)
+    address = str(member.known.get("address") or "")
+    if member.asked.get("gateway", {}).get("type") != "LoadBalancer":
+        return bool(address)
     service = member.client.find(f"/api/v1/namespaces/{member.client.namespace}/services/{member.name}-gateway") or {}
-    return member.address.rpartition(":")[0].strip("[]") not in ("", service.get("spec", {}).get("clusterIP"))
+    return address.rpartition(":")[0].strip("[]") not in ("", service.get("spec", {}).get("clusterIP"))
 
 
 def await_secondary(member: Member, progress: Progress, seconds: float) -> Member:
-    """Return a secondary once it follows the primary and serves; CommandError if its operator refuses."""
+    """Return a secondary once it follows the primary and serves."""
     wait = Wait(progress, seconds, f"region {member.region} does not serve")
-    while True:
-        member = member.reread(wait)
-        observed, follows = clusters.is_observed(member.cluster), member.known.get("state") == RelayState.FOLLOWING
-        if observed and follows and conditions_of(member.cluster).get("Ready", {}).get("status") == "True":
-            return member
-        if observed:
-            creation.require_hope(member.cluster)
-        gateway = None if follows else standing.read_gateway(member)
-        why = (gateway and gateway.message) or member.explain("GlobalReplication")
-        wait.pause(f"{member.region}: {why or creation.describe_wait(member.cluster)}", noticed=observed)
+
+    def read() -> tuple[Member, GatewayStatus | None]:
+        live = member.reread(wait)
+        return live, None if live.known.get("state") == RelayState.FOLLOWING else standing.read_gateway(live)
+
+    return wait.until(read, lambda seen: secondary_progress(*seen))[0]
+
+
+def secondary_progress(member: Member, gateway: GatewayStatus | None) -> Verdict:
+    """Judge a new secondary; Refused if it will not serve until its user acts."""
+    if clusters.is_observed(member.cluster):
+        if member.known.get("state") == RelayState.FOLLOWING and clusters.is_ready(member.cluster):
+            return DONE
+        creation.require_hope(member.cluster)
+    why = (gateway and gateway.message) or member.explain("GlobalReplication")
+    return member.report_wait(why or creation.describe_wait(member.cluster))
 
 
 def await_contact(plan: JoinPlan, secondary: Member, progress: Progress, seconds: float) -> None:
     """Wait until each of the two regions hears the other. A secondary follows without that, but gets no switchover."""
     own, new = (side.region for side in plan.sides)
-    for member, other, option in ((secondary, own, "--address"), (plan.primary, new, "--to-address")):
-        wait = Wait(progress, seconds, f"region {other} is not heard")
-        while True:
-            live = member.reread(wait)
-            observed = clusters.is_observed(live.cluster)
-            if observed and live.find_state(other) not in ("", standing.UNREACHABLE):
-                break
-            why = live.explain("GlobalReplication") or f"waiting for an answer of {other}"
-            wait.pause(f"{live.region}: {why} ({option} names another address)", noticed=observed)
+    for member, other, option in ((secondary, own, OWN_ADDRESS), (plan.primary, new, NEW_ADDRESS)):
+        wait = Wait(progress, seconds, f"region {other} is unreachable")
+        members.await_member(member, wait, partial(addresses.contact_progress, region=other, argument=option))

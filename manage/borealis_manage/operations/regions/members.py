@@ -2,13 +2,16 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
-from borealis_manage.errors import CommandError, NotInstalled, RequestFailed
+from borealis_manage import Action, Reference, see
+from borealis_manage.errors import InvalidArgument, InvalidState, NotInstalled, RequestFailed, Superseded
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
-from borealis_manage.operations.waiting import Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
+from borealis_manage.progress import Progress
 
 ADDRESS: Final = "borealis.dev/gateway-address"  # annotation: where the user says that other regions reach the gateway
 ATTEMPTS: Final = 20  # of a change, each of which a new status may overtake
@@ -105,9 +108,14 @@ class Member:
         condition = conditions_of(self.cluster).get(kind, {})
         return condition.get("message", "") if condition.get("status") == "False" else ""
 
+    def report_wait(self, *why: str | Reference) -> Pending:
+        """Return the verdict that a request to this region is not carried out yet."""
+        return Pending((f"{self.region}: ", *why), noticed=clusters.is_observed(self.cluster))
+
     def reread(self, wait: Wait) -> "Member":
-        """Return it as it is now; CommandError if it is deleted or stopped."""
-        cluster = wait.read(self.client, clusters.cluster_path(self.client.namespace, self.name))
+        """Return it as it is now; CommandError if it is stopped, or was deleted since it was read."""
+        path = clusters.cluster_path(self.client.namespace, self.name)
+        cluster = wait.read(self.client, path, deleting=clusters.is_deleted(self.cluster))
         clusters.require_running(cluster)
         return replace(self, cluster=cluster)
 
@@ -117,30 +125,42 @@ def read_member(client: ApiClient, name: str) -> Member:
     return Member(client, clusters.select_cluster(client, client.namespace, name))
 
 
+def await_member(member: Member, wait: Wait, judge: Callable[[Member], Verdict]) -> Member:
+    """Return a region once `judge` calls it done."""
+    return wait.until(partial(member.reread, wait), judge)
+
+
 def require_global(member: Member) -> None:
     """Raise CommandError unless the operator has given a DBCluster its place in a global database."""
     if not member.region:
-        raise CommandError(f"{member.place} has no spec.global: `borealis global add {member.name}` adds a region")
+        raise InvalidState(
+            f"{member.place} has no spec.global",
+            field="spec.global",
+            remedy=(Action("global add", member.name), " adds a region"),
+        )
     if not member.known.get("role"):
-        raise CommandError(f"{member.place} has no status.global yet: see `borealis status {member.name}`")
+        raise InvalidState(f"{member.place} has no status.global yet", remedy=see("status", member.name))
 
 
 def require_mandate_known(member: Member) -> None:
     """Raise CommandError unless a region is the primary, or knows which one is."""
     require_global(member)
     if not member.primary:
-        raise CommandError(
-            f"region {member.region} has no database, and follows no primary: if that is lost, aim `borealis global "
-            "failover` at a region with a copy. `borealis global add` from the primary then fills this one"
-        )
+        raise InvalidState(
+            f"region {member.region} has no database, and follows no primary",
+            reason="NoCopy",
+            remedy=("if that is lost, aim ", Action("global failover"), " at a region with a copy"),
+        ).add_detail((Action("global add"), " from the primary then fills this one"))
 
 
 def require_related(one: Member, other: Member) -> None:
     """Raise CommandError unless two DBClusters are different regions of one global database."""
     if one.region == other.region or not (_knows(one, other) or _knows(other, one)):
-        raise CommandError(
-            f"{other.place} is no other region of {one.place}: neither has the other's certificate or address in "
-            "spec.global.peers. Name another context or namespace"
+        raise InvalidArgument(
+            f"{other.place} is no other region of {one.place}, because neither has the other's certificate or address "
+            "in spec.global.peers",
+            field="spec.global.peers",
+            remedy="name another context or namespace",
         )
 
 
@@ -163,16 +183,20 @@ def amend(member: Member, decide: Callable[[Member], Mapping[str, Any] | None]) 
             version = {"resourceVersion": own["resourceVersion"]}
             changed = clusters.change_cluster(member.client, member.cluster, spec={"global": fields}, metadata=version)
         except RequestFailed as error:
-            if error.code != HTTPStatus.CONFLICT:
+            if error.status != HTTPStatus.CONFLICT:
                 raise
             member = read_member(member.client, member.name)
             if member.cluster["metadata"]["uid"] != own["uid"]:
-                raise CommandError(f"somebody has deleted {member.place}, and made another") from error
+                raise Superseded(f"somebody has deleted {member.place}, and made another", reason="Deleted") from error
             continue
         if fields and "global" not in changed["spec"]:
-            raise NotInstalled(f"the CRD in {member.client.place} has no spec.global: upgrade Borealis and its CRDs")
+            raise NotInstalled(
+                f"the CRD in {member.client.place} has no spec.global",
+                field="spec.global",
+                remedy="upgrade Borealis and its CRDs",
+            )
         return replace(member, cluster=changed)
-    raise CommandError(f"{member.place} changes all the time: try again")
+    raise InvalidState(f"{member.place} changes all the time", reason="Conflict", remedy="try again")
 
 
 def render_request(primary: str, term: int, *, allows_loss: bool = False) -> Object:
@@ -180,12 +204,15 @@ def render_request(primary: str, term: int, *, allows_loss: bool = False) -> Obj
     return {"primary": primary, "term": term, "allowDataLossInTerm": term if allows_loss else None}
 
 
-def await_writer(member: Member, wait: Wait) -> Member:
+def writer_progress(member: Member) -> Verdict:
+    """Judge whether a region is the primary, and its writer serves."""
+    writes = member.cluster.get("status", {}).get("writer") and not clusters.is_secondary(member.cluster)
+    if writes and clusters.is_ready(member.cluster):
+        return DONE
+    why = member.explain("GlobalRole") or member.explain("Ready") or "waiting for its writer"
+    return member.report_wait(why)
+
+
+def await_writer(member: Member, progress: Progress, seconds: float) -> Member:
     """Return a region once it is the primary, and its writer serves."""
-    while True:
-        member = member.reread(wait)
-        writes = member.cluster.get("status", {}).get("writer") and not clusters.is_secondary(member.cluster)
-        if writes and conditions_of(member.cluster).get("Ready", {}).get("status") == "True":
-            return member
-        why = member.explain("GlobalRole") or member.explain("Ready") or "waiting for its writer"
-        wait.pause(f"{member.region}: {why}", noticed=clusters.is_observed(member.cluster))
+    return await_member(member, Wait(progress, seconds, f"region {member.region} has no writer"), writer_progress)

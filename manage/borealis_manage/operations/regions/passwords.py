@@ -1,9 +1,10 @@
-"""The master user's password in two regions. A writer puts that of its own Secret into force, so they must agree."""
+"""The master user's password in two regions. Applications read the Secret of their own region, so they must agree."""
 
 import base64
 from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_manage import Action
+from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access, clusters
 from borealis_manage.operations.regions.members import Member
@@ -28,9 +29,10 @@ def copy_password(primary: Member, client: ApiClient, spec: Object) -> None:
         client.create(_path(client), {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data})
     elif live is None or (live.get("data") or {}).get("password") != data["password"]:
         if live is None or (own and not _is_copy(live)):
-            raise CommandError(
-                f"spec.masterUserSecret: {client.locate(f'Secret {name}')} lacks the primary's password: "
-                "put it there under the key password"
+            raise InvalidState(
+                f"{client.locate(f'Secret {name}')} lacks the primary's password",
+                field="spec.masterUserSecret",
+                remedy="put it there under the key password",
             )
         client.request("PATCH", _path(client, name), {"data": data}, kind=MERGE)
 
@@ -45,16 +47,17 @@ def adopt_copy(secondary: Member) -> None:
 
 
 def require_same_password(primary: Member, successor: Member) -> None:
-    """Raise CommandError if the successor's writer would change the master user's password."""
+    """Raise InvalidState if the successor's Secret lacks the master user's password."""
     if read_password(primary) != read_password(successor):
-        raise CommandError(
-            f"region {successor.region} has another master password, which its writer would put into force: "
-            "run `borealis global add` for it again, which copies the primary's"
+        raise InvalidState(
+            f"region {successor.region} has another master password, with which applications could not log in",
+            reason="PasswordDiffers",
+            remedy=("run ", Action("global add"), " for it again, which copies the primary's"),
         )
 
 
 def read_password(member: Member) -> str:
-    """Return the password that a writer there puts into force. `<cluster>-master` follows a user's Secret later."""
+    """Return the password in the Secret of a region. `<cluster>-master` follows a user's Secret later."""
     own = (member.cluster["spec"].get("masterUserSecret") or {}).get("name")
     given = (access.read_secret(member.client, member.client.namespace, own) or {}) if own else {}
     return given.get("password", b"").decode() or access.read_master(member.client, member.cluster)["password"]

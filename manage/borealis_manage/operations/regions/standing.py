@@ -11,10 +11,11 @@ from typing import Final
 from borealis_engine.contract.regions import GatewayStatus, RelayState
 
 from borealis_manage.errors import CommandError
-from borealis_manage.operations import pods, problems
+from borealis_manage.operations import clusters, pods, problems
 from borealis_manage.operations.regions.members import Member
 
 UNREACHABLE: Final = "unreachable"
+WITHOUT_GATEWAY: Final = ("stopping", "stopped", "deleting")  # phases that end it; then nothing is known of the peers
 UNPARTED: Final = (RelayState.FOLLOWING, RelayState.DISCONNECTED)  # its log may be a prefix of the primary's
 # `Reconciled` names a wrong field, and the last three say why this region could not write
 CONDITIONS: Final = ("GlobalRole", "GlobalReplication", "Reconciled", "Ready", "StorageSpace", "TasksRunning")
@@ -26,7 +27,7 @@ class RegionSummary:
 
     region: str
     role: str  # `primary` or `secondary`
-    state: str  # as in status.global.state, or `unreachable`
+    state: str  # as in status.global.state, or `unreachable`, or one of WITHOUT_GATEWAY
     lag_seconds: float | None = None  # behind the primary. A secondary knows only its own
     lag_bytes: int | None = None
     message: str = ""  # its progress, or why it is not heard
@@ -38,6 +39,7 @@ class Standing:
 
     name: str
     namespace: str
+    status: str  # of the DBCluster, as `borealis list` shows it
     region: str
     role: str
     primary: str
@@ -74,6 +76,9 @@ def assess(member: Member, gateway: GatewayStatus | None, now: datetime) -> Stan
     """Return the standing of a region from its DBCluster, and from its gateway if that has answered. Pure."""
     leads, peers = member.primary == member.region, list(_summarize_peers(member, gateway))
     state = gateway.state.value if gateway else member.known.get("state", "")
+    phase = clusters.phase_of(member.cluster)
+    if gateway is None and phase in WITHOUT_GATEWAY and not member.known.get("gateway"):
+        state, peers = phase, [RegionSummary(region=each.region, role=each.role, state="") for each in peers]
     own = RegionSummary(region=member.region, role=_name_role(member, member.region), state=state)
     if leads:
         nearest = min((each for each in peers if each.lag_seconds is not None), key=_lag_of, default=own)
@@ -84,6 +89,7 @@ def assess(member: Member, gateway: GatewayStatus | None, now: datetime) -> Stan
     return Standing(
         name=member.name,
         namespace=member.client.namespace,
+        status=phase,
         region=member.region,
         role=member.known.get("role") or own.role,
         primary=member.primary,

@@ -3,15 +3,23 @@
 A request gets a new term only if none for that region is open or granted. So a repeat joins the first one.
 """
 
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.regions import RelayState
 
-from borealis_manage.errors import CommandError
+from borealis_manage import Action, Argument, list_parts, see
+from borealis_manage.errors import CommandError, InvalidArgument, InvalidState, OperationFailed, Superseded
 from borealis_manage.kube.client import Object
-from borealis_manage.operations import clusters
+from borealis_manage.operations import clusters, lifecycle
 from borealis_manage.operations.regions import members, passwords
 from borealis_manage.operations.regions.members import Member
-from borealis_manage.operations.waiting import FOR_THE_OPERATOR, Wait
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.progress import Progress
+
+OF_EACH_REGION: Final = ("parameters", "extensions", "audit", "iam", "enableIAMDatabaseAuthentication")
 
 
 def plan_switchover(member: Member, to: str, successor: Member | None) -> str:
@@ -20,19 +28,67 @@ def plan_switchover(member: Member, to: str, successor: Member | None) -> str:
     if successor:
         members.require_related(member, successor)
         if to not in ("", successor.region):
-            raise CommandError(f"--to: {successor.place} is region {successor.region}, not {to}: correct one of them")
+            raise InvalidArgument(
+                f"{successor.place} is region {successor.region}, not {to}",
+                field=Argument("to"),
+                remedy="correct one of them",
+            )
     to = to or (successor.region if successor else "".join(member.peers) if len(member.peers) == 1 else "")
     if to not in (member.region, *member.peers):
-        choices = f"name one of {', '.join(member.peers)}" if member.peers else "add one with `borealis global add`"
-        raise CommandError(f"--to: spec.global.peers of {member.name} has no such region: {choices}")
+        choices = f"name one of {', '.join(member.peers)}" if member.peers else ("add one with ", Action("global add"))
+        raise InvalidArgument(
+            f"spec.global.peers of {member.name} has no such region", field=Argument("to"), remedy=choices
+        )
     if to == member.region and member.moving_to:
-        raise CommandError(f"{to} is handing over to {member.moving_to}: --cancel takes that back")
+        raise InvalidState(
+            f"{to} is handing over to {member.moving_to}",
+            reason="SwitchingOver",
+            remedy=(Argument("cancel"), " takes that back"),
+        )
     if member.primary != to:
-        for each in filter(None, (member, successor)):
-            clusters.require_running(each.cluster)
+        clusters.require_running(member.cluster)
+        _require_target(member, to, successor)
         if successor and member.primary == member.region and member.moving_to != to:
             passwords.require_same_password(member, successor)
     return to
+
+
+def list_differences(primary: Member, successor: Member) -> list[str]:
+    """Return the settings that each region has for itself, and that would change for applications at a switchover."""
+
+    def read(member: Member) -> Object:
+        spec = member.cluster["spec"]
+        return {
+            **{name: spec.get(name) or None for name in OF_EACH_REGION},
+            "tls.required": (spec.get("tls") or {}).get("required") or None,
+            "proxy.enabled": (spec.get("proxy") or {}).get("enabled") or None,
+            "backup": bool(spec.get("backup")),
+        }
+
+    return [f"spec.{name}" for name, value in read(primary).items() if value != read(successor)[name]]
+
+
+def _require_target(member: Member, region: str, successor: Member | None) -> None:
+    """Without access to the `successor`, go by the operation that it has reported to `member`."""
+    if member.known.get("switchingTo") == region:  # the handover has begun, and the operator decides its end
+        return
+    told = next((each.get("operation") for each in member.known.get("peers") or () if each["region"] == region), "")
+    deleted = clusters.is_deleted(successor.cluster) if successor else told == Operation.DELETE
+    stopped = clusters.is_stopped(successor.cluster) if successor else told == Operation.STOP
+    if deleted:
+        raise InvalidState(
+            f"region {region} is being deleted, and cannot become the primary",
+            field=Argument("to"),
+            reason="Deleting",
+            remedy="choose another region",
+        )
+    if stopped:
+        raise InvalidState(
+            f"region {region} is stopped, and cannot become the primary",
+            field=Argument("to"),
+            reason="Stopped",
+            remedy=("run ", Action("start", member.name), " with its ", Argument("context"), " first"),
+        )
 
 
 def request_switchover(member: Member, to: str, successor: Member | None) -> Member:
@@ -42,44 +98,90 @@ def request_switchover(member: Member, to: str, successor: Member | None) -> Mem
         if to in (live.primary, live.moving_to):
             return {}
         if live.primary != live.region:
-            raise CommandError(
-                f"{live.place} is a secondary, and only the primary can hand over: name the --context of region "
-                f"{live.primary}. If that is lost, see `borealis global failover`"
-            )
+            raise InvalidState(
+                f"{live.place} is a secondary, and only the primary can hand over",
+                reason="Secondary",
+                remedy=("name the ", Argument("context"), f" of region {live.primary}"),
+            ).add_detail(("If that is lost, ", *see("global failover")))
         return members.render_request(to, max(each.next_term for each in (live, successor or live)))
 
     return members.amend(member, decide)
 
 
-def await_handover(member: Member, to: str, progress: Progress, seconds: float) -> Member:
-    """Return the old primary once `to` may write; CommandError if the switchover is given up or taken back."""
+def await_handover(member: Member, to: str, successor: Member | None, progress: Progress, seconds: float) -> Member:
+    """Return the old primary once `to` may write. If its deletion has finished meanwhile, return the `successor`."""
     wait = Wait(progress, seconds, f"region {to} has not taken over")
-    while (member := member.reread(wait)).primary != to:
-        if member.moving_to != to:
-            raise CommandError(
-                f"the switchover to {to} was given up or taken back, and region {member.primary} is the primary in "
-                f"term {member.term}: see `borealis global status {member.name}`, and try again"
-            )
-        why = member.explain("GlobalRole") or FOR_THE_OPERATOR
-        wait.pause(f"{member.region}: {why}", noticed=clusters.is_observed(member.cluster))
-    return member
+    path = clusters.cluster_path(member.client.namespace, member.name)
+
+    def judge(live: Member) -> Verdict:
+        return handover_progress(live, to=to)
+
+    def read() -> Member:  # a stop or a deletion waits for the handover, so neither ends this wait
+        return replace(member, cluster=wait.read(member.client, path, deleting=True))
+
+    try:
+        return wait.until(read, judge)
+    except Superseded as error:
+        if successor:
+            return members.await_writer(successor, progress, seconds)
+        where = (Action("global status", member.name), " with its ", Argument("context"))
+        raise Superseded(
+            f"region {member.region} is deleted, and {to} may have taken over",
+            reason=error.reason,
+            remedy=("see ", *where),
+        ) from error
 
 
-def align_spec(successor: Member, term: int) -> Member:
+def handover_progress(member: Member, *, to: str) -> Verdict:
+    """Judge a switchover by the old primary; OperationFailed if it is given up or taken back."""
+    if member.primary == to:
+        return DONE
+    if member.moving_to != to:
+        raise OperationFailed(
+            f"the switchover to {to} was given up or taken back, and region {member.primary} is the primary in "
+            f"term {member.term}",
+            remedy=(*see("global status", member.name), ", and try again"),
+        )
+    if "switchingTo" not in member.known and member.cluster["status"].get("status") in ("stopping", "stopped"):
+        clusters.require_running(member.cluster)
+    wait = lifecycle.find_wait(member.cluster, Operation.REGION_SWITCHOVER, cancel=Argument("cancel"))
+    return wait or member.report_wait(member.explain("GlobalRole") or FOR_THE_OPERATOR)
+
+
+def _align_spec(successor: Member, term: int) -> Member:
     """Have the new primary's spec say what has been decided, unless it has a later request. Nothing waits for that."""
     request = members.render_request(successor.region, term)
     return members.amend(successor, lambda live: request if live.asked.get("term", 1) < term else {})
 
 
-def await_takeover(member: Member, to: str, successor: Member | None, progress: Progress, seconds: float) -> Member:
-    """Return the old primary, which has handed over, once `to` writes."""
+def finish_switchover(
+    member: Member, successor: Member | None, progress: Progress, seconds: float, *, warn: Progress
+) -> Member:
+    """Return the old primary, which has handed over, once the new one writes. Errors say that the role has moved."""
+    to = member.primary
+    try:
+        successor = successor and _align_spec(successor, member.term)
+    except CommandError as error:
+        harmless = f"warning: the spec.global of {to} still names the old primary, which does no harm: "
+        warn((harmless, *list_parts(error.problem)))
     wait = Wait(progress, seconds, f"region {to} is the primary, but has no writer")
-    if successor:
-        members.await_writer(successor, wait)
-    while not successor and to != member.region and member.find_state(to) != RelayState.PRIMARY:
-        wait.pause(f"{to} has the right to write, and {member.region} waits to hear that it does")
-        member = member.reread(wait)
+    try:
+        if successor:
+            members.await_member(successor, wait, members.writer_progress)
+        elif not clusters.is_stopped(member.cluster) and not clusters.is_deleted(member.cluster):  # its gateway ends
+            member = members.await_member(member, wait, partial(takeover_progress, to=to))
+    except CommandError as error:
+        back = (Argument("context"), ", ", Action("global switchover", member.name), " moves the writer away")
+        error.add_detail((f"Region {to} stays the primary: with its ", *back))
+        raise
     return member
+
+
+def takeover_progress(member: Member, *, to: str) -> Verdict:
+    """Judge by the old primary whether region `to` has taken the role that it was given."""
+    if to == member.region or member.find_state(to) == RelayState.PRIMARY:
+        return DONE
+    return Pending(f"{to} has the right to write, and {member.region} waits to hear that it does")
 
 
 def cancel_switchover(member: Member) -> tuple[Member, bool]:
@@ -95,19 +197,30 @@ def cancel_switchover(member: Member) -> tuple[Member, bool]:
 
 
 def await_cancellation(member: Member, progress: Progress, seconds: float) -> Member:
-    """Return the primary once it writes again; CommandError if it had handed over before it saw the request."""
+    """Return the primary once it writes again; InvalidState if it had handed over before it saw the request."""
     wait = Wait(progress, seconds, "the switchover is not taken back")
-    while (member := member.reread(wait)).term < member.asked.get("term", 1):
-        if member.primary != member.region:  # the request to stay would wait for ever
-            _require_mandate(members.amend(member, lambda live: members.render_request(live.primary, live.term)))
-        wait.pause(FOR_THE_OPERATOR, noticed=clusters.is_observed(member.cluster))
+    member = members.await_member(member, wait, cancellation_progress)
+    if member.term < member.asked.get("term", 1):  # the request to stay would wait for ever
+        member = members.amend(member, lambda live: members.render_request(live.primary, live.term))
     _require_mandate(member)
-    return members.await_writer(member, wait)
+    return members.await_member(member, wait, members.writer_progress)
+
+
+def cancellation_progress(member: Member) -> Verdict:
+    """Judge whether the request to stay the primary is decided, one way or the other."""
+    is_open = member.term < member.asked.get("term", 1) and member.primary == member.region
+    return member.report_wait(FOR_THE_OPERATOR) if is_open else DONE
 
 
 def _require_mandate(member: Member) -> None:
     if member.primary != member.region:
-        raise CommandError(
-            f"region {member.primary} is the primary, so nothing can be taken back here: run "
-            f"`borealis global switchover {member.name} --to {member.region}` with its --context"
+        raise InvalidState(
+            f"region {member.primary} is the primary, so nothing can be taken back here",
+            reason="Secondary",
+            remedy=(
+                "run ",
+                Action("global switchover", member.name, Argument("to", member.region)),
+                " with its ",
+                Argument("context"),
+            ),
         )

@@ -7,12 +7,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from borealis_manage.errors import CommandError
+from borealis_manage import Action, Argument
+from borealis_manage.errors import InvalidArgument, InvalidState
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters
 from borealis_manage.operations.regions import members
 from borealis_manage.operations.regions.members import Member
-from borealis_manage.operations.waiting import FOR_THE_OPERATOR, Wait
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Verdict, Wait
 from borealis_manage.progress import Progress
 
 
@@ -38,19 +39,24 @@ def check_failover(member: Member) -> None:
     members.require_global(member)
     clusters.require_running(member.cluster)
     if member.moving_to:
-        raise CommandError(
-            f"region {member.region} is the primary, and is handing over to {member.moving_to}: "
-            f"`borealis global switchover {member.name} --cancel` takes that back"
+        raise InvalidState(
+            f"region {member.region} is the primary, and is handing over to {member.moving_to}",
+            reason="SwitchingOver",
+            remedy=(Action("global switchover", member.name, Argument("cancel")), " takes that back"),
         )
     if not is_taking_over(member) and member.cluster["status"].get("status") == "creating":  # also in a rebuild
-        raise CommandError(
-            f"region {member.region} has no copy of the database yet, so it cannot write: wait for it, or delete it. "
-            f"`borealis global status {member.name}` shows how far it is"
+        raise InvalidState(
+            f"region {member.region} has no copy of the database yet, so it cannot write",
+            reason="NoCopy",
+            remedy=("wait for it, or delete it. ", Action("global status", member.name), " shows how far it is"),
         )
 
 
-def request_failover(member: Member) -> Member:
-    """Ask a secondary to take over, unless it has, or is asked to."""
+def request_failover(member: Member, *, allow_data_loss: bool) -> Member:
+    """Ask a secondary to take over, unless it has, or is asked to. InvalidArgument without consent to the loss."""
+    if not allow_data_loss and not is_taking_over(member):
+        consent = Argument("allow-data-loss")
+        raise InvalidArgument("nothing was changed", field=consent, remedy=("add ", consent, " to fail over"))
     return members.amend(member, _take_over)
 
 
@@ -68,17 +74,19 @@ def plan_removal(member: Member, others: Sequence[Member], region: str) -> Remov
             members.require_related(member, each)
     leaver = named.pop(region, None)
     if leaver and leaver.primary == region and leaver.peers:
-        raise CommandError(
-            f"region {region} is the primary of {', '.join(leaver.peers)}: move the writer with "
-            "`borealis global switchover`, or remove those regions first"
+        raise InvalidState(
+            f"region {region} is the primary of {', '.join(leaver.peers)}",
+            reason="Primary",
+            remedy=("move the writer with ", Action("global switchover"), ", or remove those regions first"),
         )
     if leaver:
         check_failover(leaver)
     for each in named.values():
         if region in (each.primary, each.moving_to):
-            raise CommandError(
-                f"for {each.region}, region {region} is the primary, or is to become it: move the writer first, with "
-                "`borealis global switchover` or `borealis global failover`"
+            raise InvalidState(
+                f"for {each.region}, region {region} is the primary, or is to become it",
+                reason="Primary",
+                remedy=("move the writer first, with ", Action("global switchover"), " or ", Action("global failover")),
             )
     unnamed = tuple(sorted(member.peers.keys() - named.keys() - {region}))
     return RemovalPlan(region=region, leaver=leaver, others=tuple(named.values()), unnamed=unnamed)
@@ -93,11 +101,15 @@ def remove(plan: RemovalPlan, progress: Progress, seconds: float) -> list[Member
         return others
     for other in others:
         wait = Wait(progress, seconds, f"{other.region} has not forgotten {plan.region}")
-        while not clusters.is_stopped(other.cluster) and not clusters.is_observed(other.reread(wait).cluster):
-            wait.pause(f"{other.region}: {FOR_THE_OPERATOR}", noticed=False)
+        if not clusters.is_stopped(other.cluster) and not clusters.is_deleted(other.cluster):
+            members.await_member(other, wait, _notice_progress)
     leaver = members.amend(plan.leaver, lambda live: {**_take_over(live), "peers": []} if live.asked else {})
-    leaver = members.await_writer(leaver, Wait(progress, seconds, f"region {plan.region} has no writer"))
+    leaver = members.await_writer(leaver, progress, seconds)
     return [members.amend(leaver, lambda _: None), *others]
+
+
+def _notice_progress(member: Member) -> Verdict:
+    return DONE if clusters.is_observed(member.cluster) else member.report_wait(FOR_THE_OPERATOR)
 
 
 def _forget(region: str, member: Member) -> Object:

@@ -11,7 +11,8 @@ import pymysql
 from pymysql.constants import CLIENT, FIELD_TYPE
 from pymysql.cursors import Cursor
 
-from borealis_manage.errors import CommandError
+from borealis_manage import see
+from borealis_manage.errors import OperationFailed, Unavailable
 from borealis_manage.mysql_uri import MysqlUri, describe_error, parse_mysql_uri
 from borealis_manage.operations.access import Login
 from borealis_manage.operations.sql.session import Answer, ValueKind
@@ -76,7 +77,7 @@ class MysqlSession(ScriptSplitter):
                 running.exception()
                 raise
         except pymysql.Error as error:
-            raise CommandError(describe_error(error)) from error
+            raise OperationFailed(describe_error(error)) from error
 
     def _execute(self, text: str) -> list[Answer]:
         with self._connection.cursor() as cursor:
@@ -134,7 +135,7 @@ def open_session(login: Login, trust: Trust | None) -> Iterator[MysqlSession]:
         ):
             yield MysqlSession(uri, connection, thread)
     except pymysql.Error as error:
-        raise CommandError(f"cannot connect ({describe_error(error)}): see `borealis status`") from None
+        raise Unavailable(f"cannot connect ({describe_error(error)})", remedy=see("status")) from None
 
 
 def has_role(login: Login, *, writer: bool) -> bool:

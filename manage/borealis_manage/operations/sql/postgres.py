@@ -8,7 +8,8 @@ from typing import Any, Final
 import psycopg
 from psycopg.pq.abc import PGresult
 
-from borealis_manage.errors import CommandError
+from borealis_manage import see
+from borealis_manage.errors import NotInstalled, OperationFailed, Unavailable
 from borealis_manage.operations.access import Login
 from borealis_manage.operations.sql.session import Answer, ValueKind
 from borealis_manage.programs import PSQL
@@ -50,9 +51,9 @@ class PostgresSession:
             return [_read_answer(each.pgresult) for each in cursor.results() if each.pgresult]
         except psycopg.Error as error:
             if self._connection.info.transaction_status != psycopg.pq.TransactionStatus.ACTIVE:
-                raise CommandError(f"{error.diag.severity or 'ERROR'}:  {str(error).strip()}") from error
+                raise OperationFailed(f"{error.diag.severity or 'ERROR'}:  {str(error).strip()}") from error
             self._connection.close()
-            raise CommandError(f"COPY from or to the client needs psql: {PSQL.remedy}") from error
+            raise NotInstalled("COPY from or to the client needs psql", remedy=PSQL.remedy) from error
 
 
 def _read_answer(result: PGresult) -> Answer:
@@ -74,7 +75,7 @@ def open_session(uri: str, notify: Callable[[str], None]) -> Iterator[PostgresSe
     try:
         connection = psycopg.connect(uri, autocommit=True, connect_timeout=20, client_encoding="UTF8")
     except psycopg.Error as error:
-        raise CommandError(f"cannot connect ({' '.join(str(error).split())}): see `borealis status`") from None
+        raise Unavailable(f"cannot connect ({' '.join(str(error).split())})", remedy=see("status")) from None
     connection.add_notice_handler(lambda notice: notify(f"{notice.severity}:  {notice.message_primary}"))
     try:
         yield PostgresSession(connection)

@@ -7,7 +7,7 @@ from decimal import Decimal
 from enum import Enum, auto
 from typing import Any, Final, Protocol
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import InvalidArgument
 
 _NOT_JSON: Final = ("NaN", "Infinity", "-Infinity")
 _ZERO_FILL: Final = re.compile(r"^0+(?=\d)")  # MySQL's attribute ZEROFILL
@@ -33,7 +33,9 @@ class Answer:
     def to_json(self) -> list[dict[str, Any]]:
         """Return an object for each row. Types that JSON would round, such as numeric, stay text."""
         if len(set(self.columns)) < len(self.columns):
-            raise CommandError("the statement has run, but two of its columns have one name: rename one with AS")
+            raise InvalidArgument(
+                "the statement has run, but two of its columns have one name", remedy="rename one with AS"
+            )
         return [dict(zip(self.columns, map(_to_json, row, self.kinds), strict=True)) for row in self.rows]
 
 

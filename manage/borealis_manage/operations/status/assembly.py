@@ -6,7 +6,7 @@ from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
 from borealis_engine.contract.volume import MEMBERS, WRITE_QUORUM, format_lsn
 
 from borealis_manage.kube.client import ApiClient
-from borealis_manage.operations import clusters, problems
+from borealis_manage.operations import clusters, lifecycle, problems
 from borealis_manage.operations.maintenance.restarts import list_pending
 from borealis_manage.operations.status.findings import OUTAGES, list_findings
 from borealis_manage.operations.status.observation import Observation, observe
@@ -44,7 +44,7 @@ def assemble(seen: Observation) -> Overview:
     spec, status, zones = seen.cluster["spec"], seen.status, sort_into_zones(seen)
     quorum, durable = _count_quorum(seen, zones), find_durable_lsn(seen)
     findings = list_findings(seen, zones, quorum)
-    phase = "deleting" if clusters.is_deleted(seen.cluster) else status.get("status") or "new"
+    phase = clusters.phase_of(seen.cluster)
     engine, known = spec.get("engine") or DEFAULT_ENGINE.name, clusters.global_status(seen.cluster)
     return Overview(
         name=seen.cluster["metadata"]["name"],
@@ -52,6 +52,7 @@ def assemble(seen: Observation) -> Overview:
         time=render_time(seen.now.replace(microsecond=0)),
         status=phase,
         health=_judge(phase, findings),
+        operation=lifecycle.read_operation(seen.cluster),
         engine=ENGINES[engine].title if engine in ENGINES else engine,
         engine_version=status.get("engineVersion") or spec.get("engineVersion") or "",
         endpoint=_add_port(seen, status.get("endpoint") or ""),
@@ -121,6 +122,8 @@ def _find_backtrack_range(seen: Observation) -> Restorable | None:
         return None
     earliest = (seen.status.get("volume") or {}).get("earliestRestorableTime") or ""
     latest = render_time(seen.now.replace(microsecond=0)) if earliest else ""  # the volume has every commit
+    if clusters.is_secondary(seen.cluster) or seen.status.get("status") in ("stopping", STOPPED):
+        latest = ""  # the status does not say when its last commit was
     return Restorable(earliest=earliest, latest=latest, retention_hours=hours)
 
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 from borealis_engine.contract.load import RECENT_STEPS, STEP_S, Load, LoadReport, rank
 from borealis_engine.contract.names import LOAD
 
-from borealis_manage.errors import CommandError, NotFound, RequestFailed
+from borealis_manage.errors import CommandError, NotFound, NotInstalled, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, pods
 from borealis_manage.operations.status.observation import AT_ONCE
@@ -112,7 +112,9 @@ def read_load(client: ApiClient, name: str, instance: str = "") -> ClusterLoad:
     chosen = [pod for pod in found if not instance or instance in _list_aliases(pod, own["name"])]
     if instance and not chosen:
         there = ", ".join(map(_name, found)) or "none"
-        raise NotFound(f'{own["name"]} has no instance "{instance}": give writer, reader, or one of these: {there}')
+        raise NotFound(
+            f'{own["name"]} has no instance "{instance}"', remedy=f"give writer, reader, or one of these: {there}"
+        )
     with ThreadPoolExecutor(AT_ONCE) as pool:
         instances = list(pool.map(partial(_read_instance, client), chosen))
     return ClusterLoad(name=own["name"], namespace=own["namespace"], instances=instances)
@@ -132,13 +134,15 @@ def _read_instance(client: ApiClient, pod: Object) -> InstanceLoad:
         report = LoadReport.from_json("".join(pods.read_probe(client, pod, LOAD)))
         sampling = Sampling.OFF if not report.enabled else Sampling.ON if report.recent else Sampling.STARTING
     except RequestFailed as error:
-        if error.code in (401, 403):
+        if error.status in (401, 403):
             raise
         sampling = Sampling.OLDER if NO_SUCH_PATH in str(error) else Sampling.SILENT
     except CommandError:  # the API server waits longer than this client for a pod whose node is down
         sampling = Sampling.SILENT
     except (TypeError, ValueError) as error:
-        raise CommandError(f"cannot read the answer of {_name(pod)} ({error}): install a newer command") from error
+        raise NotInstalled(
+            f"cannot read the answer of {_name(pod)} ({error})", remedy="install a newer command"
+        ) from error
     return InstanceLoad(name=_name(pod), role=pods.label(pod, pods.ROLE), sampling=sampling, report=report)
 
 

@@ -101,7 +101,7 @@ def _add_gauges(client: ApiClient, seen: Observation) -> Observation:
 
 
 def _is_forbidden(answer: object) -> bool:
-    return isinstance(answer, RequestFailed) and answer.code == 403
+    return isinstance(answer, RequestFailed) and answer.status == 403
 
 
 def _read_gauges(client: ApiClient, pod: Object) -> Gauges | CommandError:

@@ -8,6 +8,8 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from borealis_manage.operations.lifecycle import OperationSummary
+
 STOPPED: Final = "stopped"  # of a cluster, and of an instance or storage node that is not meant to run
 
 
@@ -80,7 +82,7 @@ class Quorum:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restorable:
-    """The times to which a cluster can be taken back; both are empty until there are any."""
+    """The times to which a cluster can be taken back; both are empty until there are any. `latest` may be unknown."""
 
     earliest: str
     latest: str
@@ -116,6 +118,7 @@ class Overview:
     time: str  # when it was read
     status: str  # as in the DBCluster's status; `new` until an operator has written one
     health: Health
+    operation: OperationSummary | None  # None if nothing runs or waits
     engine: str
     engine_version: str
     endpoint: str  # host and port

@@ -1,0 +1,1 @@
+"""The soak of overlapping operations: what it asks for, what must hold, and its cycles."""

@@ -1,0 +1,82 @@
+"""What must hold however operations overlap. Pure: each function returns what is wrong, or is not finished yet."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from itertools import groupby
+from typing import Final
+
+from borealis_manage.kube.client import Object
+from borealis_manage.operations import clusters
+from borealis_manage.operations.backtracks import INTERRUPTED
+from borealis_manage.operations.maintenance.restarts import list_pending
+from borealis_manage.operations.waiting import conditions_of
+
+from borealis_local.ledger.book import Attempt, Outcome
+from borealis_local.ledger.past import Jump, audit_past, find_spans
+
+REQUIRED: Final = (
+    "Ready",
+    "BackupReady",
+    "KeyAvailable",
+    "ProxyReady",
+    "GlobalRole",
+    "GlobalReplication",
+)  # if present
+
+
+def find_unexplained_waits(cluster: Object) -> Iterator[str]:
+    """Yield the operations that wait without a reason or a message."""
+    operation = cluster["status"].get("operation") or {}
+    waiting = operation.get("waiting") or ()
+    kinds = {each["kind"] for each in waiting} | ({operation["kind"]} if operation.get("step") == "waiting" else set())
+    for kind in sorted(kinds - {each["kind"] for each in waiting if each.get("reason") and each.get("message")}):
+        yield f"{kind} waits without a reason"
+
+
+def find_unsettled(cluster: Object, requests: Sequence[Object]) -> Iterator[str]:
+    """Yield what a running cluster has yet to finish. `requests` are its Backtracks and Snapshots."""
+    status = cluster["status"]
+    if not clusters.is_available(cluster):
+        yield clusters.progress(cluster)
+    if work := status.get("operation") or list_pending(cluster):
+        yield str(work)
+    if not clusters.is_secondary(cluster) and cluster["spec"].get("failover", {}).get("epoch") == status["epoch"]:
+        yield "spec.failover is not carried out"
+    for kind, each in conditions_of(cluster).items():
+        if (
+            kind in REQUIRED
+            and each["status"] != "True"
+            and not (kind == "ProxyReady" and clusters.is_secondary(cluster))
+        ):
+            yield f"{kind}: {each['message']}"
+    for request in requests:
+        if request.get("status", {}).get("status") not in ("available", "completed", "failed"):
+            yield f"{request['metadata']['name']} is not finished: {request.get('status')}"
+
+
+def find_broken(requests: Sequence[Object]) -> Iterator[str]:
+    """Yield the Snapshots that have failed, and the Backtracks that were cut short. A Backtrack may be refused."""
+    for request in (each for each in requests if each["status"]["status"] == "failed"):
+        why = request["status"]["conditions"][0]
+        if request["kind"] == "Snapshot" or why["reason"] == INTERRUPTED:
+            yield f"{request['kind']} {request['metadata']['name']} has failed: {why['message']}"
+
+
+def find_second_writer(books: Mapping[str, Sequence[Attempt]], switchovers: int) -> Iterator[str]:
+    """Yield a line if the regions' commits alternate more often than `switchovers` explain."""
+    acked = sorted((each.end, name) for name, book in books.items() for each in book if each.outcome is Outcome.ACKED)
+    if (moves := len([*groupby(name for _, name in acked)]) - 1) > switchovers:
+        yield f"two regions have written at once: commits changed region {moves} times in {switchovers} switchovers"
+
+
+def audit_rows(book: Sequence[Attempt], ids: Sequence[int], requests: Sequence[Object]) -> tuple[list[int], list[int]]:
+    """Return the ids that a database lacks, and those that it has wrongly or twice, after the completed Backtracks."""
+    done = (each for each in requests if each["status"]["status"] == "completed")
+    times = sorted((_parse(each["status"]["leftTime"]), _parse(each["spec"]["time"])) for each in done)
+    lost, risen = audit_past(book, set(ids), find_spans(float("inf"), [Jump(at=at, to=to) for at, to in times]))
+    return lost, [*risen, *(number for number, copies in Counter(ids).items() if copies > 1)]
+
+
+def _parse(time: str) -> float:
+    return datetime.fromisoformat(time).timestamp()

@@ -1,0 +1,63 @@
+"""The steps of a soak of operations, drawn from its seed.
+
+Operations are dealt from a shuffled deck, so that even a short soak has different ones, and a long one has every pair.
+"""
+
+import random
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+from itertools import count, islice
+from typing import Final
+
+OVERLAPPING: Final = 3  # operations in each cycle
+PAUSE_S: Final = 3.0  # after a step, at most: less than most operations take
+
+
+class StepKind(StrEnum):
+    """What a step asks for, or does."""
+
+    STOP = "stop"
+    START = "start"
+    BACKTRACK = "backtrack"
+    SWITCHOVER = "switchover"
+    INSTANCE_ROLLOUT = "instance-rollout"
+    STORAGE_ROLLOUT = "storage-rollout"
+    SNAPSHOT = "snapshot"
+    REGION_SWITCHOVER = "region-switchover"
+    FAULT = "fault"
+    KILL_OPERATOR = "kill-operator"
+
+
+DECK: Final = (
+    StepKind.STOP,
+    StepKind.BACKTRACK,
+    StepKind.SWITCHOVER,
+    StepKind.INSTANCE_ROLLOUT,
+    StepKind.STORAGE_ROLLOUT,
+    StepKind.SNAPSHOT,
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SoakStep:
+    """One step. No step waits for the one before it."""
+
+    kind: StepKind
+    choice: float  # in [0, 1): chooses the region, or how far a backtrack goes
+    pause_s: float
+
+
+def draw_cycles(seed: int, *, regions: int) -> Iterator[list[SoakStep]]:
+    """Yield the steps of one cycle after another. Every other stop, on average, is taken back within its cycle."""
+    dice = random.Random(seed)
+    dealt = (kind for _ in count() for kind in dice.sample(DECK, len(DECK)))
+    while True:
+        kinds = list(islice(dealt, OVERLAPPING))
+        if regions > 1:
+            kinds.insert(dice.randint(0, len(kinds)), StepKind.REGION_SWITCHOVER)
+        for disturbance in (StepKind.FAULT, StepKind.KILL_OPERATOR):
+            kinds.insert(dice.randint(1, len(kinds)), disturbance)
+        if StepKind.STOP in kinds and dice.getrandbits(1):
+            kinds.insert(dice.randint(kinds.index(StepKind.STOP) + 1, len(kinds)), StepKind.START)
+        yield [SoakStep(kind=kind, choice=dice.random(), pause_s=dice.uniform(0.0, PAUSE_S)) for kind in kinds]

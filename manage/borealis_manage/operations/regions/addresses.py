@@ -1,0 +1,70 @@
+"""The address at which other regions reach a gateway, and its replacement.
+
+Only another gateway can tell whether an address works. So one region tries a new address first, and gets the old one
+back unless the gateway answers. The address is recorded, and given to further regions, only after that.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from borealis_manage import Argument
+from borealis_manage.errors import InvalidArgument, TimedOut
+from borealis_manage.kube.client import Object
+from borealis_manage.operations import clusters
+from borealis_manage.operations.regions import members, standing
+from borealis_manage.operations.regions.members import ADDRESS, Member
+from borealis_manage.operations.waiting import DONE, Verdict, Wait
+from borealis_manage.progress import Progress
+
+TRIAL_S: Final = 30.0  # a secondary that tries a wrong address receives no WAL for this long
+
+
+def record_address(member: Member, address: str) -> Member:
+    """Keep an address for later requests; an empty one returns to that of the Service."""
+    annotations = {"annotations": {ADDRESS: address or None}}
+    return replace(member, cluster=clusters.change_cluster(member.client, member.cluster, metadata=annotations))
+
+
+def replace_address(
+    member: Member, given: Argument, peers: Sequence[Member], progress: Progress, seconds: float
+) -> None:
+    """Move the gateway of `member` to the `given` address; InvalidArgument unless `peers[0]` reaches it there."""
+    witness, region, argument = peers[0], member.region, Argument(given.name)
+    old, new = witness.peers[region]["address"], given.value or member.known["address"]
+    wait, answered = Wait(progress, min(seconds, TRIAL_S), f"region {region} is unreachable"), False
+    try:
+        _set_address(witness, region, new)
+        members.await_member(witness, wait, partial(contact_progress, region=region, argument=argument))
+        answered = True
+    except TimedOut as error:
+        raise InvalidArgument(
+            f"region {witness.region} does not reach {region} at {new}, so the address stays {old}",
+            field=argument,
+            reason="Unreachable",
+            remedy="correct it, or repeat this once the gateway answers there",
+        ) from error
+    finally:
+        if not answered:
+            _set_address(witness, region, old)
+    record_address(member, given.value)
+    for peer in peers[1:]:
+        _set_address(peer, region, new)
+
+
+def contact_progress(member: Member, *, region: str, argument: Argument) -> Verdict:
+    """Judge whether `member` reaches another region at the address in its spec, which `argument` sets."""
+    if clusters.is_observed(member.cluster) and member.find_state(region) not in ("", standing.UNREACHABLE):
+        return DONE
+    why = member.explain("GlobalReplication") or f"waiting for an answer of {region}"
+    return member.report_wait(f"{why} (", argument, " names another address)")
+
+
+def _set_address(member: Member, region: str, address: str) -> None:
+    def decide(live: Member) -> Object:
+        return {
+            "peers": [{**each, "address": address} if name == region else each for name, each in live.peers.items()]
+        }
+
+    members.amend(members.read_member(member.client, member.name), decide)

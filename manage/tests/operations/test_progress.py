@@ -1,0 +1,55 @@
+"""Each wait shows the operator's reason, and ends at a refusal. The verdicts need no API server."""
+
+from functools import partial
+
+import pytest
+from borealis_manage.cli.output import word
+from borealis_manage.errors import Refused
+from borealis_manage.operations import deletion, failovers
+from borealis_manage.operations.maintenance import restarts, stopping
+from borealis_manage.operations.regions import switchovers
+from borealis_manage.operations.regions.members import Member
+from borealis_manage.operations.waiting import Pending
+
+JUDGES = {
+    "stop": stopping.stop_progress,
+    "delete": partial(deletion.deletion_progress, uid="1"),
+    "switchover": partial(failovers.failover_progress, request={"epoch": 1}),
+    "instance-rollout": restarts.maintenance_progress,
+    "storage-rollout": restarts.maintenance_progress,
+    "region-switchover": lambda cluster: switchovers.handover_progress(Member(None, cluster), to="us"),
+}
+
+
+def waiting(kind, reason, *, generation=1):
+    """Return a cluster that is asked for an operation, which waits."""
+    return {
+        "metadata": {"name": "shop", "uid": "1", "generation": generation, "annotations": {restarts.REQUEST: "true"}},
+        "spec": {
+            "stopped": kind == "stop",
+            "failover": {"epoch": 1},
+            "global": {"region": "eu", "primary": "us", "term": 2},
+        },
+        "status": {
+            "observedGeneration": 1,
+            "global": {"role": "primary", "primary": "eu", "term": 1},
+            "operation": {"kind": "backtrack", "waiting": [{"kind": kind, "reason": reason, "message": "because"}]},
+        },
+    }
+
+
+@pytest.mark.parametrize("kind", JUDGES)
+def test_a_wait_has_the_reason_of_the_operator(kind):
+    verdict = JUDGES[kind](waiting(kind, "OperationInProgress"))
+    assert (verdict.reason, verdict.noticed) == ("OperationInProgress", True)
+    assert word(verdict.message).startswith("shop: because")
+
+
+@pytest.mark.parametrize(
+    ("kind", "reason"), [*((kind, "Refused") for kind in JUDGES), ("region-switchover", "PeerStopping")]
+)
+def test_a_refusal_ends_the_wait_unless_it_is_of_an_earlier_spec(kind, reason):
+    with pytest.raises(Refused, match="because") as raised:
+        JUDGES[kind](waiting(kind, reason))
+    assert raised.value.reason == reason
+    assert isinstance(JUDGES[kind](waiting(kind, reason, generation=2)), Pending)

@@ -1,0 +1,60 @@
+"""What `borealis status` says is true in each state of a cluster."""
+
+import json
+
+import pytest
+
+
+def view(run, *words):
+    return " ".join(run("status", *words).stdout.split())
+
+
+def test_a_secondary_offers_no_backtrack_and_no_proxy_and_counts_all_its_readers(run, shop):
+    shop.status |= {
+        "global": {"region": "us", "role": "secondary", "primary": "eu"},
+        "writer": "",
+        "proxyEndpoint": "p",
+    }
+    shop.condition("ProxyReady", "Secondary", "")
+    shop.objects["dbinstances"][0]["status"]["role"] = "reader"
+    said = view(run)
+    assert "Backtrack only in the primary" in said
+    assert "p:5432 (runs only in the primary)" in said
+    assert "3 of 3 ready" in said
+    assert " 3/3" in view(run, "-A")
+    assert " 3/3 " in run("list").stdout
+
+
+@pytest.mark.parametrize("phase", ["stopping", "stopped"])
+def test_a_stopped_cluster_cannot_be_taken_to_the_present(run, shop, phase):
+    shop.status |= {"status": phase, "writer": ""}
+    assert json.loads(run("status", "shop", "-o", "json").stdout)["backtrack"]["latest"] == ""
+    said = view(run)
+    assert ("to its stop" in said, "commits need" in said) == (True, False)
+
+
+@pytest.mark.parametrize("serves", [True, False])
+def test_a_deleted_cluster_has_commits_and_backtracks_only_while_it_has_a_writer(run, shop, serves):
+    shop.cluster["metadata"]["deletionTimestamp"] = "2026-03-01T12:00:00Z"
+    shop.status["writer"] *= serves
+    said = view(run)
+    assert ("commits need" in said, "to now" in said) == (serves, serves)
+
+
+def test_the_operation_is_shown_with_all_that_waits(run, shop):
+    assert "Operation" not in view(run)
+    waiting = [
+        {"kind": "stop", "reason": "OperationInProgress", "message": "a backtrack runs"},
+        {"kind": "of-a-later-release", "reason": "Refused", "message": "no"},
+    ]
+    shop.status["operation"] = {
+        "kind": "backtrack",
+        "step": "applying",
+        "since": "2026-03-01T12:00:00Z",
+        "waiting": waiting,
+    }
+    said = view(run)
+    assert "Operation backtrack (applying, since 2026-03-01T12:00:00Z)" in said
+    assert "Waiting stop (a backtrack runs) Refused of-a-later-release (no)" in said
+    assert json.loads(run("status", "shop", "-o", "json").stdout)["operation"] == shop.status["operation"]
+    assert "reason: OperationInProgress" in view(run, "shop", "-o", "yaml")
