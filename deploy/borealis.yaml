@@ -1513,6 +1513,21 @@ spec:
                           maxProperties: 50
                           x-kubernetes-validations: *own-keys
                           additionalProperties: *annotation
+                        loadBalancerClass:
+                          description: >-
+                            For type LoadBalancer, the controller that provides it, such as service.k8s.aws/nlb.
+                            Another class replaces the load balancer, and changes its address.
+                          type: string
+                          maxLength: 317
+                        loadBalancerSourceRanges:
+                          description: For type LoadBalancer, the networks that may connect, such as 10.0.0.0/8.
+                          type: array
+                          maxItems: 100
+                          x-kubernetes-list-type: atomic
+                          items:
+                            description: A network in CIDR notation.
+                            type: string
+                            maxLength: 49
                     reader:
                       description: The Service that leads to the readers.
                       type: object

@@ -86,12 +86,16 @@ conditions:
         Available: No fetch of a page fails.
       false:
         FetchFails: Neither a storage node nor the source has a page. Queries that need it fail.
+      unknown:
+        NoEvidence: No instance is reachable.
     ReplayRunning:
       means: With MySQL, no reader and no materializer has stopped at a transaction that it cannot repeat.
       true:
         Running: No pod reports such a transaction.
       false:
         ReplayStopped: The message names pods and errors. Such a reader serves no client and cannot become the writer; such a materializer makes no images. Rollouts wait.
+      unknown:
+        NoEvidence: No instance or materializer is reachable.
     CopiesEqual:
       means: With MySQL, readers and the materializer had the writer's rows at their last comparison. The parameter `borealis_compare_seconds` says how often they compare.
       true:
@@ -99,6 +103,7 @@ conditions:
       false:
         CopiesDiffer: The message names pods and tables. A failover prefers other readers, and rollouts wait.
       unknown:
+        NoEvidence: No instance or materializer is reachable.
         NotCompared: None of the present pods has compared yet.
     PodsCompatible:
       means: All pods speak a common version of the log protocol.
@@ -108,6 +113,8 @@ conditions:
       false:
         RestartNeeded: Some pods are too old to talk with new ones. The message has the command that restarts them.
         OperatorOutdated: Some pods are of a later release than the operator. Upgrade the chart.
+      unknown:
+        NoEvidence: No instance or storage node is reachable.
     StorageHealthy:
       means: All six members of the volume are current, and have their pages.
       true:
@@ -119,6 +126,8 @@ conditions:
         NoWriteQuorum: Fewer than four members are current. Commits wait.
         PagesMissing: A storage node still fetches pages from others. Take no disk away.
         ConfigurationUnknown: A pod knows a later membership than the volume's ConfigMap.
+      unknown:
+        Synchronizing: Members have been catching up for less than 10 seconds, as they do in every election.
     ThreeZones:
       means: The volume lies in three real zones.
       true:
@@ -130,6 +139,7 @@ conditions:
       true:
         Ready: The Secret has all that a client needs.
       false:
+        PasswordDiffers: The database has a [password from another region](../guides/global.md#passwords-and-keys) that the Secret lacks.
         Making: The operator creates the Secret.
         SecretMissing: The Secret of `spec.masterUserSecret` does not exist.
         KeyMissing: The Secret has no key `password`.
@@ -138,6 +148,8 @@ conditions:
         PasswordTooShort: The message has the least length.
         PasswordTooLong: The message has the greatest length.
         NoAccess: The writer cannot make the Secret's login work, for example because its database was dropped.
+      unknown:
+        NoEvidence: No writer has applied the password yet. In a secondary, no reader has checked it; those of release 0.2.0 cannot.
     ParametersApplied:
       means: Every instance runs with `spec.parameters`.
       true:
@@ -147,6 +159,8 @@ conditions:
         RestartPending: A parameter needs a restart, which is under way or waits.
         ParameterRefused: The engine refuses a name or a value. The other parameters are in force.
         ParameterReserved: "[Borealis owns](parameters.md) the parameter."
+      unknown:
+        NoEvidence: No instance is reachable.
     LoginsReady:
       means: Every instance enforces `spec.iam` and `spec.tls.required`. Present only with `spec.enableIAMDatabaseAuthentication` or that field.
       true:
@@ -165,6 +179,8 @@ conditions:
       false:
         Pending: The writer creates them.
         ExtensionRefused: The message names extension, database and cause.
+      unknown:
+        Secondary: A secondary region has the extensions of its primary. The field applies when it takes over.
     SwitchoverReady:
       means: Present only while a planned change of the writer waits. The writer serves meanwhile.
       false:
@@ -179,6 +195,8 @@ conditions:
         Ready: Both pods take connections. The message names earlier pods that serve their last clients.
         Degraded: Only one pod takes connections.
       false:
+        Secondary: A secondary region runs no proxy pods, so connections are refused.
+        NoWriter: Clients wait at the proxy until there is a writer.
         Creating: Its Service or its Secret does not exist yet.
         NoPodReady: No pod has logged in at a writer yet, or none answers.
         LoginFailed: The writer does not let the proxy in. The message says why.
@@ -188,6 +206,8 @@ conditions:
         Current: The reader endpoint leaves out no reader for its lag.
       false:
         ReadersLagging: The reader endpoint leaves out the named readers until they have caught up.
+      unknown:
+        NoEvidence: No instance is reachable.
     CustomEndpointsReady:
       means: Each of `spec.customEndpoints` takes connections. Present only with that field.
       true:
@@ -196,6 +216,8 @@ conditions:
         Creating: A new endpoint waits for its Service, for the certificate with its name, or for its first member.
         NoMembers: No member of the named endpoints serves, so they refuse connections.
         UnknownMember: A name in `staticMembers` is no DBInstance of the cluster. The other members serve.
+      unknown:
+        NoEvidence: No instance is reachable.
     CollationsCurrent:
       means: Present only while a collation is outdated.
       false:
@@ -246,6 +268,8 @@ conditions:
       false:
         TaskFailed: A task has ended, hangs or repeats an error. The message names pod, task and cause.
         LibrariesMissing: An instance runs without a native library. The message names pod and library. Use this release's engine image.
+      unknown:
+        NoEvidence: No instance or storage node is reachable.
     StorageSpace:
       means: The storage nodes have free space.
       true:
@@ -255,6 +279,8 @@ conditions:
         ExpansionFails: Kubernetes does not enlarge a claim.
         NearlyFull: A storage node is 85 % full.
         Full: The database is read-only. Fewer than four members are below 95 %, or the writer stopped ahead of that.
+      unknown:
+        NoEvidence: No storage node is reachable.
     LogTrimmed:
       means: The volume drops the log that an image has made needless.
       true:
@@ -263,6 +289,8 @@ conditions:
         LogHeld: Something, such as a Snapshot, has kept much old log for an hour or more. The message names it.
         NoImages: An image is overdue, so all log since the last one stays.
         ImagesFail: The materializer's attempts to make an image fail.
+      unknown:
+        NoEvidence: No storage node is reachable.
     BackupReady:
       means: Commits reach the object store as they come. Present only with `spec.backup`.
       true:
@@ -488,6 +516,7 @@ events:
     SnapshotExpired: "`spec.backup.snapshotRetention` deleted a Snapshot."
   Warning:
     FailoverStarted: The writer is gone. The message names the successor, or what the election waits for.
+    LoadBalancerReplaced: A load balancer is recreated with another address, to make it internal or to change its class.
     StorageDegraded: Condition `StorageHealthy` turned False.
     ReplacementStarted: A new member joins in place of one that is lost, silent or slow.
     ReplacementGivenUp: The new member does not take the place. The message says why.

@@ -19,6 +19,7 @@ from borealis_engine.agent import takeover
 from borealis_engine.agent.attachment import Attachment, InstanceIdentity
 from borealis_engine.agent.keepers import Keepers
 from borealis_engine.agent.libraries import Libraries
+from borealis_engine.agent.password_watch import PasswordWatch
 from borealis_engine.agent.provision import Provision
 from borealis_engine.agent.reading import serve_as_reader, start_replica_tasks
 from borealis_engine.agent.replica import Replica
@@ -93,6 +94,9 @@ class Instance:
             self.attachment, members, setup, lease=identity.lease, stand=self.want_promotion, on_change=on_change
         )
         self._provision = Provision(on_change, lambda: self.where)
+        self._password = PasswordWatch(
+            on_change, lambda: members.config.is_secondary or self._state.role is Role.WRITER
+        )
         self._backtracker = Backtracker(engine, setup, identity, members, images, on_change)
         self._borrower = Borrower(members, images, setup.data, on_change)
         self._first = FirstAttempts(open_origin, engine, setup, members, self.attachment, zone=identity.zone)
@@ -130,6 +134,7 @@ class Instance:
             durable_lsn=durable,
             database=self._provision.digest,
             access=self._provision.fault,
+            password=self._password.result,
             extensions=self._provision.extensions,
             collations=self._provision.collations,
             slow=slow_members(self.member_health),
@@ -183,7 +188,14 @@ class Instance:
         return kept
 
     async def apply(self, spec: DatabaseSpec) -> bool:
-        """Apply the operator's specification of roles and databases. Return False unless this instance commits."""
+        """Apply the operator's specification of roles and databases. Return False unless this instance commits.
+
+        A reader accepts one that is `inherited`, and only compares its password.
+        """
+        if self._state.role in (Role.READER, Role.WRITER) and (replica := self.attachment.replica):
+            self._password.restart(replica.server, spec)
+            if self._state.role is Role.READER:
+                return spec.inherited
         if self._writing is None or self.status.held:  # a held change of an account blocks all of MySQL's logins
             return False
         writer = self._writing.writer
@@ -247,6 +259,7 @@ class Instance:
             await self._backtracker.abandon()
         self._role = Reading()
         self._provision.end()
+        self._password.end()
         self._wanted.clear()
         attachment.counters.latency.forget()
         is_succeeded = cause is not Cause.BACKTRACK and self.succession.turn.has_successor

@@ -168,6 +168,14 @@ class BacktrackStatus(JsonValue):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PasswordCheck(JsonValue):
+    """Whether the master user has the password of a `DatabaseSpec` that is `inherited`."""
+
+    digest: str = ""  # of that specification; empty if the instance checks none
+    matches: bool | None = None  # None: the server has not answered
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class InstanceStatus(JsonValue):
     """State of one instance. LSNs are byte positions; 0 means unknown."""
 
@@ -184,6 +192,7 @@ class InstanceStatus(JsonValue):
     pg_version: str = ""
     database: str = ""  # digest of the DatabaseSpec last applied by this writer
     access: str = ""  # why clients cannot log in with the master user's Secret as it is now; empty if they can
+    password: PasswordCheck | None = None  # None: its release or program ignores `DatabaseSpec.inherited`
     extensions: Mapping[str, str] = field(default_factory=dict)  # by `extension_place`: why it is unusable, or empty
     collations: tuple[str, ...] = ()  # remedies for those whose recorded version is not that of this writer's library
     settings: str = ""  # digest of the Settings in force; parameters that need a restart may still wait for it
@@ -277,3 +286,5 @@ class DatabaseSpec(JsonValue):
     digest: str  # chosen by the operator, echoed in InstanceStatus.database
     extensions: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # names by database
     proxy_password: str = field(default="", repr=False)  # of `proxy.PROXY_ROLE`; empty: the cluster has no proxy
+    # Another region has set the master user's password. It is only compared with `master_password`, also by a reader
+    inherited: bool = False

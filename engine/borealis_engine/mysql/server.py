@@ -40,6 +40,7 @@ from borealis_engine.mysql.rules import MysqlRules
 from borealis_engine.mysql.sql.active_sessions import observe_sessions
 from borealis_engine.mysql.sql.activity import count_sessions
 from borealis_engine.mysql.sql.checksums import require_intact
+from borealis_engine.mysql.sql.passwords import has_password
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.mysql.sql.variables import Variables
 from borealis_engine.sql_engine.server import WhileClosed
@@ -194,6 +195,10 @@ class MysqlServer:
     def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
         """Read the performance schema's threads, and InnoDB's transactions."""
         return observe_sessions(self._sessions)
+
+    async def has_password(self, role: str, password: str) -> bool:
+        """Check the hash in mysql.user."""
+        return await has_password(self._sessions, role, password)
 
     async def find_barred_roles(self, roles: Sequence[str]) -> Mapping[str, str]:
         """Look for accounts that log in by the plugin."""

@@ -38,6 +38,7 @@ from borealis_engine.postgres.settings import PostgresConfiguration, command_lin
 from borealis_engine.postgres.sql.active_sessions import observe_sessions
 from borealis_engine.postgres.sql.backend_stats import count_backends
 from borealis_engine.postgres.sql.login_roles import find_barred_roles
+from borealis_engine.postgres.sql.master_role import has_password
 from borealis_engine.postgres.sql.replication import Slots
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
 from borealis_engine.postgres.writer_rules import WriterRules
@@ -149,7 +150,7 @@ class PostgresServer:
 
         try:
             if self.file.current.parameters:
-                await asyncio.to_thread(self._require_memory, arguments)
+                await asyncio.to_thread(_require_memory, self._binaries, self._setup, self._data, arguments)
             await self._stack.enter_async_context(self.feed.serve(setup.run))
             self._spawn(arguments, environment, pass_on)
             await self._await_session(while_closed)
@@ -190,6 +191,10 @@ class PostgresServer:
     def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
         """Read pg_stat_activity, in one session."""
         return observe_sessions(self.sql_address)
+
+    async def has_password(self, role: str, password: str) -> bool:
+        """Check the SCRAM verifier in pg_authid."""
+        return await has_password(self.sql_address, role, password)
 
     async def find_barred_roles(self, roles: Sequence[str]) -> Mapping[str, str]:
         """Look for the roles in pg_roles."""
@@ -258,16 +263,6 @@ class PostgresServer:
             rules=rules,
         )
 
-    def _require_memory(self, arguments: Sequence[str]) -> None:
-        """Raise ServerDied if the user's parameters need so much memory that the kernel would kill the pod."""
-        command, setup = [self._binaries.path("postgres"), "-D", str(self._data), *arguments], self._setup
-        try:
-            lacking = explain_shortage(command, setup.account, data=self._data, buffers=setup.place.shared_buffers)
-        except CommandFailed as error:
-            raise ServerDied(str(error)) from error
-        if lacking:
-            raise ServerDied(lacking)
-
     async def _await_session(self, while_closed: WhileClosed) -> None:
         """Wait for the first session. PostgreSQL admits none before it has replayed the log up to the image's end.
 
@@ -293,3 +288,14 @@ class PostgresServer:
                 since = clock() - CLOSED_S
             await asyncio.sleep(POLL_S)
         raise ServerDied(f"PostgreSQL admits no session, and has made no progress for {START_S:g} s")
+
+
+def _require_memory(binaries: Binaries, setup: InstanceSetup, data: Path, arguments: Sequence[str]) -> None:
+    """Raise ServerDied if the user's parameters need so much memory that the kernel would kill the pod."""
+    command = [binaries.path("postgres"), "-D", str(data), *arguments]
+    try:
+        lacking = explain_shortage(command, setup.account, data=data, buffers=setup.place.shared_buffers)
+    except CommandFailed as error:
+        raise ServerDied(str(error)) from error
+    if lacking:
+        raise ServerDied(lacking)

@@ -95,6 +95,9 @@ class Server(Protocol):
     def observe_sessions(self) -> AsyncGenerator[Sequence[ActiveSession], None]:
         """Yield the sessions that run a statement whenever they are asked for, without the agent's own."""
 
+    async def has_password(self, role: str, password: str) -> bool:
+        """Return whether the role exists and has this password, without attempting a login."""
+
     async def find_barred_roles(self, roles: Sequence[str]) -> Mapping[str, str]:
         """Return those of the roles that are missing or may not log in, each with the statement that lets it."""
 

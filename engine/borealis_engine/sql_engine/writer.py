@@ -31,6 +31,7 @@ class Provisioner(Protocol):
     """Creates and keeps up what the operator specifies, by SQL on the writer. Every method can be repeated.
 
     SpecInvalid says what the user has to change. ServerDied and StatementFailed leave the outcome unknown.
+    No method changes the master user's password if the specification is `inherited`.
     """
 
     async def apply_spec(self, spec: DatabaseSpec) -> None:

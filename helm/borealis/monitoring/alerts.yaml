@@ -67,7 +67,7 @@ groups:
           description: The slowest reader shows data that is older than ten seconds.
           runbook_url: RUNBOOKS/BorealisReaderLag.md
       - alert: BorealisReplayStopped
-        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="ReplayRunning"}) == 0
+        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="ReplayRunning",reason!="NoEvidence"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -90,7 +90,7 @@ groups:
           description: Kubernetes cannot place or start a pod; condition PodsRunning says which and why.
           runbook_url: RUNBOOKS/BorealisPodsNotRunning.md
       - alert: BorealisTaskFailed
-        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="TasksRunning"}) == 0
+        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="TasksRunning",reason!="NoEvidence"}) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -115,7 +115,7 @@ groups:
           description: If the KMS refuses the key, the instances have stopped. If it does not answer, no new instance can start.
           runbook_url: RUNBOOKS/BorealisKeyUnavailable.md
       - alert: BorealisMasterUserSecretUnfit
-        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="MasterUserSecretReady"}) == 0
+        expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="MasterUserSecretReady",reason!="NoEvidence"}) == 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -7,12 +7,13 @@ from datetime import UTC, datetime
 from itertools import product
 from pathlib import Path
 
+import psycopg
 import pytest
 from borealis_engine.contract.mandates import MoveKind
 from borealis_local.ledger.audit import audit
 from borealis_local.regions.database import NAME, GlobalDatabase, run_regions
 from borealis_local.regions.load import RegionLedger, run_ledger
-from borealis_local.regions.region import OPERATOR, Region
+from borealis_local.regions.region import OPERATOR, PASSWORD, Region
 from borealis_local.regions.wire import LOOPBACK, Order
 from borealis_local.statuses import CORE
 from borealis_manage.operations import clusters
@@ -63,7 +64,7 @@ def count_rebuilds(region: Region) -> int:
     return region.place().get("rebuilds", 0)
 
 
-def count_events(region: Region, kind: MoveKind) -> int:
+def count_events(region: Region, kind: str) -> int:
     return sum(each.get("count") or 1 for each in region.client.items(f"{CORE}/events") if each["reason"] == kind)
 
 
@@ -296,6 +297,41 @@ def test_old_manifests_make_no_second_writer(both: GlobalDatabase) -> None:
                 assert (region.place()["primary"], region.place()["term"]) == (both.primary.name, term)
         ledger.await_commit(both.primary)
     check_ledger(both, ledger, both.primary)
+
+
+def write_password(region: Region, password: str) -> None:
+    body = {"stringData": {"password": password}}
+    region.client.request("PATCH", f"{CORE}/secrets/{PASSWORD}", body, kind="application/merge-patch+json")
+
+
+def test_a_takeover_keeps_the_new_password_and_moves_the_proxy(both: GlobalDatabase) -> None:
+    def await_reason(region: Region, kind: str, reason: str) -> None:
+        both.until(lambda: region.condition(kind).get("reason") == reason, f"{kind} of {region.name} is not {reason}")
+
+    (old, new), secret = both.regions, "MasterUserSecretReady"
+    await_reason(new, secret, "Ready")
+    try:
+        for region in both.regions:
+            region.local.patch({"proxy": {"enabled": True}})
+        write_password(old, "a new password")
+        await_reason(new, secret, "PasswordDiffers")
+        await_reason(old, "ProxyReady", "Ready")
+        degraded = [count_events(region, "StorageDegraded") for region in (old, new)]
+        assert both.finish_switchover(both.begin_switchover())
+        await_reason(new, "ProxyReady", "Ready")  # so the new writer has applied its region's specification
+        await_reason(new, secret, "PasswordDiffers")
+        with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
+            new.local.ask("select 1")
+        await_reason(old, secret, "Ready")
+        await_reason(old, "ProxyReady", "Secondary")
+        both.until(lambda: not any("-proxy-" in pod for pod in old.local.names("pods")), "the old proxy stays")
+        assert [count_events(region, "StorageDegraded") for region in (old, new)] == degraded
+    finally:
+        for region in both.regions:
+            write_password(region, "a new password")
+            region.local.patch({"proxy": None})
+    await_reason(new, secret, "Ready")
+    both.settle()
 
 
 def test_a_backtrack_of_the_primary_rebuilds_the_secondary(both: GlobalDatabase) -> None:

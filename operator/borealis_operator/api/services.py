@@ -2,15 +2,18 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from ipaddress import ip_network
+from typing import Any, Final
 
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw, duration, subsection
 from borealis_operator.api.names import MAX_SERVICE_NAME, custom_service
-from borealis_operator.api.shapes import NAME, USER_ANNOTATIONS, list_of, one_of, record, shaped, string
+from borealis_operator.api.shapes import KEY, NAME, USER_ANNOTATIONS, Misshapen, list_of, one_of, record, shaped, string
 
 FIELD: Final = "spec.services"
-TYPES: Final = ("ClusterIP", "NodePort", "LoadBalancer")
+CLUSTER_IP, LOAD_BALANCER = "ClusterIP", "LoadBalancer"
+TYPES: Final = (CLUSTER_IP, "NodePort", LOAD_BALANCER)
+CLASS, SOURCE_RANGES = "loadBalancerClass", "loadBalancerSourceRanges"  # in our spec and in that of a Service
 CUSTOM: Final = "spec.customEndpoints"
 MAX_CUSTOM: Final = 5  # as in Aurora
 ONLY_READERS, ANY = "READER", "ANY"  # the types of custom endpoints, as RDS spells them
@@ -23,6 +26,8 @@ class Service:
 
     type: str = TYPES[0]
     annotations: Mapping[str, str] = field(default_factory=dict)
+    load_balancer_class: str = ""
+    source_ranges: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,12 +49,14 @@ class CustomEndpoint:
         return {"name": self.name, "endpointType": self.type} | {key: list(v) for key, v in lists.items() if v}
 
 
-def parse_service(spec: Raw, role: str) -> Service:
-    """Parse the Service of the endpoint `writer` or `reader`; ConfigInvalid names a wrong field."""
-    given = subsection(spec, "services", role)
+def parse_service(spec: Raw, *path: str) -> Service:
+    """Parse the Service at a path in the spec; ConfigInvalid names a wrong field."""
+    given, place = subsection(spec, *path), ".".join(("spec", *path))
     return Service(
-        type=shaped(given, "type", f"{FIELD}.{role}.type", one_of(*TYPES)) or TYPES[0],
-        annotations=shaped(given, "annotations", f"{FIELD}.{role}.annotations", USER_ANNOTATIONS) or {},
+        type=shaped(given, "type", f"{place}.type", one_of(*TYPES)) or CLUSTER_IP,
+        annotations=shaped(given, "annotations", f"{place}.annotations", USER_ANNOTATIONS) or {},
+        load_balancer_class=shaped(given, CLASS, f"{place}.{CLASS}", KEY) or "",
+        source_ranges=tuple(shaped(given, SOURCE_RANGES, f"{place}.{SOURCE_RANGES}", list_of(_check_network)) or ()),
     )
 
 
@@ -99,3 +106,10 @@ def check_service_names(cluster: str, endpoints: Sequence[CustomEndpoint]) -> No
 def _check_lists(entry: Raw) -> str:
     both = "staticMembers" in entry and "excludedMembers" in entry
     return "give either staticMembers or excludedMembers" if both else ""
+
+
+def _check_network(value: Any, path: str) -> str:
+    try:
+        return str(ip_network(str(value)))
+    except ValueError:
+        raise Misshapen(path, f"is {value!r}, which is not a network", "use a form such as 10.0.0.0/8") from None

@@ -240,7 +240,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
     if isinstance(status, InstanceStatus):
         known = (status.epoch, status.generation, status.revision, status.database, status.access, status.message)
         parameters = (status.extensions, status.settings, status.refused, status.pending_restart)
-        security = (status.tls, status.certificates, status.login_faults, status.key)
+        security = (status.tls, status.certificates, status.login_faults, status.key, status.password)
         backup = status.backup and (status.backup.snapshots, status.backup.verified_at, status.backup.key_version)
         copy = (status.fetch_error, status.replay_error, status.differing, status.compared_at > 0, status.warming)
         regions = (status.held, WRITING in status.faults, status.gateway and _of_gateway(status.gateway))

@@ -19,6 +19,7 @@ from borealis_engine.contract.status import (
     Claim,
     DatabaseSpec,
     InstanceStatus,
+    PasswordCheck,
     PromotionTimes,
     Role,
     StorageState,
@@ -74,6 +75,7 @@ class FakeWorld:
     stuck: set[str] = field(default_factory=set)  # parameters with which it does not become ready
     disks: dict[str, str] = field(default_factory=dict)  # claim uid to the member that its disk was formatted as
     configs: dict[str, VolumeConfig] = field(default_factory=dict)  # by pod uid
+    master_password: str = ""  # in the database; a test copies it to a secondary, as the log would
     no_access: str = ""  # why no database specification can be made true
     refused_extensions: dict[str, str] = field(default_factory=dict)  # by place, as statuses name it
     slow: set[str] = field(default_factory=set)  # names of storage pods that do not catch up, or do not hand over blobs
@@ -85,6 +87,7 @@ class FakeWorld:
     mounts: dict[str, dict[str, Leaf]] = field(default_factory=dict)  # by pod uid: its Secrets with certificates
     mounted_with: dict[str, Object] = field(default_factory=dict)  # by pod uid: its annotations at the last update
     _successors: set[str] = field(default_factory=set)  # pods that campaign while the writer has its lease
+    _compared: dict[str, str] = field(default_factory=dict)  # inherited passwords by the digest of their specification
     _refusing: set[str] = field(default_factory=set)  # outdated ones that were asked
     _started: dict[str, Settings] = field(default_factory=dict)  # by pod uid: with what its container was made
     _addresses: Any = field(default_factory=lambda: itertools.count(1))
@@ -112,6 +115,7 @@ class FakeWorld:
         for uid in set(self.statuses) - {p["metadata"]["uid"] for p in pods}:
             self.statuses.pop(uid)
         _provision(self)
+        _compare_passwords(self, self._compared)
         self._step()
 
     def unplug(self, uid: str, *, silent_for: float) -> None:
@@ -219,9 +223,17 @@ class FakeWorld:
         """Set up roles and first database, unless `no_access` says why PostgreSQL refuses."""
         status = self._hear(uid)
         assert isinstance(status, InstanceStatus)
+        self._compared[database.digest] = database.master_password
+        if status.password:
+            check = PasswordCheck(digest=database.digest if database.inherited else "")
+            status = self.statuses[uid] = replace(status, password=check)
+        if status.role is Role.READER:
+            return
         if self.no_access:
             self.statuses[uid] = replace(status, access=self.no_access)
             raise AgentRefused(self.no_access)
+        if not (database.inherited and status.password):
+            self.master_password = database.master_password
         places = [extension_place(name, at) for at, names in database.extensions.items() for name in names]
         extensions = {place: self.refused_extensions.get(place, "") for place in places}
         self.statuses[uid] = replace(status, database=database.digest, access="", extensions=extensions)
@@ -272,6 +284,7 @@ class FakeWorld:
                 role=role or Role.STARTING,
                 ready=role is not None,
                 turn=None if role else Turn(),
+                password=None if role else PasswordCheck(),
                 generation=generation,
                 revision=revision,
                 protocol=names.PROTOCOL,
@@ -354,6 +367,14 @@ def _run_proxy(world: FakeWorld, pod: Object, place: str, addresses: Iterator[in
         pod["spec"]["nodeName"] = place
     if pod["status"]["phase"] == "Running":
         world.proxies.run_pod(world.kube, pod, remount=pod["metadata"]["uid"] not in world.unmounting)
+
+
+def _compare_passwords(world: FakeWorld, passwords: Mapping[str, str]) -> None:
+    """Let each instance that checks an inherited password report the result."""
+    for uid, status in world.statuses.items():
+        if isinstance(status, InstanceStatus) and (check := status.password) and check.digest:
+            matches = passwords[check.digest] == world.master_password
+            world.statuses[uid] = replace(status, password=replace(check, matches=matches))
 
 
 def _run_gateways(world: FakeWorld) -> None:

@@ -1,9 +1,10 @@
 """The shape of conditions: what holds, why, and what the user can do about it."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any, Final, TypeAlias
 
 Condition: TypeAlias = dict[str, Any]
+NO_EVIDENCE: Final = "NoEvidence"  # of an Unknown: no pod that could confirm the condition has done so
 
 
 def condition(kind: str, holds: bool | None, reason: str, message: str) -> Condition:

@@ -296,6 +296,12 @@ class Facts:
         return self.volume.config.is_secondary if self.volume else self.cluster.status.is_secondary
 
     @property
+    def follows(self) -> bool:
+        """Whether another region is the primary. During a handover, this one still is."""
+        regions = self.volume.config.regions if self.volume else None
+        return regions.mandate.primary != regions.region if regions else self.is_secondary
+
+    @property
     def awaits_seed(self) -> bool:
         """Whether this is a secondary that has no image yet from which a server could start."""
         return self.regions is not None and not self.regions.seeded

@@ -25,22 +25,33 @@ from borealis_operator.api.names import (
     LABEL_SLICE_MANAGED,
     instance_service,
 )
-from borealis_operator.api.services import Service
+from borealis_operator.api.services import CLASS, LOAD_BALANCER, SOURCE_RANGES, Service
 from borealis_operator.render.metadata import render_metadata
 
 ANNOTATION_ASKED: Final = f"{GROUP}/annotations"  # on a Service: the names of its annotations that are from the spec
+ANNOTATION_RANGES: Final = f"{GROUP}/source-ranges"  # on a Service whose source ranges are from the spec
+AWS_SCHEME: Final = "service.beta.kubernetes.io/aws-load-balancer-scheme"
+AWS_INTERNAL: Final = "service.beta.kubernetes.io/aws-load-balancer-internal"
 ENDPOINT_KINDS: Final = ("EndpointSlice", "Service")
 
 
 def render_service(cluster: Cluster, name: str, asked: Service) -> Object:
     """Return the Service of one endpoint."""
-    names = {ANNOTATION_ASKED: ",".join(sorted(asked.annotations))} if asked.annotations else {}
+    annotations, options = dict(asked.annotations), dict[str, Any]()
+    if annotations.get(AWS_SCHEME) == "internal":  # the controller that is built into EKS ignores the scheme
+        annotations.setdefault(AWS_INTERNAL, "true")
+    if asked.type == LOAD_BALANCER and asked.load_balancer_class:
+        options[CLASS] = asked.load_balancer_class
+    if asked.type == LOAD_BALANCER and asked.source_ranges:
+        options[SOURCE_RANGES], annotations[ANNOTATION_RANGES] = list(asked.source_ranges), "true"
+    names = {ANNOTATION_ASKED: ",".join(sorted(annotations))} if annotations else {}
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": render_metadata(cluster, name, annotations={**asked.annotations, **names}),
+        "metadata": render_metadata(cluster, name, annotations={**annotations, **names}),
         "spec": {
             "type": asked.type,
+            **options,
             "ports": [{**_port(cluster), "targetPort": cluster.spec.engine.port}],
         },
     }

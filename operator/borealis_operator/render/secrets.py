@@ -16,6 +16,7 @@ from borealis_operator.api.names import custom_service, master_name, reader_serv
 from borealis_operator.render.metadata import render_metadata
 
 PROXY_URI: Final = "proxy-uri"  # a key of the master Secret, while there is a proxy
+INHERITED: Final = "inherited"  # a key of the master Secret; see `plan.access.inherited_password`
 CONNECT_S: Final = 3  # after which a client of a multi-host URI tries the next host
 
 
@@ -87,7 +88,9 @@ def _render_multi_host(user: str, password: str, place: str) -> dict[str, str]:
     }
 
 
-def render_database(cluster: Cluster, password: str, proxy_password: str = "") -> DatabaseSpec:
+def render_database(
+    cluster: Cluster, password: str, proxy_password: str = "", *, inherited: bool = False
+) -> DatabaseSpec:
     """Return what the writer must set up in SQL; the digest changes when anything in it does."""
     spec, extensions = cluster.spec, render_extensions(cluster)
     parts = (
@@ -97,6 +100,7 @@ def render_database(cluster: Cluster, password: str, proxy_password: str = "") -
         spec.database_name,
         *([repr(extensions)] if extensions else []),
         *([proxy_password] if proxy_password else []),
+        *([INHERITED] if inherited else []),
     )
     return DatabaseSpec(
         master_username=spec.master_username,
@@ -105,6 +109,7 @@ def render_database(cluster: Cluster, password: str, proxy_password: str = "") -
         digest=hashlib.sha256("\0".join(parts).encode()).hexdigest()[:32],
         extensions=extensions,
         proxy_password=proxy_password,
+        inherited=inherited,
     )
 
 

@@ -47,12 +47,13 @@ class MysqlProvisioner:
                 if spec.database_name:
                     await session.rows(f"create database if not exists {quote_name(spec.database_name)}")
                 await session.rows(f"insert into {STATE} values (%s, %s)", (CREATED, spec.database_name))
-            await self._set_master(session, spec)
+            if not spec.inherited:
+                await self._set_master(session, spec)
 
     async def keep_master(self, spec: DatabaseSpec) -> None:
         """Restore the master user if SQL has changed it. Raise SpecInvalid if its database is gone."""
         async with self._sessions.open() as session:
-            changed = await _read_account(session, spec) != self._account
+            changed = not spec.inherited and await _read_account(session, spec) != self._account
         if changed:
             log.warning("the master user was changed by SQL; its rights and the Secret's password are in force again")
             async with self._changing() as session:

@@ -8,13 +8,14 @@ import base64
 import hashlib
 import hmac
 import logging
+import unicodedata
 from typing import Final
 
 import psycopg
 from psycopg import sql
 
 from borealis_engine.contract.status import DatabaseSpec
-from borealis_engine.postgres.sql.session import Session, rows
+from borealis_engine.postgres.sql.session import Session, SqlAddress, persist, rows, sql_errors
 
 log = logging.getLogger(__name__)
 # The last one exists from PostgreSQL 16 on. Its subscriptions log in by password, and apply changes as tables' owners
@@ -58,7 +59,7 @@ async def keep_role(connection: Session, spec: DatabaseSpec, verified: str = "")
     [(stored, *faults)] = await rows(connection, _ROLE, (spec.master_username,))
     changes: list[sql.Composable] = [remedy for remedy, wrong in zip(_REMEDIES, faults, strict=True) if wrong]
     verifier = str(stored)
-    if verifier != verified and not verifies(verifier, spec.master_password):
+    if not spec.inherited and verifier != verified and not verifies(verifier, spec.master_password):
         password, user = spec.master_password.encode(), spec.master_username.encode()
         verifier = connection.pgconn.encrypt_password(password, user, b"scram-sha-256").decode()
         changes += [ATTRIBUTES, sql.SQL("password {}").format(sql.Literal(verifier))]
@@ -70,6 +71,14 @@ async def keep_role(connection: Session, spec: DatabaseSpec, verified: str = "")
         await connection.execute(sql.SQL("alter role {} {} reset {}").format(name, where, sql.Identifier(setting)))
         log.warning("the master user's %s is reset: no session could begin with it", setting)
     return verifier
+
+
+async def has_password(sql_address: SqlAddress, role: str, password: str) -> bool:
+    """Return whether a role has this password. libpq normalizes a password before it hashes it (RFC 4013)."""
+    with sql_errors():
+        found = await persist(sql_address, lambda connection: rows(connection, _ROLE, (role,)))
+    forms = {password, unicodedata.normalize("NFKC", password)}
+    return any(verifies(str(verifier), form) for verifier, *_ in found for form in forms)
 
 
 async def find_barriers(connection: Session, role: str | None) -> list[tuple[str, str]]:

@@ -29,7 +29,7 @@ class PostgresProvisioner:
         """Restore the master user's access, and log if its password was changed."""
         with sql_errors():
             before, self._verifier = self._verifier, await keep_master(self._sql_address, spec, self._verifier)
-        if before and before != self._verifier:
+        if before and before != self._verifier and not spec.inherited:
             log.warning("the master user's password was changed by SQL; the Secret's is in force again")
 
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:

@@ -9,8 +9,7 @@ from cryptography import x509
 
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw, duration, number, subsection, text
-from borealis_operator.api.services import TYPES, Service
-from borealis_operator.api.shapes import USER_ANNOTATIONS, one_of, shaped
+from borealis_operator.api.services import Service, parse_service
 
 FIELD: Final = "spec.global"
 PEERS: Final = f"{FIELD}.peers"
@@ -45,15 +44,12 @@ def parse_global(spec: Raw, *, is_new: bool) -> GlobalSpec | None:
     primary = text(given, "primary", f"{FIELD}.primary", pattern=REGION.pattern, remedy=_NAME_REMEDY) or region
     term = number(given, "term", f"{FIELD}.term", default=1, low=1, high=MAX_TERM)
     lossy = number(given, "allowDataLossInTerm", f"{FIELD}.allowDataLossInTerm", default=0, low=0, high=MAX_TERM)
-    gateway, rpo = subsection(spec, "global", "gateway"), given.get("maxRpo")
+    rpo = given.get("maxRpo")
     found = GlobalSpec(
         region=region,
         request=MoveRequest(primary=primary, term=term, allows_loss=lossy == term),
         peers=_parse_peers(given.get("peers") or [], region),
-        service=Service(
-            type=shaped(gateway, "type", f"{FIELD}.gateway.type", one_of(*TYPES)) or TYPES[0],
-            annotations=shaped(gateway, "annotations", f"{FIELD}.gateway.annotations", USER_ANNOTATIONS) or {},
-        ),
+        service=parse_service(spec, "global", "gateway"),
         max_rpo_s=0.0 if rpo is None else duration(given, "maxRpo", f"{FIELD}.maxRpo", default=""),
     )
     if is_new and found.joins and spec.get("source"):

@@ -4,12 +4,13 @@ from dataclasses import dataclass
 
 from borealis_engine.contract.status import DatabaseSpec
 
+from borealis_operator.plan.access.inherited_password import choose_recipient, decide_fingerprint
 from borealis_operator.plan.access.instance_endpoints import list_named
 from borealis_operator.plan.access.password import master_password
 from borealis_operator.plan.access.proxy.assessment import ProxyAssessment, assess_proxy
 from borealis_operator.plan.access.reader_lag import LaggingReader, find_lagging
 from borealis_operator.plan.access.tls.assessment import TlsAssessment, assess_tls
-from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.render.secrets import render_database
 
@@ -25,7 +26,9 @@ class AccessAssessment:
     proxy: ProxyAssessment
     named: tuple[str, ...]  # the DBInstances that get a Service
     lagging: tuple[LaggingReader, ...]
-    database: DatabaseSpec | None  # roles, password, first database and extensions; None until a writer can take them
+    database: DatabaseSpec | None  # roles, password, first database and extensions; None without a recipient
+    recipient: Pod | None  # of `database`
+    fingerprint: str  # of a password that no writer may set; empty if there is none
 
     @property
     def database_set(self) -> bool:
@@ -33,15 +36,32 @@ class AccessAssessment:
         writer = self.facts.writer.instance_status if self.facts.writer else None
         return writer is not None and self.database is not None and writer.database == self.database.digest
 
+    @property
+    def delivered(self) -> bool:
+        """Whether the recipient has applied `database` as the writer, or checks its password as a reader."""
+        status = self.recipient.instance_status if self.recipient else None
+        if status is None or self.database is None:
+            return False
+        checks = not self.database.inherited or not status.password or status.password.digest == self.database.digest
+        return checks and (self.database_set or self.recipient is not self.facts.writer)
+
+    @property
+    def password_matches(self) -> bool | None:
+        """Whether the master user has `password` in the database; None if no instance has said so."""
+        status = self.recipient.instance_status if self.recipient else None
+        if status is None or not self.delivered:
+            return None
+        return status.password.matches if self.fingerprint and status.password else True
+
 
 def assess_access(instances: InstancesAssessment) -> AccessAssessment:
     """Judge the password, the certificates and the database of a pass."""
     facts = instances.facts
     password, named = master_password(facts), list_named(instances)
-    writer = facts.writer.instance_status if facts.writer else None
-    ready = writer is not None and writer.ready and password
+    recipient, fingerprint = choose_recipient(facts), decide_fingerprint(facts, password)
     tls = assess_tls(facts, named)
     proxy = assess_proxy(instances, tls)
+    database = render_database(facts.cluster, password, proxy.password, inherited=bool(fingerprint))
     return AccessAssessment(
         facts=facts,
         instances=instances,
@@ -50,5 +70,7 @@ def assess_access(instances: InstancesAssessment) -> AccessAssessment:
         proxy=proxy,
         named=named,
         lagging=find_lagging(facts),
-        database=render_database(facts.cluster, password, proxy.password) if ready else None,
+        database=database if recipient and password else None,
+        recipient=recipient,
+        fingerprint=fingerprint,
     )

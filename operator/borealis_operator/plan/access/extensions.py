@@ -20,7 +20,10 @@ def extensions_conditions(facts: Facts) -> Iterator[Condition]:
     places = [extension_place(name, database) for database, names in sorted(asked.items()) for name in names]
     writer = facts.writer.instance_status if facts.writer else None
     found = writer.extensions if writer else {}
-    if amiss := [f"{place}: {found[place]}" for place in places if found.get(place)]:
+    if facts.is_secondary:
+        message = "a secondary has the extensions of its primary; spec.extensions applies once this region takes over"
+        yield condition(READY, None, "Secondary", message)
+    elif amiss := [f"{place}: {found[place]}" for place in places if found.get(place)]:
         yield condition(READY, False, "ExtensionRefused", f"spec.extensions: {'; '.join(amiss)}"[:1024])
     elif late := [place for place in places if place not in found]:
         message = f"the writer makes them, unless its image is of an older release: {', '.join(late)}"

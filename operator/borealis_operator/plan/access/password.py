@@ -11,9 +11,11 @@ from typing import Final
 
 from borealis_operator.api.fields import Manifest
 from borealis_operator.api.names import master_name
-from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition
 from borealis_operator.plan.facts import Facts
 
+SECRET_READY: Final = "MasterUserSecretReady"
+DIFFERS: Final = "PasswordDiffers"
 SHORTEST: Final = 8
 LONGEST: Final = 128
 KEY: Final = "password"
@@ -71,31 +73,45 @@ def master_password(facts: Facts) -> str:
     return _last_good(live) if live else ""
 
 
-def password_condition(facts: Facts) -> Condition:
-    """Say whether the Secret of the password can be used, and if not, what to do about it."""
+def password_condition(facts: Facts, *, matches: bool | None) -> Condition:
+    """Say whether the Secret of the password can be used, or what to do. `matches`: the database has that password."""
     named, own = facts.cluster.spec.master_secret, master_name(facts.cluster.name)
     source = facts.user_secrets.get(named) if named else facts.live("Secret", own)
     if source is None and not named:
-        return condition("MasterUserSecretReady", False, "Making", f"Secret {own!r} is being made")
+        return condition(SECRET_READY, False, "Making", f"Secret {own!r} is being made")
     if source is None:
         remedy = f"create it in the namespace of the DBCluster, with the password under the key {KEY!r}"
         return _bad(facts, "SecretMissing", f"{FIELD}: there is no Secret {named!r}; {remedy}")
     found = read_password(source)
-    writer = facts.writer.instance_status if facts.writer else None
-    if isinstance(found, str) and writer and writer.access:
-        return condition("MasterUserSecretReady", False, "NoAccess", f"Secret {own!r} does not let in: {writer.access}")
     if isinstance(found, str):
-        message = f"Secret {own!r} has what is needed to connect"
-        return condition("MasterUserSecretReady", True, "Ready", message)
+        return _judge_login(facts, matches=matches)
     where = f"{FIELD}: Secret {named!r}" if named else f"Secret {own!r}"
     remedy = found.remedy if named else f"{found.remedy}, or delete the Secret to have a new password made"
     return _bad(facts, found.reason, f"{where} {found.problem}; {remedy}")
 
 
+def _judge_login(facts: Facts, *, matches: bool | None) -> Condition:
+    """Say whether a well-formed password lets applications in."""
+    own, writer = master_name(facts.cluster.name), facts.writer.instance_status if facts.writer else None
+    if matches is False:
+        source = facts.cluster.spec.master_secret or own
+        remedy = "run `borealis global add` for this region again" if facts.is_secondary else "a new one to replace it"
+        message = (
+            f"Secret {source!r} does not have the master password that another region has set, so logins with it "
+            f"fail; write the current password there, or {remedy}"
+        )
+        return condition(SECRET_READY, False, DIFFERS, message)
+    if writer and writer.access:
+        return condition(SECRET_READY, False, "NoAccess", f"Secret {own!r} does not let in: {writer.access}")
+    if matches is None:
+        return condition(SECRET_READY, None, NO_EVIDENCE, f"no instance has confirmed the password of Secret {own!r}")
+    return condition(SECRET_READY, True, "Ready", f"Secret {own!r} has what is needed to connect")
+
+
 def _bad(facts: Facts, reason: str, message: str) -> Condition:
     there = facts.live("Secret", master_name(facts.cluster.name)) is not None
     until = "the last good password stays in force" if there else "the master user is made once it can be used"
-    return condition("MasterUserSecretReady", False, reason, f"{message}; {until}")
+    return condition(SECRET_READY, False, reason, f"{message}; {until}")
 
 
 def _last_good(live: Manifest) -> str:

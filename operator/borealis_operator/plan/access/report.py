@@ -15,7 +15,7 @@ from borealis_operator.plan.conditions import Condition
 
 def access_conditions(a: AccessAssessment) -> Iterator[Condition]:
     """Report on the password, the extensions, the collations, certificates and endpoints."""
-    yield password_condition(a.facts)
+    yield password_condition(a.facts, matches=a.password_matches)
     yield from extensions_conditions(a.facts)
     yield from collations_conditions(a.facts)
     yield from tls_conditions(a.tls)

@@ -1,14 +1,19 @@
 """Keep the Services of the writer and reader endpoints as `spec.services` says. Others' annotations stay."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from borealis_operator.api.fields import Manifest, section
 from borealis_operator.api.names import reader_service, writer_service
-from borealis_operator.api.services import FIELD, Service
-from borealis_operator.plan.actions import Action, Create, Patch
+from borealis_operator.api.services import CLASS, CLUSTER_IP, FIELD, LOAD_BALANCER, SOURCE_RANGES, Service
+from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Patch
 from borealis_operator.plan.ensure import holds
 from borealis_operator.plan.facts import Facts
-from borealis_operator.render.endpoints import ANNOTATION_ASKED, render_service
+from borealis_operator.render.endpoints import ANNOTATION_ASKED, ANNOTATION_RANGES, AWS_INTERNAL, render_service
+
+CLEANUP: Final = "service.kubernetes.io/load-balancer-cleanup"  # a finalizer, until the cloud has deleted it
+AWS_TYPE: Final = "service.beta.kubernetes.io/aws-load-balancer-type"
+NO_LOAD_BALANCER: Final = {CLASS: None, SOURCE_RANGES: None}  # Kubernetes refuses these in a Service of another type
 
 
 def service_steps(facts: Facts) -> Iterator[Action]:
@@ -34,9 +39,35 @@ def ensure_service(facts: Facts, wanted: Manifest) -> Iterator[Action]:
     if (live := facts.live("Service", name)) is None:
         yield Create(manifest=wanted)
         return
+    has, wants = (section(each, "spec").get("type") == LOAD_BALANCER for each in (live, wanted))
+    if has and wants and (cause := _find_immutable_change(live, wanted)):
+        # Deleting the Service would also take its cluster IP from the clients inside Kubernetes
+        release = Patch(kind="Service", name=name, body={"spec": {"type": CLUSTER_IP, **NO_LOAD_BALANCER}})
+        message = f"Service {name} gets a new load balancer with another address, because {cause}"
+        yield InOrder(parts=(release, Announce(reason="LoadBalancerReplaced", message=message, warning=True)))
+        return
+    if wants and not has and CLEANUP in (live["metadata"].get("finalizers") or ()):
+        return  # the cloud would reuse the old load balancer
     before, now = section(live, "metadata", "annotations"), section(wanted, "metadata", "annotations")
     ours = (ANNOTATION_ASKED, *before.get(ANNOTATION_ASKED, "").split(","))
     dropped = {key: None for key in ours if key in before and key not in now}
     if dropped or not holds(live, wanted):
         metadata = {**wanted["metadata"], "annotations": {**dropped, **now}}
-        yield Patch(kind="Service", name=name, body={"metadata": metadata, "spec": wanted["spec"]})
+        unset = NO_LOAD_BALANCER if not wants else {SOURCE_RANGES: None} if ANNOTATION_RANGES in dropped else {}
+        yield Patch(kind="Service", name=name, body={"metadata": metadata, "spec": {**unset, **wanted["spec"]}})
+
+
+def _find_immutable_change(live: Manifest, wanted: Manifest) -> str:
+    """Return why a load balancer cannot be changed in place; empty if it can.
+
+    The controller that is built into EKS reads AWS_INTERNAL only when it creates a load balancer.
+    """
+    controller = live["spec"].get(CLASS)
+    if wanted["spec"].get(CLASS, controller) != controller:
+        return f"{CLASS} has changed"
+    before, now = (section(each, "metadata", "annotations") for each in (live, wanted))
+    was_public, is_public = (each.get(AWS_INTERNAL, "") in ("", "false") for each in (before, now))
+    built_in = not controller and before.get(AWS_TYPE) not in ("external", "nlb-ip")
+    addresses = section(live, "status", "loadBalancer").get("ingress") or ()
+    on_aws = all(".amazonaws.com" in each.get("hostname", "") for each in addresses)  # or it has none to lose yet
+    return "the present one is public" if built_in and on_aws and was_public and not is_public else ""

@@ -12,7 +12,7 @@ from borealis_operator.plan.access.services import service_steps
 from borealis_operator.plan.access.tls.steps import tls_steps
 from borealis_operator.plan.actions import Action, MakeMaster, Patch, SetDatabase
 from borealis_operator.plan.ensure import ensure_object
-from borealis_operator.render.secrets import PROXY_URI, render_master
+from borealis_operator.render.secrets import INHERITED, PROXY_URI, render_master, render_secret
 
 
 def access_steps(a: AccessAssessment) -> Iterator[Action]:
@@ -21,13 +21,23 @@ def access_steps(a: AccessAssessment) -> Iterator[Action]:
     yield from policy_steps(facts)
     yield from tls_steps(a.tls)
     if a.password:
-        instances = list(find_published(facts, a.named).values())
-        yield from ensure_object(facts, render_master(cluster, a.password, a.tls.published, instances, a.proxy.host))
-        if not a.proxy.host and PROXY_URI in section(facts.live("Secret", master_name(cluster.name)) or {}, "data"):
-            yield Patch(kind="Secret", name=master_name(cluster.name), body={"data": {PROXY_URI: None}})
+        yield from _keep_master_secret(a)
     elif not cluster.spec.master_secret and not facts.live("Secret", master_name(cluster.name)):
         yield MakeMaster(cluster=cluster)
     yield from service_steps(facts)
+
+
+def _keep_master_secret(a: AccessAssessment) -> Iterator[Action]:
+    """Create or correct the Secret. Its fingerprint goes once a writer has confirmed the password."""
+    facts, name = a.facts, master_name(a.facts.cluster.name)
+    instances = list(find_published(facts, a.named).values())
+    wanted = render_master(facts.cluster, a.password, a.tls.published, instances, a.proxy.host)
+    if a.fingerprint and not (a.recipient is facts.writer and a.password_matches):
+        wanted["data"] |= render_secret(facts.cluster, name, {INHERITED: a.fingerprint})["data"]
+    yield from ensure_object(facts, wanted)
+    present = section(facts.live("Secret", name) or {}, "data")
+    if stale := [key for key in (PROXY_URI, INHERITED) if key in present and key not in wanted["data"]]:
+        yield Patch(kind="Secret", name=name, body={"data": dict.fromkeys(stale)})
 
 
 def further_service_steps(a: AccessAssessment) -> Iterator[Action]:
@@ -37,7 +47,7 @@ def further_service_steps(a: AccessAssessment) -> Iterator[Action]:
 
 
 def database_steps(a: AccessAssessment) -> Iterator[Action]:
-    """Have the writer make roles, password, first database and extensions as specified, if they are not yet."""
-    status = a.facts.writer.instance_status if a.facts.writer else None
-    if a.facts.writer and a.database and not a.database_set and not (status and status.held):
-        yield SetDatabase(pod=a.facts.writer, database=a.database)
+    """Have the writer make roles, password, first database and extensions, or have a reader check the password."""
+    status = a.recipient.instance_status if a.recipient else None
+    if a.recipient and a.database and not a.delivered and not (status and status.held):
+        yield SetDatabase(pod=a.recipient, database=a.database)

@@ -11,7 +11,7 @@ from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.cluster.encryption import KEY_AVAILABLE, KEY_PENDING
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING
 from borealis_operator.plan.compatibility import COMPATIBLE
-from borealis_operator.plan.conditions import Condition
+from borealis_operator.plan.conditions import NO_EVIDENCE, Condition
 from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, VERIFIED
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
@@ -61,7 +61,7 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     CERTIFICATES_READY: CERTIFICATES_READY,
 }
 # A condition that is not good yet for these reasons is not announced
-NO_NEWS: Final = (PENDING, UNVERIFIED, KEY_PENDING, EXPORT_PENDING, NOT_COMPARED, CUSTOM_PENDING)
+NO_NEWS: Final = (PENDING, UNVERIFIED, KEY_PENDING, EXPORT_PENDING, NOT_COMPARED, CUSTOM_PENDING, NO_EVIDENCE)
 
 
 def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condition]) -> Iterator[Announce]:
@@ -70,6 +70,7 @@ def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condit
     for new in after:
         kind = new["type"]
         was, why = old.get(kind, (GOOD.get(kind, ""), ""))
+        was = "True" if why == NO_EVIDENCE else was  # the outage behind it has events of its own
         if (
             kind not in GOOD
             or new["reason"] in NO_NEWS
@@ -83,7 +84,7 @@ def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condit
 
 
 def _is_proxy_starting(new: Condition, *, served: bool) -> bool:
-    """Return whether the proxy is not ready only because its objects and pods are being made."""
+    """Return whether the proxy is not ready only because it is being created, or there is no writer."""
     return new["status"] == "False" and new["reason"] != LOGIN_FAILED and not (served and new["reason"] == NO_POD_READY)
 
 

@@ -25,6 +25,7 @@ from borealis_operator.plan.cluster.encryption import (
     encryption_conditions,
     render_encryption_status,
 )
+from borealis_operator.plan.cluster.evidence import require_evidence
 from borealis_operator.plan.cluster.maintenance.pending import render_pending
 from borealis_operator.plan.cluster.maintenance.upgrade import find_proven_image, upgrade_conditions
 from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, decide_phase, decide_secondary_phase, name_outage
@@ -119,7 +120,8 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
     before, outage = cluster.status, name_outage(facts)
     phase = decide_phase(before.phase, before.epoch, writer, database_set=a.access.database_set, outage=outage)
     phase = decide_secondary_phase(facts, outage) if facts.is_secondary else phase
-    conditions = sorted(_conditions(a, trouble), key=lambda c: ORDER.index(c["type"]))
+    confirmed = (require_evidence(facts, each) for each in _conditions(a, trouble))
+    conditions = sorted(confirmed, key=lambda c: ORDER.index(c["type"]))
     used, now = a.storage.space.used, rfc3339(facts.now)
     return {
         "status": DELETING if cluster.deleting else phase,
@@ -263,6 +265,6 @@ def status_patch(
 
 
 def _render_durable(facts: Facts) -> str:
-    """Return the highest durable LSN that any pod reports."""
+    """Return the highest durable LSN that any pod reports, or the last known one if none is reachable."""
     known = [s.durable_lsn for p in facts.pods if (s := p.instance_status or p.storage_status)]
-    return format_lsn(max(known, default=0))
+    return format_lsn(max(known)) if known else str(facts.cluster.status.raw.get("durableLsn", format_lsn(0)))

@@ -3,8 +3,10 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
+from borealis_engine.contract.status import StorageState
 from borealis_engine.contract.volume import MEMBERS, WRITE_QUORUM
 
+from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.storage.assessment import StorageAssessment
@@ -18,6 +20,7 @@ from borealis_operator.plan.storage.zones import zones_condition
 
 HEALTHY: Final = "StorageHealthy"
 REPLACEMENT: Final = "StorageReplacement"
+SYNCHRONIZING_S: Final = 10.0  # for which a member may catch up before the volume counts as degraded
 QUARTERS: Final = 4  # of the delay, in which waiting is written down: a restart of the operator costs one at most
 
 
@@ -40,7 +43,7 @@ def storage_events(a: StorageAssessment) -> Iterator[Announce]:
     """Announce that the volume is no longer whole, or whole again."""
     now, status = _health_condition(a), a.facts.cluster.status
     before = status.condition(HEALTHY).get("status", now["status"])
-    if status.epoch and before != now["status"]:
+    if status.epoch and (before == "False") != (now["status"] == "False"):
         whole = now["status"] == "True"
         reason = "StorageWhole" if whole else "StorageDegraded"
         yield Announce(reason=reason, message=now["message"], warning=not whole)
@@ -120,7 +123,26 @@ def _health_condition(a: StorageAssessment) -> Condition:
     if a.current == MEMBERS:
         slow = any(health.slow for health in a.members)
         return condition(HEALTHY, True, "SomeSlow" if slow else "AllCurrent", message)
+    if not lacking and _is_synchronizing(a):
+        message = f"{MEMBERS - a.current} of {MEMBERS} storage nodes have yet to confirm that they are current"
+        return condition(HEALTHY, None, "Synchronizing", message)
     return condition(HEALTHY, False, "Degraded" if a.current >= WRITE_QUORUM else "NoWriteQuorum", message)
+
+
+def _is_synchronizing(a: StorageAssessment) -> bool:
+    """Return whether a volume that was healthy only has members that have just begun to catch up.
+
+    Each member reports `catching-up` in every election, until it has stored the start of the new epoch.
+    """
+    if a.facts.cluster.status.condition(HEALTHY).get("status", "False") == "False":
+        return False
+    return all(
+        health.fate is Fate.OPEN
+        and health.state == StorageState.CATCHING_UP
+        and a.facts.now - timestamp(health.since) < SYNCHRONIZING_S
+        for health in a.members
+        if not health.good
+    )
 
 
 def _has_lost_pages(health: MemberHealth) -> bool:

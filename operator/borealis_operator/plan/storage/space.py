@@ -13,7 +13,7 @@ from borealis_engine.contract.quantities import parse_bytes
 from borealis_engine.contract.status import StorageState
 from borealis_engine.contract.volume import WRITE_QUORUM
 
-from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.storage.growth import Growth, decide_growth
 
@@ -93,12 +93,12 @@ def space_condition(space: Space, writer: Pod | None) -> Condition:
     if writer and (status := writer.instance_status) and status.full:
         message = f"{writer.name} has made the database read-only in time: {status.full}; {_outlook(space)}"
         return condition(SPACE, False, "Full", message)
-    limit = NEARLY_FULL if space.before in ("", "Enough") else NEARLY_FULL_BACK
+    limit = NEARLY_FULL if space.before in ("", "Enough", NO_EVIDENCE) else NEARLY_FULL_BACK
     if any(node.share >= limit for node in space.nodes):
         names = _names(space.nodes, limit)
         message = f"storage nodes are nearly full: {names}; {_outlook(space)}; it becomes read-only at {FULL:.0%}"
         return condition(SPACE, False, "NearlyFull", message)
-    limit = STUCK if space.before in ("", "Enough") else STUCK_BACK
+    limit = STUCK if space.before in ("", "Enough", NO_EVIDENCE) else STUCK_BACK
     if space.growth.obstacle and any(node.share >= limit for node in space.nodes):
         message = f"storage nodes fill up: {_names(space.nodes, limit)}; {_outlook(space)}"
         return condition(SPACE, False, "CannotGrow", message)

@@ -49,7 +49,12 @@ PLACEMENT: dict[str, Any] = {
     "labels": {"example.com/team": "shop"},
     "annotations": {"linkerd.io/inject": "disabled"},
 }
-SERVICE = {"type": "LoadBalancer", "annotations": {"example.com/internal": "true"}}
+SERVICE = {
+    "type": "LoadBalancer",
+    "annotations": {"example.com/internal": "true"},
+    "loadBalancerClass": "example.com/lb",
+    "loadBalancerSourceRanges": ["10.0.0.0/8"],
+}
 US = {"region": "us", "address": "us.example.com:7403", "certificate": make_gateway_pair("us", 1e9).certificate.pem}
 FULL: dict[str, Any] = {
     "availabilityZones": ["a", "b", "c"],

@@ -75,6 +75,8 @@ class Linked:
         for stage, other in ((self.eu, self.us), (self.us, self.eu)):
             report = other.world.gateway.told
             stage.world.gateway.reports = {} if self.cut or report is None else {report.region: report}
+            if stage.world.gateway.reports and other.world.writers() and not stage.world.writers():
+                stage.world.master_password = other.world.master_password
             stage.world.run()
         both = [place(stage) for stage in (self.eu, self.us) if VOLUME in stage.kube.objects]
         if not any(each.mandate.failovers for each in both if each):
@@ -104,6 +106,9 @@ async def join() -> Linked:
     await both.eu.settle()
     both.us.declare({"readers": 1, "global": {"region": "us", "primary": "eu", "peers": [peer("eu")]}})
     ask(both.eu, peers=[peer("us")])
+    await both.settle()
+    first, second = (each.kube.objects["Secret", KEY.namespace, f"{KEY.name}-master"] for each in (both.eu, both.us))
+    second["data"]["password"] = first["data"]["password"]
     await both.settle()
     return both
 

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import Final
 
+from borealis_engine.contract.status import Role
+
 from borealis_operator.api.pods.proxy import PROXY_PODS
 from borealis_operator.plan.access.proxy.assessment import ProxyAssessment
 from borealis_operator.plan.access.proxy.roster import is_listed
@@ -24,7 +26,10 @@ def proxy_conditions(a: ProxyAssessment) -> Iterator[Condition]:
     faults = {pod.name: status.fault for pod in facts.proxies if (status := pod.proxy_status) and status.fault}
     working = [pod for pod in listed if pod.name not in faults]
     fault = next((f"{name} cannot log in at the writer: {why}" for name, why in sorted(faults.items())), "")
-    if not a.host or not a.password:
+    if facts.follows:
+        message = "a secondary has no writer, so its proxy refuses connections until this region takes over"
+        yield condition(PROXY_READY, False, "Secondary", message)
+    elif not a.host or not a.password:
         message = "its Service and its Secret are being made; if that lasts, condition Reconciled says why"
         yield condition(PROXY_READY, False, "Creating", message)
     elif fault and not working:
@@ -32,6 +37,9 @@ def proxy_conditions(a: ProxyAssessment) -> Iterator[Condition]:
     elif not working:
         message = "no pod of the proxy is ready; if that lasts, see conditions WriterAvailable and PodsRunning"
         yield condition(PROXY_READY, False, NO_POD_READY, message)
+    elif not (facts.writer and facts.writer.serves(Role.WRITER)):
+        message = "clients wait at the proxy until there is a writer; see condition WriterAvailable"
+        yield condition(PROXY_READY, False, "NoWriter", message)
     elif len(working) < PROXY_PODS:
         why = fault or "if that lasts, see condition PodsRunning"
         yield condition(PROXY_READY, True, "Degraded", f"only {working[0].name} takes connections; {why}")
