@@ -158,6 +158,7 @@ class ProxySupervisor:
         if (hold or target != self._target) and not pgbouncer.paused:
             await pgbouncer.pause(planned=hold is not None and hold.is_planned)
         if succeeded:
+            self._stale_plans = self._route.stale_plans  # each writer has its own count
             ended = await pgbouncer.end_transactions()
             log.info("leading to %s; transactions cut off: %d", target.name, ended, extra={"epoch": target.epoch})
         await pgbouncer.configure(settings, target)

@@ -60,7 +60,7 @@ LOGIN_STATE: Final = """
         where usesysid is not null
             and (rolcanlogin and datallowconn and has_database_privilege(r.oid, d.oid, 'connect')) is not true
     ) state (kind, role, database, version)
-"""
+""".strip()  # as pgaudit 17 logs it
 
 
 async def keep_proxy_role(connection: Session, password: str) -> None:

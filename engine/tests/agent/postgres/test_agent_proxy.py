@@ -1,6 +1,7 @@
 """A real PgBouncer under its supervisor, in front of two real agents. All tests share them."""
 
 import asyncio
+import itertools
 import shutil
 import signal
 import time
@@ -309,18 +310,23 @@ async def test_a_new_client_of_an_idle_pool_gets_no_stale_plan(cluster: ProxiedC
 @pytest.mark.parametrize("audited", [True, False], ids=["log in JSON", "log in text"])
 async def test_a_busy_pool_discards_stale_plans(cluster: ProxiedCluster, audited: bool) -> None:
     await cluster.choose_writer(audited=audited)
-    address = cluster.pod.address
-    await ask(address, "drop table if exists busy", "create table busy as select 'a'::varchar(10) as name")
+    address, writer, lengths = cluster.pod.address, cluster.writer.address, itertools.count(20)
+    database = f"busy_{int(audited)}"  # its pool has a single connection
+    await ask(writer, f"create database {database}")
+    await ask(writer, "create table busy as select 'a'::varchar(10) as name", dbname=database)
 
-    async def is_read_by_new_clients() -> bool:
+    async def is_read_by_a_new_client() -> bool:
         with suppress(psycopg.errors.FeatureNotSupported):
-            return all([await ask(address, *["table busy"] * 10) == [("a",)] for _ in range(3)])
+            return await ask(address, "table busy", dbname=database) == [("a",)]
         return False
 
+    async def make_stale() -> bool:
+        await ask(writer, f"alter table busy alter column name type varchar({next(lengths)})", dbname=database)
+        return not await is_read_by_a_new_client()
+
     async with Writes(address).running():
-        assert await is_read_by_new_clients()
-        await ask(address, "alter table busy alter column name type varchar(20)")
-        await eventually(is_read_by_new_clients, seconds=10)
+        await eventually(make_stale)
+        await eventually(is_read_by_a_new_client, seconds=5)  # too often for the connection to become idle
         assert (await cluster.writer.status()).stale_plans
         kept = "select 1 from pg_prepared_statements where prepare_time < now() - interval '1 s'"
         await eventually(lambda: ask(address, kept), "statements stay prepared again", every=0.2)

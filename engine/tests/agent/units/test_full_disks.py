@@ -1,0 +1,39 @@
+"""What an agent concludes when its own disk, or those of the storage nodes, fill up while it is idle."""
+
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from borealis_engine.agent import free_space
+from borealis_engine.agent.attachment import Attachment, InstanceIdentity
+from borealis_engine.client.errors import Cause
+from borealis_engine.client.members import Members
+from borealis_engine.contract.volume import Generation, Lsn, VolumeConfig
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.sql_engine.setup import InstanceSetup
+
+CONFIG = VolumeConfig(cluster_uid="u", generation=Generation(1), revision=1, sealed=True, members=())
+END = 100 << 20
+
+
+async def test_a_full_disk_renews_the_status_at_the_next_heartbeat(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    setup = InstanceSetup(data=tmp_path, run=tmp_path, place=Mock(), account=None)
+    identity = InstanceIdentity(name="i", zone="a", lease=4.0, tls=Mock())
+    attachment = Attachment(Mock(), setup, identity, Members(tls=Mock(), identity="i", config=CONFIG), Mock())
+    free = iter((900 << 20, 800 << 20, 1 << 20))
+    monkeypatch.setattr(DiskSpace, "of", lambda _: DiskSpace(size=1 << 30, free=next(free)))
+    first, second, full = (attachment.progress for _ in range(3))
+    assert first == second != full
+
+
+@pytest.mark.parametrize(("durable", "causes"), [(END, []), (END - 1, [Cause.NO_ROOM])], ids=["durable", "waiting"])
+async def test_only_wal_that_waits_for_space_ends_a_leadership(
+    monkeypatch: pytest.MonkeyPatch, durable: int, causes: list[Cause]
+) -> None:
+    monkeypatch.setattr(free_space, "BEYOND_S", 0.0)
+    leadership = Mock(horizon=END // 2, durable=durable)
+    writer = Mock(watch_writes=lambda look, _: look(AsyncMock(log_end=END)))
+    await free_space.SpaceKeeper(writer, leadership, Lsn(0), AsyncMock()).run()
+    assert [call.args[-1] for call in leadership.end.call_args_list] == causes
