@@ -1,5 +1,6 @@
 """The tests of each native library run again under ASan and UBSan, inside real PostgreSQL and mysqld too."""
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -79,6 +80,6 @@ def test_the_sanitizers_find_nothing(sanitized: SanitizedEngine, library: str, r
     functions = list(sanitized.list_functions(library))
     missed = [f"{file}:{name}" for file, name, called in functions if not called]
     print(f"{len(missed)} of {len(functions)} functions did not run:", *missed)  # noqa: T201
-    sources = {each.name for each in (sanitized.package / library).glob("*.c")} | {file for file, _, _ in functions}
-    assert sources - NO_FUNCTIONS == {file for file, _, called in functions if called}
+    sources = set(re.findall(r"\w+\.c\b", (sanitized.package / library / "build").read_text())) - NO_FUNCTIONS
+    assert sources == {file for file, _, called in functions if called and file.endswith(".c")}
     assert len(missed) < MISSED_SHARE * len(functions)
