@@ -12,6 +12,7 @@ conditions:
         NoWriter: No instance is the writer. The message says what the election waits for.
         NotReady: The writer does not serve clients. The message has its own words.
         Copying: A clone or a restored cluster is being recovered to its point.
+        RestoreFailed: The content of `spec.source` cannot be restored. The message names the cause, and the instance keeps trying.
         SettingUp: The first writer creates the master user and the first database.
         ConfigInvalid: The spec of a new cluster is wrong. The message names field and remedy.
         StateBroken: An object that a failover or a new pod needs was damaged or deleted, and the operator cannot rebuild it.
@@ -34,6 +35,7 @@ conditions:
         NoWriter: As for `Ready`.
         NotReady: As for `Ready`.
         Copying: As for `Ready`.
+        RestoreFailed: As for `Ready`.
         Secondary: Another region is the primary, or is about to be.
         Deleting: As for `Ready`.
     GlobalRole:

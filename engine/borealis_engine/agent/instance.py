@@ -142,6 +142,7 @@ class Instance:
             fetch_error=status.fetch_error or self._borrower.trouble,
             backtrack=self._backtracker.status,
             turn=self.succession.turn,
+            reason="" if status.ready else self._first.reason,
             missing_libraries=self._libraries.missing,
         )
         return self._writing.describe(status) if self._writing else status

@@ -4,6 +4,7 @@ VolumeError
 ├── FeedBroken         the log cannot be read from any storage node now
 │   └── LogGone        the volume does not keep the log any more that was asked for
 ├── ImageNotMade       the first image of a new volume could not be made
+│   └── RestoreFailed  because its source cannot be read, and a retry is unlikely to help
 ├── BlobUnavailable    no storage node gives a blob now
 │   └── BlobAbsent     because all of them say that they do not have it
 ├── ImageVoid          an image cannot be published any more: its maker has to begin anew from the newest one
@@ -42,6 +43,10 @@ class LogGone(FeedBroken):
 
 class ImageNotMade(VolumeError):
     """The first image of a new volume could not be made."""
+
+
+class RestoreFailed(ImageNotMade):
+    """The source of a new volume cannot be read, and a retry is unlikely to help."""
 
 
 class BlobUnavailable(VolumeError):

@@ -9,8 +9,6 @@ from borealis_engine.contract.encryption import KeyStatus, WrappedRing
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.regions import GatewayStatus
 
-DISK_FULL: Final = "disk full"  # in a failed storage node's message: a new disk of the same size would fail too
-
 NO_ROOM: Final = "no room for log: nothing but the reserve is left"  # in the message of a node that refuses plain log
 
 IMAGING: Final = "the making of images"  # a key of a materializer's `faults`
@@ -227,6 +225,7 @@ class InstanceStatus(JsonValue):
     faults: Mapping[str, str] = field(default_factory=dict)  # background work that has ended, hangs or keeps failing
     protocol: int = 0  # `names.PROTOCOL` of its release
     log_versions: tuple[int, ...] = ()  # of the log protocol that it speaks; see `versions.find_log_versions`
+    reason: str | None = None  # the code of `message`; see `reasons.read_reason`
     message: str = ""
 
 
@@ -263,6 +262,7 @@ class StorageStatus(JsonValue):
     faults: Mapping[str, str] = field(default_factory=dict)  # background work that has ended, hangs or keeps failing
     protocol: int = 0  # `names.PROTOCOL` of its release
     log_versions: tuple[int, ...] = ()  # of the log protocol that it speaks; see `versions.find_log_versions`
+    reason: str | None = None  # the code of `message`; see `reasons.read_reason`
     message: str = ""
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from borealis_engine.contract.encryption import may_replace
 from borealis_engine.contract.formats import FormatTooNew
 from borealis_engine.contract.names import LOG_PORT, PROTOCOL
+from borealis_engine.contract.reasons import StatusReason
 from borealis_engine.contract.status import NO_ROOM, Claim, StorageState, StorageStatus
 from borealis_engine.contract.versions import LOG_VERSIONS
 from borealis_engine.contract.volume import MemberId, VolumeConfig, parse
@@ -232,6 +233,7 @@ class StorageNode:
             protocol=PROTOCOL,
             log_versions=LOG_VERSIONS,
             pages_revision=pages.version[1] if pages and pages.holds_for(node.config) else 0,
+            reason=StatusReason.DISK_FULL if isinstance(self.shell.failure or self._failure, DiskFull) else "",
             message=node.unfit or "; ".join(filter(None, self._troubles())),
         )
 

@@ -22,7 +22,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from borealis_engine.contract.formats import FormatTooNew, keep_unknown
-from borealis_engine.contract.status import DISK_FULL
+from borealis_engine.contract.reasons import DISK_FULL
 from borealis_engine.store.disk import Unopened
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
+from borealis_engine.contract.reasons import StatusReason
 from borealis_engine.contract.status import BackupStatus, DatabaseSpec, Role
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent
@@ -94,4 +95,4 @@ async def find_refusal(place: BackupPlace, folder: Path, point: str = "latest") 
     """Return why a new volume cannot begin with a point of the backup."""
     async with running(RestoredNodes(folder, place, point)) as agent:
         await ask_to_lead(agent)
-        return (await agent.until(lambda status: "cannot be restored" in status.message)).message
+        return (await agent.until(lambda status: status.reason == StatusReason.RESTORE_FAILED)).message

@@ -10,6 +10,8 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
+from borealis_engine.contract.reasons import StatusReason, read_reason
+
 from borealis_manage import Action, see
 from borealis_manage.errors import AlreadyExists, InvalidArgument, Refused, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
@@ -21,8 +23,15 @@ from borealis_manage.progress import Progress
 DEFAULT_READERS: Final = 1  # of spec.readers, as the CRD has it
 SHOWN: Final = ("Ready", "PodsRunning")  # conditions that say what a new cluster waits for
 # Reasons of conditions for which the user has to act
-REFUSALS: Final = ("ConfigInvalid", "NameTaken", "SourceMissing", "KeyRefused", "KmsUnreachable", "SourceUnreadable")
-NOT_RESTORED: Final = "cannot be restored"  # in the message of an instance that has failed to read spec.source
+REFUSALS: Final = (
+    "ConfigInvalid",
+    "NameTaken",
+    "SourceMissing",
+    "KeyRefused",
+    "KmsUnreachable",
+    "SourceUnreadable",
+    StatusReason.RESTORE_FAILED,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -158,9 +167,12 @@ def creation_progress(cluster: Object, *, readers: bool = False) -> Verdict:
 def require_hope(cluster: Mapping[str, Any]) -> None:
     """Raise Refused if a new cluster will not serve until its user acts."""
     for each in conditions_of(cluster).values():
-        if each.get("reason") in REFUSALS or NOT_RESTORED in each.get("message", ""):
+        reason = each.get("reason", "")
+        if reason == "Copying":  # operator 0.2.0 has this reason for a failed restore too
+            reason = read_reason(None, each["message"])
+        if reason in REFUSALS:
             name = cluster["metadata"]["name"]
-            raise Refused(each["message"], reason=each["reason"]).add_detail(
+            raise Refused(each["message"], reason=reason).add_detail(
                 f"DBCluster {name} goes on trying until you delete it"
             )
 

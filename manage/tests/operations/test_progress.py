@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 from borealis_manage.cli.output import word
 from borealis_manage.errors import Refused
-from borealis_manage.operations import deletion, failovers
+from borealis_manage.operations import creation, deletion, failovers
 from borealis_manage.operations.maintenance import restarts, stopping
 from borealis_manage.operations.regions import switchovers
 from borealis_manage.operations.regions.members import Member
@@ -53,3 +53,15 @@ def test_a_refusal_ends_the_wait_unless_it_is_of_an_earlier_spec(kind, reason):
         JUDGES[kind](waiting(kind, reason))
     assert raised.value.reason == reason
     assert isinstance(JUDGES[kind](waiting(kind, reason, generation=2)), Pending)
+
+
+def test_a_failed_restore_is_known_by_its_reason_or_by_the_words_of_an_older_operator():
+    def judge(reason, message):
+        ready = {"type": "Ready", "status": "False", "reason": reason, "message": message}
+        return creation.creation_progress({"metadata": {"name": "shop"}, "status": {"conditions": [ready]}})
+
+    assert judge("Copying", "reading the source") == Pending("shop: reading the source")
+    for said in (("RestoreFailed", "any words"), ("Copying", "a: the source's content cannot be restored: b")):
+        with pytest.raises(Refused) as raised:
+            judge(*said)
+        assert raised.value.reason == "RestoreFailed"

@@ -22,10 +22,11 @@ from borealis_engine.agent.travel.origin import OpenOrigin, Origin
 from borealis_engine.agent.travel.restoration import FAILURES, INTERRUPTIONS, Restored, restore_point
 from borealis_engine.agent.travel.source_keys import decide_borrowing, unwrap_source
 from borealis_engine.client.borrowing import TOO_SMALL
-from borealis_engine.client.errors import ImageNotMade
+from borealis_engine.client.errors import ImageNotMade, RestoreFailed
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.members import Members
 from borealis_engine.contract.encryption import WrappedRing
+from borealis_engine.contract.reasons import NOT_RESTORED
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.placement import largest_blob
 from borealis_engine.images.initial_image import encrypt_image
@@ -36,7 +37,6 @@ from borealis_engine.sql_engine.setup import InstanceSetup
 
 log = logging.getLogger(__name__)
 APART: Final = 1 << 24  # each attempt skips a random number of alignments of log, below this one
-NOT_RESTORED: Final = "the source's content cannot be restored"  # the `borealis` command stops waiting at these words
 INTERRUPTED: Final = "the restore was interrupted, and begins again"
 
 
@@ -65,8 +65,9 @@ async def make_first_image(
             async with restore_point(origin, engine, setup, keys=members.keys, tell=tell) as restored:
                 made = await _publish(origin, restored, members, images, tell)
     except FAILURES as error:
-        may_pass = isinstance(error, INTERRUPTIONS) and not is_repeated
-        raise ImageNotMade(f"{INTERRUPTED if may_pass else NOT_RESTORED}: {error}") from error
+        if isinstance(error, INTERRUPTIONS) and not is_repeated:
+            raise ImageNotMade(f"{INTERRUPTED}: {error}") from error
+        raise RestoreFailed(f"{NOT_RESTORED}: {error}") from error
     log.info("restored the source's content in %.1f s", time.monotonic() - began)
     return encrypt_image(made, members.keys)
 
@@ -79,7 +80,7 @@ async def find_inherited_ring(open_origin: OpenOrigin | None, members: Members) 
         async with aclosing(open_origin(members, "")) as origin:
             return None if origin.kms_key else await origin.find_key_ring()
     except ImageNotMade as error:
-        raise ImageNotMade(f"{NOT_RESTORED}: {error}") from error
+        raise RestoreFailed(f"{NOT_RESTORED}: {error}") from error
 
 
 async def _unlock(origin: Origin, members: Members) -> None:

@@ -9,6 +9,7 @@ import secrets
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import count, islice
 from typing import Final, assert_never
@@ -107,7 +108,8 @@ class OperationsSoak:
         local.borealis(
             "backup", "restore", local.name, "restored", "--url", primary.spec["backup"]["url"], "--uid", uid
         )
-        self._compare("the restored backup", local.uri("restored"), requests)
+        login = access.find_login(primary.client, clusters.read_named(primary.client, "restored"), reader=False)
+        self._compare("the restored backup", replace(login, database=SMALL["databaseName"]).uri, requests)
 
     def _take_steps(self, steps: Sequence[SoakStep]) -> None:
         try:

@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import Final
 
+from borealis_engine.contract.reasons import StatusReason, read_reason
+
 from borealis_operator.plan.actions import Announce, Patch
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
@@ -65,8 +67,8 @@ def _writer_condition(a: InstancesAssessment) -> Condition:
         return condition(WRITER_AVAILABLE, False, "NotReady", f"{writer.name}: {status.message or 'is not ready'}")
     if a.facts.is_secondary:
         return condition(WRITER_AVAILABLE, False, "Secondary", "no instance writes in a secondary; see status.global")
-    if a.facts.cluster.spec.origin and (step := _describe_copy(a.facts)):
-        return condition(WRITER_AVAILABLE, False, "Copying", step)
+    if a.facts.cluster.spec.origin and (copying := _copy_condition(a.facts)):
+        return copying
     return condition(WRITER_AVAILABLE, False, "NoWriter", a.vacancy or "no instance is the writer")
 
 
@@ -85,7 +87,12 @@ def _pages_condition(facts: Facts) -> Condition:
     return condition(PAGES_AVAILABLE, False, "FetchFails", "; ".join([*failing, remedy]))
 
 
-def _describe_copy(facts: Facts) -> str:
-    """Say what the instance does that copies the source of a new cluster, or why that failed; empty if none does."""
-    told = [(pod.name, status.message) for pod in facts.instance_pods if (status := pod.instance_status)]
-    return next((f"{name}: {message}" for name, message in told if message), "")
+def _copy_condition(facts: Facts) -> Condition | None:
+    """Say what the instance does that copies the source of a new cluster, or why that failed; None if none does."""
+    for pod in facts.instance_pods:
+        if (status := pod.instance_status) and status.message:
+            failed = read_reason(status.reason, status.message) == StatusReason.RESTORE_FAILED
+            return condition(
+                WRITER_AVAILABLE, False, "RestoreFailed" if failed else "Copying", f"{pod.name}: {status.message}"
+            )
+    return None

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
-from borealis_engine.contract.status import DISK_FULL, StorageState, StorageStatus
+from borealis_engine.contract.reasons import StatusReason, read_reason
+from borealis_engine.contract.status import StorageState, StorageStatus
 from borealis_engine.contract.volume import Member
 
 from borealis_operator.api.claim import Claim
@@ -129,7 +130,8 @@ def _ailment(
     problem = f"is {status.state.value}" + (f" ({status.message})" if status.message else "")
     if status.state is not StorageState.FAILED:
         return Fate.OPEN, problem
-    return (Fate.FULL if DISK_FULL in status.message else Fate.AILING), problem
+    is_full = read_reason(status.reason, status.message) == StatusReason.DISK_FULL
+    return (Fate.FULL if is_full else Fate.AILING), problem
 
 
 def _lateness(facts: Facts, member: Member) -> tuple[Fate, str]:

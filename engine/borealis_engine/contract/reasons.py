@@ -1,0 +1,28 @@
+"""The codes that accompany the message of a pod's status. Programs test the code, and only people read the message.
+
+Release 0.2.0 has no codes. This module alone recognizes its sentences. Its operator and its command look for them too,
+so messages keep these words for as long as that release may run beside this one.
+"""
+
+from enum import StrEnum
+from typing import Final
+
+DISK_FULL: Final = "disk full"
+NOT_RESTORED: Final = "the source's content cannot be restored"
+
+
+class StatusReason(StrEnum):
+    """Why a pod does not serve. Later releases add values, so a status carries them as text."""
+
+    DISK_FULL = "DiskFull"  # of a storage node: a new disk of the same size would fail too
+    RESTORE_FAILED = "RestoreFailed"  # of an instance: it cannot read spec.source, and a retry is unlikely to help
+
+
+_SENTENCES: Final = {DISK_FULL: StatusReason.DISK_FULL, NOT_RESTORED: StatusReason.RESTORE_FAILED}
+
+
+def read_reason(reason: str | None, message: str) -> str:
+    """Return the code of a message; empty if it has none. `reason` is None if the sender's release sends no codes."""
+    if reason is not None:
+        return reason
+    return next((code for words, code in _SENTENCES.items() if words in message), "")
