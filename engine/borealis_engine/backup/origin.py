@@ -13,7 +13,13 @@ from typing import Final
 from crc32c import crc32c
 
 from borealis_engine.backup.borrowed_backup import MEND, borrow
-from borealis_engine.backup.store.choice import AmbiguousBackup, NotRestorable, choose_backup, choose_restorable
+from borealis_engine.backup.store.choice import (
+    AmbiguousBackup,
+    NotRestorable,
+    choose_backup,
+    choose_history,
+    choose_restorable,
+)
 from borealis_engine.backup.store.contents import Contents, Restorable
 from borealis_engine.backup.store.errors import ObjectMissing, StoreFailed
 from borealis_engine.backup.store.key_ring import read_key_ring
@@ -161,7 +167,8 @@ class BackupOrigin:
 
     async def _choose_backup(self) -> Contents:
         store = ObjectStore(self._place.url, self._secret, field=self.field)
-        return await choose_backup(store, self._place.cluster, uid=self._place.uid, without=self._own)
+        found = await choose_backup(store, self._place.cluster, uid=self._place.uid, without=self._own)
+        return found if self._place.uid else await choose_history(store, self._place.cluster, found.uid, self.point)
 
     async def _require_master(self, contents: Contents) -> None:
         master = (await contents.about()).master_username

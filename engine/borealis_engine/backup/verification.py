@@ -15,9 +15,10 @@ from borealis_engine.agent.travel.restoration import FAILURES, restore_point
 from borealis_engine.backup.origin import BackupOrigin
 from borealis_engine.backup.store.errors import ObjectMissing
 from borealis_engine.backup.store.object_store import ObjectStore
+from borealis_engine.backup.store.survey import check_backups
 from borealis_engine.client.errors import ImageNotMade
 from borealis_engine.client.log.log_until import LogUntil
-from borealis_engine.contract.backup import BackupPlace, allow_for_verification
+from borealis_engine.contract.backup import BackupPlace, allow_for_verification, find_owner
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.schedule import last_due
 from borealis_engine.core.point import Point
@@ -103,12 +104,21 @@ class Verifier:
         limit = asyncio.timeout(seconds)
         try:
             async with limit, restore_point(origin, self._engine, self._setup, keys=self._keys, tell=tell, check=True):
-                return ""
+                tell("reading the backups from before a rebuild")
+                return await self._check_earlier()
         except Exception as error:  # whatever it is, a real restore would meet it too
             if limit.expired():
                 return f"it was given up after {seconds / 60:.0f} minutes, while {step}"
             log.warning("the verification fails: %s", error, exc_info=not isinstance(error, FAILURES))
             return str(error) or type(error).__name__
+
+    async def _check_earlier(self) -> str:
+        """Return the first fault in the objects of the cluster's other backups, or an empty string."""
+        place, owner = self._place, find_owner(self._place.uid)
+        if owner == place.uid:
+            return ""
+        checked = await check_backups(ObjectStore(place.url, self._secret), place.cluster, owner, without=place.uid)
+        return next(iter(checked.faults), "")
 
 
 class _OwnBackup(BackupOrigin):

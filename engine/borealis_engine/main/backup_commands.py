@@ -19,7 +19,7 @@ URL is that of spec.backup. The credentials come from the environment, under the
 AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and so on. No cluster is needed, and nothing is changed.
 
 exit status:
-  0  done; `verify`: all good
+  0  done; `verify`: no damage. It does not try the KMS key of an encrypted backup
   1  `verify` found damage
   2  the store cannot be read, or has no backup
 
@@ -41,7 +41,9 @@ def add_commands(commands: Commands) -> None:
     for parser in (ls, verify):
         parser.add_argument("url", metavar="URL")
     verify.add_argument("cluster", metavar="CLUSTER")
-    verify.add_argument("--uid", default="", help="of one cluster; default: all that had the name")
+    verify.add_argument(
+        "--uid", default="", help="of one cluster, or of one of its histories; default: all that had the name"
+    )
 
 
 async def _list(store: ObjectStore, given: argparse.Namespace) -> int:

@@ -29,7 +29,7 @@ class FakeBackup:
         self.contents = Contents(ObjectStore(self.url, None), f"shop/{uid}/")
 
     async def begin(self, ring: WrappedRing | None = None) -> None:
-        """Write which cluster it is, and the key ring of an encrypted one."""
+        """Write which cluster it is, its first epoch, and the key ring of an encrypted one."""
         if ring is not None:
             await keep_key_ring(self.contents, ring, (1, 1))
         about = About(
@@ -42,6 +42,7 @@ class FakeBackup:
             encrypted=ring is not None,
         )
         await self.contents.store.put(self.contents.folder + ABOUT, about.to_json())
+        await self.contents.put_history((EpochStart(epoch=Epoch(1), start=Lsn(0)),))
 
     async def blob(self, number: int, *, age: float) -> None:
         """Add a blob. Ages are in days."""
@@ -71,7 +72,6 @@ class FakeBackup:
     async def fill(self, *ages: float, ring: WrappedRing | None = None) -> Self:
         """Make a whole backup, with one image for each age."""
         await self.begin(ring)
-        await self.contents.put_history((EpochStart(epoch=Epoch(1), start=Lsn(0)),))
         await self.blob(0, age=ages[0])
         for number, age in enumerate(ages):
             await self.image(number, age=age)

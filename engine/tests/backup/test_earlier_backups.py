@@ -119,6 +119,7 @@ async def test_a_snapshot_that_its_history_lacks_is_copied_repaired_and_released
     for _ in range(2):
         assert await maintain(present, (DIVERGED,), (), revision=5) == {DIVERGED.name: COPY}
         await maintain(present, (), (), revision=4)  # a maker that was frozen
+        await maintain(present, (), revision=6)  # the Snapshots of one history are unknown
         assert (await restore(copy, Point()), await read_key_ring(copy.contents)) == (POINT.end, NEW)
         next(tmp_path.rglob(blob_name(9))).unlink()
     await maintain(present, (), (), revision=6)

@@ -6,11 +6,14 @@ import time
 from datetime import datetime
 from pathlib import Path
 
+import pytest
 from borealis_engine.backup.expiry import DAY_S
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.messages import BacktrackMark, EpochStart
 from borealis_engine.proto.backup import BLOBS, LOG
 from borealis_engine.testing.backups import SIZE, FakeBackup, blob_name
+
+pytestmark = pytest.mark.long
 
 
 async def run(*words: str) -> tuple[int, str]:
@@ -25,10 +28,7 @@ async def run(*words: str) -> tuple[int, str]:
 async def test_backups_are_listed_and_verified(tmp_path: Path) -> None:
     backup = FakeBackup(tmp_path)
     assert await run("ls", backup.url) == (0, f"{backup.url} has no backup\n")
-    await backup.begin()
-    await backup.blob(0, age=3)
-    await backup.image(0, age=3)
-    await backup.image(1, age=1)
+    await backup.fill(3, 1)
     (tmp_path / "something" / "else").mkdir(parents=True)
     status, text = await run("ls", backup.url)
     assert status == 0
@@ -42,13 +42,14 @@ async def test_backups_are_listed_and_verified(tmp_path: Path) -> None:
     assert (status, "all good; objects: 5" in text) == (0, True)
     folder = tmp_path / "shop" / "uid"
     (folder / BLOBS / "copier" / blob_name(1)).write_text("2")
-    next((folder / LOG).iterdir()).unlink()
+    min((folder / LOG).iterdir()).unlink()
     next((folder / LOG).iterdir()).write_text("no log")
     status, text = await run("verify", backup.url, "shop")
     assert status == 1
     assert "its bytes are not those" in text
     assert "no part of a log" in text
-    assert "damaged or missing: 2; objects: 4" in text
+    assert "lead to Snapshot before-it" in text
+    assert "damaged or missing: 3; objects: 4" in text
     status, text = await run("verify", backup.url, "office")
     assert (status, "has no backup of a cluster 'office'" in text) == (2, True)
 

@@ -1,4 +1,4 @@
-"""`borealis backup`: list, verify and restore the backups in an object store."""
+"""`borealis backup`: list, verify, rewrap and restore the backups in an object store."""
 
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
@@ -13,7 +13,7 @@ from borealis_manage.cli.creation import carry_out
 from borealis_manage.cli.options import OutputOption, Target, TimeoutOption, complete_clusters, on_kubernetes
 from borealis_manage.cli.time_travel import KmsKeyOption, KmsSecretOption
 from borealis_manage.errors import StoreUnreadable
-from borealis_manage.operations import backups
+from borealis_manage.operations import backup_keys, backups
 from borealis_manage.operations.copy_keys import AskedKey
 from borealis_manage.operations.times import parse_time, render_time
 
@@ -27,12 +27,15 @@ SecretOption = Annotated[
     str, typer.Option(help="Secret with the store's keys. Default: the cluster's, or with --url the environment.")
 ]
 UidOption = Annotated[
-    str, typer.Option(help="Which of the clusters that had the name, as `backup ls` shows. Default: the live one.")
+    str, typer.Option(help="Which backup of that name, as `backup ls` shows. Default: the live cluster's.")
 ]
 SourceKmsSecretOption = Annotated[
     str, typer.Option(metavar="SECRET", help="The same for the backup's key, if --kms-key-id is in another KMS.")
 ]
-app = typer.Typer(help="List, verify and restore backups.", no_args_is_help=True, rich_markup_mode=None)
+BackupKmsSecretOption = Annotated[
+    str, typer.Option(metavar="SECRET", help="Secret with the settings of the backup's KMS, to ask it from here.")
+]
+app = typer.Typer(help="List, verify, rewrap and restore backups.", no_args_is_help=True, rich_markup_mode=None)
 
 
 @app.command()
@@ -92,11 +95,13 @@ def verify(
     uid: UidOption = "",
     url: UrlOption = "",
     secret: SecretOption = "",
+    kms_secret: BackupKmsSecretOption = "",
     form: OutputOption = None,
 ) -> None:
     """Read all that a restore needs, and check the digests.
 
-    The exit status is 1 for damage, and 2 if the store cannot be read.
+    It covers the backups from before each rebuild. It tries a key in a Secret, and with --kms-secret one in a KMS.
+    The exit status is 1 for damage or a refused key, and 2 if the store cannot be read.
 
     \b
     Examples:
@@ -104,15 +109,53 @@ def verify(
     """
     store = backups.find_store(target.connect, cluster, url, secret)
     with output.errors_to_stderr(StoreUnreadable, status=UNREADABLE):
-        uid = backups.choose_uid(store, cluster, uid)
-        output.note(f"verifying the backup of {cluster} with uid {uid}")
+        chosen = backups.choose_uid(store, cluster, uid)
+        output.note(f"verifying the backup of {cluster} with uid {chosen}")
         checked = backups.verify_backup(store, cluster, uid, output.note)
+    checked = backup_keys.check_keys(target.connect, store, checked, kms_secret, output.note)
     if form:
-        output.show({"uid": uid, "objects": checked.count, "bytes": checked.size, "faults": [*checked.faults]}, form)
+        keys = [
+            {"uid": each, "kmsKeyId": ring.kms_key_id, "keyVersion": ring.version}
+            for each, ring in checked.unopened.items()
+        ]
+        found = {"objects": checked.count, "bytes": checked.size, "faults": [*checked.faults], "uncheckedKeys": keys}
+        output.show({"uid": chosen, "uids": [*checked.uids], **found}, form)
     else:
         output.say("\n".join(render_checked(checked)))
     if checked.faults:
         raise typer.Exit(DAMAGED)
+
+
+@app.command()
+@on_kubernetes
+def rewrap(
+    target: Target,
+    cluster: BackedUpArgument,
+    uid: UidOption = "",
+    url: UrlOption = "",
+    secret: SecretOption = "",
+    kms_secret: BackupKmsSecretOption = "",
+    form: OutputOption = None,
+) -> None:
+    """Move backups and exported logs to the newest version of their KMS key.
+
+    Run it before you retire a version, for a deleted cluster and for a store that a cluster no longer uses.
+    It rewrites only the wrapped data keys, and can be repeated.
+
+    \b
+    Examples:
+      borealis backup rewrap shop --url s3://my-bucket/backups --secret store
+    """
+    store = backups.find_store(target.connect, cluster, url, secret)
+    done = backup_keys.rewrap_keys(target.connect, store, cluster, uid, kms_secret)
+    rows = [(each.folder, each.kms_key_id, each.previous_version, each.version) for each in done]
+    if form:
+        names = ("folder", "kmsKeyId", "previousKeyVersion", "keyVersion")
+        output.show({"url": store.url, "items": [dict(zip(names, row, strict=True)) for row in rows]}, form)
+    elif rows:
+        output.show_columns(("FOLDER", "KEY", "PREVIOUS VERSION", "VERSION"), rows)
+    else:
+        output.note(f"{store.url} has no encrypted data of {cluster}")
 
 
 @app.command()

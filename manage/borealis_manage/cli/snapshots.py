@@ -22,6 +22,7 @@ from borealis_manage.cli.options import (
 from borealis_manage.cli.spec_options import SpecOptions
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, snapshots
+from borealis_manage.operations.waiting import conditions_of
 
 COLUMNS = ("NAME", "CLUSTER", "STATUS", "TAKEN", "KEPT IN")
 SnapshotArgument = Annotated[
@@ -96,6 +97,8 @@ def _render_row(snapshot: Object) -> tuple[str, ...]:
     status = snapshot.get("status") or {}
     stored = status.get("backup")
     places = "disks" if not stored else "backup" if stored.get("only") else "disks, backup"
+    if stored and (said := conditions_of(snapshot).get("Stored")) and said["status"] != "True":
+        places += f" ({said['reason']})"
     state = "deleting" if clusters.is_deleted(snapshot) else status.get("status", "new")
     kept = places if state == "available" else "-"
     return snapshot["metadata"]["name"], snapshot["spec"]["clusterName"], state, status.get("time", "-"), kept

@@ -3,7 +3,8 @@
 These functions run an event loop of their own, so a server calls them in a thread.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from datetime import datetime
 from functools import cache
 from typing import Final
@@ -13,10 +14,12 @@ from borealis_engine.backup.store.contents import About, Contents
 from borealis_engine.backup.store.key_ring import read_key_ring
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.backup.store.report import render_progress
+from borealis_engine.contract.backup import find_owner
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.core.point import Point
 
-from borealis_manage.errors import CommandError, NotFound
+from borealis_manage import Argument, see
+from borealis_manage.errors import AlreadyExists, InvalidArgument, NotFound
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, inheritance
 from borealis_manage.operations.copy_keys import SAME_KEY, AskedKey, add_backup_key
@@ -25,9 +28,10 @@ from borealis_manage.operations.object_stores import StoreAccess, read_keys, rea
 from borealis_manage.operations.times import render_time
 from borealis_manage.progress import Progress
 
-OPTIONS: Final = (
-    "--to sets spec.source.time, and --uid names another cluster that had the name; see `borealis backup ls`"
-)
+URL: Final = Argument("url")
+UID: Final = Argument("uid")
+TIME: Final = Argument("to")
+ANOTHER: Final = (UID, " names another backup of that name; ", *see("backup ls"))
 
 
 def find_store(
@@ -35,7 +39,9 @@ def find_store(
 ) -> StoreAccess:
     """Return the store at `url`, or the cluster's. A URL without a Secret needs no `connect`, unless asked."""
     if not url and not cluster:
-        raise CommandError("name a DBCluster, or the place of the backups with --url")
+        raise InvalidArgument(
+            "no store is named", field=URL, remedy=("name a DBCluster, or the place of the backups with ", URL)
+        )
     client = cache(connect)
     live = _find_live(client(), cluster, url) if cluster and (asks_kubernetes or secret or not url) else None
     spec, uid = (live["spec"], clusters.backup_uid(live)) if live else ({}, "")
@@ -50,7 +56,7 @@ def _find_live(client: ApiClient, cluster: str, url: str) -> Object | None:
     own = found["spec"].get("backup", {}).get("url", "") if found else ""
     if not own and not url:
         missing = client.locate(f'there is no DBCluster "{cluster}" with spec.backup')
-        raise NotFound(f"{missing}: name the place of its backup with --url")
+        raise NotFound(missing, field=URL, remedy=("name the place of its backup with ", URL))
     return found if own and url.rstrip("/") in ("", own.rstrip("/")) else None
 
 
@@ -60,12 +66,14 @@ def list_backups(store: StoreAccess, cluster: str = "") -> list[survey.BackupSum
 
 
 def choose_uid(store: StoreAccess, cluster: str, uid: str = "") -> str:
-    """Return the uid of the backup that is meant: `uid`, else the live cluster's, else the only one of the name."""
-    return read_store(store, lambda opened: _choose(opened, cluster, uid or store.uid)).uid
+    """Return the uid of the backup that is meant: `uid`, else the live cluster's, else the only cluster's newest."""
+    with _mapping_errors(cluster):
+        return read_store(store, lambda opened: choice.choose_backup(opened, cluster, uid=uid or store.uid)).uid
 
 
 def verify_backup(store: StoreAccess, cluster: str, uid: str, progress: Progress) -> survey.Checked:
-    """Read all that a restore needs, and return what is damaged."""
+    """Read all that a restore needs, and return what is damaged. Without `uid`, that is all of one cluster."""
+    uid = uid or find_owner(choose_uid(store, cluster))
 
     def report(count: int, size: int) -> None:
         progress(render_progress(count, size))
@@ -74,9 +82,9 @@ def verify_backup(store: StoreAccess, cluster: str, uid: str, progress: Progress
 
 
 def plan_restore(client: ApiClient, store: StoreAccess, name: str, spec: Object) -> ClusterPlan:
-    """Plan a cluster with a spec of `find_restored_spec`; CommandError if its name is taken."""
+    """Plan a cluster with a spec of `find_restored_spec`; AlreadyExists if its name is taken."""
     if client.find(clusters.cluster_path(client.namespace, name)) is not None:
-        raise CommandError(f"DBCluster {name} exists in {client.place}: a restore needs a new name")
+        raise AlreadyExists(f"DBCluster {name} exists in {client.place}", remedy="a restore needs a new name")
     return ClusterPlan(name=name, spec=spec, left_out=inheritance.list_left_out(store.spec))
 
 
@@ -86,11 +94,10 @@ def find_restored_spec(
     """Return the spec that restores a backup. It has a uid, because several clusters may have had the name."""
 
     async def describe(opened: ObjectStore) -> tuple[About, WrappedRing | None]:
-        contents = await _choose(opened, cluster, uid or store.uid)
-        try:
+        with _mapping_errors(cluster):
+            contents = await _choose(opened, cluster, Point(time=moment), asked=uid, live=store.uid)
+        with _mapping_errors(f"{cluster} with uid {contents.uid}"):
             await choice.choose_restorable(contents, Point(time=moment))
-        except choice.NotRestorable as error:
-            raise CommandError(f"{cluster} with uid {contents.uid}: {error}. {OPTIONS}") from error
         return await contents.about(), await read_key_ring(contents)
 
     (about, ring), secret = read_store(store, describe), {"secret": {"name": store.secret}} if store.secret else {}
@@ -105,11 +112,21 @@ def find_restored_spec(
     return add_backup_key(spec, ring.kms_key_id if ring else "", key)
 
 
-async def _choose(store: ObjectStore, cluster: str, uid: str) -> Contents:
-    """Return the backup with `uid`, or the only one of the name; CommandError lists the candidates."""
+async def _choose(store: ObjectStore, cluster: str, point: Point, *, asked: str, live: str) -> Contents:
+    """Return the backup with the `asked` uid, or else the history of the live or only cluster that has the point."""
+    if asked:
+        return await choice.choose_backup(store, cluster, uid=asked)
+    return await choice.choose_history(store, cluster, live or (await choice.choose_backup(store, cluster)).uid, point)
+
+
+@contextmanager
+def _mapping_errors(subject: str) -> Iterator[None]:
     try:
-        return await choice.choose_backup(store, cluster, uid=uid)
+        yield
     except choice.AmbiguousBackup as error:
-        raise CommandError(f"{error}. Choose one with --uid") from error
+        raise InvalidArgument(str(error), field=UID, remedy=("choose one with ", UID), reason="Ambiguous") from error
     except choice.BackupNotChosen as error:
-        raise CommandError(f"{error}. {OPTIONS}") from error
+        raise NotFound(str(error), field=UID, remedy=ANOTHER) from error
+    except choice.PointNotReached as error:
+        remedy = (TIME, " sets spec.source.time, and ", *ANOTHER)
+        raise InvalidArgument(f"{subject}: {error}", field=TIME, remedy=remedy, reason="PointNotReached") from error

@@ -23,11 +23,11 @@ async def test_the_spec_is_that_of_the_backup_with_the_uid(tmp_path: Path) -> No
     newer = replace(await backup.contents.about(), uid="newer", master_username="other", major="15", began_at=2.0)
     await backup.contents.store.put(f"shop/newer/{ABOUT}", newer.to_json())
     store = StoreAccess(url=backup.url)
-    with pytest.raises(CommandError, match=r"uid newer .*; uid uid .*--uid"):
+    with pytest.raises(CommandError, match=r"uid newer .*; uid uid .*choose one with uid"):
         await asyncio.to_thread(find_restored_spec, store, "shop", now - timedelta(days=2))
     spec = await asyncio.to_thread(find_restored_spec, store, "shop", now - timedelta(days=2), "uid")
     assert (spec["engineVersion"], spec["masterUsername"], spec["source"]["backup"]["uid"]) == ("17", "app", "uid")
-    with pytest.raises(CommandError, match=r"the backup does not reach the point\. It has .*--to"):
+    with pytest.raises(CommandError, match=r"the backup does not reach the point\. It has .*to sets spec.source.time"):
         await asyncio.to_thread(find_restored_spec, store, "shop", now - timedelta(days=4), "uid")
 
 

@@ -1,10 +1,12 @@
 """Chooses what a restore reads: the backup of one cluster, and an image in it.
 
 Invariant: a name that could mean two clusters is refused. Neither the newest one nor the only one that reaches a time
-need be the one that was meant: it may be a drill in another namespace.
+need be the one that was meant: it may be a drill in another namespace. So is a point that lies in two histories of
+one cluster, because they may have diverged before it.
 """
 
 import math
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -14,6 +16,7 @@ from typing import Final
 from borealis_engine.backup.store.contents import Contents, Restorable, find_backups
 from borealis_engine.backup.store.errors import ObjectMissing
 from borealis_engine.backup.store.object_store import ObjectStore
+from borealis_engine.contract.backup import SNAPSHOT_COPY, find_owner
 from borealis_engine.contract.volume import Lsn, format_lsn
 from borealis_engine.core.point import Point
 
@@ -34,7 +37,7 @@ class BackupNotChosen(NotRestorable):
 
 
 class AmbiguousBackup(BackupNotChosen):
-    """Several clusters had the name. The text lists them, and the caller adds how to give a uid."""
+    """Several clusters had the name, or several histories have the point. The caller adds how to give a uid."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,7 +55,7 @@ class Period:
 
 
 async def choose_backup(store: ObjectStore, cluster: str, *, uid: str = "", without: str = "") -> Contents:
-    """Return the backup of the cluster with `uid`, or else of the only one that had the name. It is not read yet.
+    """Return the backup of the cluster with `uid`, or else the newest of the only one that had the name, unread.
 
     `without` is the uid of a cluster that cannot be meant. Raise BackupNotChosen with the candidates.
     """
@@ -60,18 +63,50 @@ async def choose_backup(store: ObjectStore, cluster: str, *, uid: str = "", with
         with suppress(ObjectMissing):
             await (contents := Contents(store, f"{cluster}/{uid}/")).about()
             return contents
-    found = [each for each in await find_backups(store, cluster) if each.uid != without]
-    if len(found) == 1 and not uid:
+    found = [each for each in await find_histories(store, cluster) if find_owner(each.uid) != without]
+    owners = {find_owner(each.uid) for each in found}
+    if len(owners) == 1 and not uid:
         return found[0]
-    candidates = "; ".join([await _describe_cluster(each) for each in found[:SHOWN]])
-    candidates += f"; and {len(found) - SHOWN} older ones" if len(found) > SHOWN else ""
+    candidates = await _describe_all(found)
     if found and not uid:
-        raise AmbiguousBackup(f"{store.url} has backups of {len(found)} clusters named {cluster!r}: {candidates}")
+        raise AmbiguousBackup(f"{store.url} has backups of {len(owners)} clusters named {cluster!r}: {candidates}")
     which = f"{cluster!r} with uid {uid}" if uid else repr(cluster)
     raise BackupNotChosen(
         f"{store.url} has no backup of a cluster {which}: look at spec.source.backup;"
         " borealis-storage backup ls shows what is there" + (f". Of that name it has {candidates}" if found else "")
     )
+
+
+async def find_histories(store: ObjectStore, cluster: str) -> list[Contents]:
+    """Return the backups of a name without the copies of single Snapshots. Of one cluster, the newest comes first."""
+    found = [each for each in await find_backups(store, cluster) if SNAPSHOT_COPY not in each.uid]
+    return sorted(found, key=lambda each: -int(each.uid.removeprefix(find_owner(each.uid))[1:] or 0))
+
+
+async def choose_history(store: ObjectStore, cluster: str, newest: str, point: Point) -> Contents:
+    """Return the backup that has the point, among those of the cluster whose present history has the uid `newest`.
+
+    The last commit is always that of `newest`. Raise NotRestorable unless exactly one history can be meant.
+    """
+    is_latest = point.time is None and point.lsn is None
+    found = [] if is_latest else await find_histories(store, cluster)
+    own = [each for each in found if find_owner(each.uid) == find_owner(newest)]
+    if all(each.uid == newest for each in own):
+        return await choose_backup(store, cluster, uid=newest)
+    for each in own:
+        await each.read()
+    reaching = [each for each in own if await _find_image(each, point)]
+    if not reaching:
+        raise PointNotReached(f"the backup does not reach the point. It has {await _describe_all(own)}; {OUTSIDE}")
+    if len(reaching) > 1:
+        shown = await _describe_all(reaching)
+        raise AmbiguousBackup(f"{cluster!r} was rebuilt, and {len(reaching)} of its histories have the point: {shown}")
+    return reaching[0]
+
+
+async def _describe_all(found: Sequence[Contents]) -> str:
+    shown = "; ".join([await _describe_cluster(each) for each in found[:SHOWN]])
+    return shown + (f"; and {len(found) - SHOWN} older ones" if len(found) > SHOWN else "")
 
 
 async def _describe_cluster(contents: Contents) -> str:

@@ -48,6 +48,19 @@ async def keep_key_ring(contents: Contents, ring: WrappedRing, version: tuple[in
     return ring
 
 
+async def replace_key_ring(contents: Contents, ring: WrappedRing) -> None:
+    """Store a new wrapping of the newest ring, on behalf of a cluster that may be gone.
+
+    The name sorts after the present one, and before that of any later configuration. So a cluster that still writes
+    there keeps the last word.
+    """
+    data, names = ring.to_json().encode(), await _list_rings(contents)
+    generation, revision, *_ = names[-1].rpartition("/")[2].split("-")
+    kept = f"{contents.folder}{RINGS}/{generation}-{revision}-R{ring.rotations:08X}-{crc32c(data):08X}"
+    await contents.store.put(kept, data)
+    await contents.store.delete([name for name in names if name < kept])
+
+
 async def _list_rings(contents: Contents) -> list[str]:
     return [each.name for each in await contents.store.list(contents.folder + RINGS)]
 

@@ -50,6 +50,10 @@ def render_progress(count: int, size: int) -> str:
 
 
 def render_checked(checked: Checked) -> list[str]:
-    """Return a line for each fault, and one with the verdict."""
-    verdict = f"damaged or missing: {len(checked.faults)}" if checked.faults else "all good"
-    return [*checked.faults, f"{verdict}; objects: {checked.count}, {describe_size(checked.size)}"]
+    """Return a line for each fault and each key that was not tried, and one with the verdict."""
+    keys = sorted({f"version {ring.version} of {ring.kms_key_id}" for ring in checked.unopened.values()})
+    verdict = (
+        f"damaged or missing: {len(checked.faults)}" if checked.faults else "no damage found" if keys else "all good"
+    )
+    notes = [f"not checked: a restore needs {key}" for key in keys]
+    return [*checked.faults, *notes, f"{verdict}; objects: {checked.count}, {describe_size(checked.size)}"]

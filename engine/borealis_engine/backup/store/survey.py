@@ -3,22 +3,24 @@
 Nothing is changed or printed, and no key is needed. StoreFailed and ObjectMalformed say that the store cannot be read.
 """
 
+import asyncio
 import hashlib
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
-from borealis_engine.backup.store.choice import Period, find_periods
+from borealis_engine.backup.store.choice import Period, find_histories, find_periods
 from borealis_engine.backup.store.contents import About, Contents, find_backups
-from borealis_engine.backup.store.errors import StoreFailed
-from borealis_engine.backup.store.holds import list_holds
+from borealis_engine.backup.store.errors import ObjectMissing, StoreFailed
+from borealis_engine.backup.store.holds import HOLDS, list_holds
 from borealis_engine.backup.store.key_ring import RINGS, read_key_ring
 from borealis_engine.backup.store.loans import list_borrowers
 from borealis_engine.backup.store.object_store import ObjectStore
+from borealis_engine.contract.backup import find_owner
 from borealis_engine.contract.encryption import WrappedRing
-from borealis_engine.contract.volume import Lsn
-from borealis_engine.proto.backup import BLOBS, ObjectMalformed, check_log
+from borealis_engine.contract.volume import Lsn, format_lsn
+from borealis_engine.proto.backup import BLOBS, HISTORIES, IMAGES, LOG, ObjectMalformed, check_log
 
 PROGRESS_S: Final = 2.0  # seconds between two reports of progress
 
@@ -44,6 +46,8 @@ class Checked:
     count: int  # of the objects
     size: int  # bytes of those that could be read
     faults: Sequence[str]  # `name: what is wrong` for each damaged or missing object
+    uids: Sequence[str] = ()  # of the backups that were read
+    unopened: Mapping[str, WrappedRing] = field(default_factory=dict)  # by uid: the key rings that no key was tried on
 
 
 async def survey_backups(store: ObjectStore, only: str = "") -> list[BackupSummary]:
@@ -77,42 +81,97 @@ async def _check_key_ring(contents: Contents) -> tuple[WrappedRing | None, str]:
 
 
 async def check_backups(
-    store: ObjectStore, cluster: str, uid: str = "", on_progress: Callable[[int, int], None] = lambda count, size: None
+    store: ObjectStore,
+    cluster: str,
+    uid: str = "",
+    on_progress: Callable[[int, int], None] = lambda count, size: None,
+    *,
+    without: str = "",
 ) -> Checked:
-    """Read the backups of all clusters of a name, or of the one with `uid`, and check each object's digest.
+    """Check that the backups of a name are complete, and the digest of each object.
 
-    `on_progress` gets the objects and the bytes read so far, every PROGRESS_S. Raise StoreFailed if there is no backup.
+    `uid` selects one backup, or all of one cluster; `without` leaves one out. `on_progress` gets the objects and the
+    bytes read so far, every PROGRESS_S. Raise StoreFailed if there is no backup.
     """
-    backups = [each for each in await find_backups(store, cluster) if uid in ("", each.uid)]
+    backups = [each for each in await find_backups(store, cluster) if uid in ("", each.uid, find_owner(each.uid))]
     if not backups:
         which = f"{cluster!r} with uid {uid}" if uid else repr(cluster)
         raise StoreFailed(f"{store.url} has no backup of a cluster {which}; `backup ls` lists those that it has")
-    faults, count, size, told_at = list[str](), 0, 0, time.monotonic()
-    for contents in backups:
-        if fault := (await _check_key_ring(contents))[1]:
-            faults.append(f"{RINGS}: {fault}")
+    newest = {find_owner(each.uid): each.uid for each in reversed(await find_histories(store, cluster))}.values()
+    reader, faults, rings = _Reader(on_progress), list[str](), dict[str, WrappedRing]()
+    chosen = [each for each in backups if each.uid != without]
+    for contents in chosen:
+        ring, fault = await _check_key_ring(contents)
+        rings |= {contents.uid: ring} if ring else {}
+        found = [f"{RINGS}: {fault}"] if fault else []
+        found += await reader.find_damage(contents)
+        found += [each async for each in _find_lacks(contents, is_newest=contents.uid in newest)]
+        faults += [f"{each} (uid {contents.uid})" for each in found]
+    return Checked(
+        count=reader.count, size=reader.size, faults=faults, uids=[each.uid for each in chosen], unopened=rings
+    )
+
+
+class _Reader:
+    """Reads blobs and parts of the log, and counts them."""
+
+    def __init__(self, on_progress: Callable[[int, int], None]) -> None:
+        self.count = self.size = 0
+        self._on_progress, self._told_at = on_progress, time.monotonic()
+
+    async def find_damage(self, contents: Contents) -> list[str]:
+        """Return a line for each object that cannot be read, or has changed."""
+        faults = list[str]()
         async for name in _list_needed(contents):
-            read, fault = await _check_object(contents, name)
-            count, size = count + 1, size + read
-            if fault:
-                faults.append(f"{name}: {fault}")
-            if time.monotonic() - told_at > PROGRESS_S:
-                told_at = time.monotonic()
-                on_progress(count, size)
-    return Checked(count=count, size=size, faults=faults)
+            self.count += 1
+            try:
+                data = await contents.store.get(contents.folder + name)
+                self.size += len(data)
+                await asyncio.to_thread(_check_object, name, data)
+            except ObjectMissing:
+                continue  # it may have been merged or expired meanwhile: `_find_lacks` knows whether it is needed
+            except (StoreFailed, ObjectMalformed) as error:
+                faults.append(f"{name}: {error}")
+            if time.monotonic() - self._told_at > PROGRESS_S:
+                self._told_at = time.monotonic()
+                self._on_progress(self.count, self.size)
+        return faults
 
 
-async def _check_object(contents: Contents, name: str) -> tuple[int, str]:
-    """Return the size of a blob or of a part of the log, and what is wrong with it or ""."""
-    try:
-        data = await contents.store.get(contents.folder + name)
-        if not name.startswith(BLOBS):
-            check_log(data)
-        elif hashlib.sha256(data).hexdigest() != name.rpartition("/")[2]:
-            return len(data), "its bytes are not those that it is named for"
-    except (StoreFailed, ObjectMalformed) as error:
-        return 0, str(error)
-    return len(data), ""
+def _check_object(name: str, data: bytes) -> None:
+    if not name.startswith(BLOBS):
+        check_log(data)
+    elif hashlib.sha256(data).hexdigest() != name.rpartition("/")[2]:
+        raise ObjectMalformed("its bytes are not those that it is named for")
+
+
+async def _find_lacks(contents: Contents, *, is_newest: bool) -> AsyncIterator[str]:
+    """Yield what the images, the Snapshots and the last commit need, and the store lacks.
+
+    A cluster may be writing. So holds and marks are listed before what they refer to, and a blob counts only if an
+    image names it both before and after the listing.
+    """
+    holds, marked = await list_holds(contents), await contents.find_marked_end()
+    absent = _list_places(contents) - await contents.list_blobs()
+    await contents.read()
+    for place in sorted(absent & _list_places(contents)):
+        yield f"{place}: it is missing"
+    restorable = contents.find_restorable()
+    if restorable and not contents.epochs:
+        yield f"{HISTORIES}: the history of epochs is missing, so nothing can be restored"
+    for pin in dict.fromkeys(hold.pin for hold in holds):
+        if not any(each.image.end <= pin.lsn <= each.end for each in restorable):
+            yield f"{HOLDS}: no page image and log lead to Snapshot {pin.name.partition('_')[0]}"
+    if not is_newest and not marked:
+        return  # its end has expired
+    if all(each.end < contents.end for each in restorable):
+        yield f"{IMAGES}: no page image and log lead to the last commit, or they are still being copied"
+    elif marked > contents.end:
+        yield f"{LOG}: it is missing from {format_lsn(contents.end)} to {format_lsn(marked)}"
+
+
+def _list_places(contents: Contents) -> set[str]:
+    return {place for image in contents.images.values() for place in image.places}
 
 
 async def _list_needed(contents: Contents) -> AsyncIterator[str]:
@@ -120,5 +179,5 @@ async def _list_needed(contents: Contents) -> AsyncIterator[str]:
     async for spans in contents.log.scan():
         for span in sorted(spans):
             yield span.name
-    for blob in sorted({place for image in contents.images.values() for place in image.places}):
+    for blob in sorted(_list_places(contents)):
         yield blob

@@ -14,9 +14,7 @@ OLD, NEW = make_ring(version="v1"), make_ring(version="v2")
 
 @pytest.fixture
 async def backup(tmp_path):
-    made = FakeBackup(tmp_path)
-    await made.begin(OLD)
-    return made
+    return await FakeBackup(tmp_path).fill(1, ring=OLD)
 
 
 async def test_a_plain_backup_has_no_ring_and_nothing_that_the_first_release_refuses(tmp_path):

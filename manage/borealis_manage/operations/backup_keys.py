@@ -1,0 +1,127 @@
+"""The key rings in an object store: whether their KMS key still opens them, and wrapping them under its newest version.
+
+A cluster does the latter by itself, but only while it writes to that store (decision 104).
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+from borealis_engine.audit.layout import ROOT, RUNS, name_folder
+from borealis_engine.audit.stored_logs import open_logs
+from borealis_engine.backup.store.contents import find_backups
+from borealis_engine.backup.store.key_ring import RINGS, read_key_ring, replace_key_ring
+from borealis_engine.backup.store.object_store import ObjectStore
+from borealis_engine.backup.store.survey import Checked
+from borealis_engine.contract.backup import find_owner
+from borealis_engine.contract.encryption import SECRET_SCHEME, WrappedRing
+from borealis_engine.kms.errors import KeyRefused, KmsError, KmsUnreachable
+from borealis_engine.kms.key import KmsKey
+from borealis_engine.kms.wrapping import open_kms_key, unwrap_ring, wrap_ring
+
+from borealis_manage import Argument, see
+from borealis_manage.errors import InvalidArgument, NotFound, OperationFailed, RequestFailed
+from borealis_manage.kube.client import ApiClient
+from borealis_manage.operations.backups import UID
+from borealis_manage.operations.object_stores import StoreAccess, mount_keys, read_keys, read_store
+from borealis_manage.progress import Progress
+
+KMS_SECRET: Final = Argument("kms-secret")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rewrapped:
+    """The key ring of one folder. Both versions are equal if it had the newest one already."""
+
+    folder: str
+    kms_key_id: str
+    previous_version: str
+    version: str
+
+
+def check_keys(
+    connect: Callable[[], ApiClient], store: StoreAccess, checked: Checked, kms_secret: str, progress: Progress
+) -> Checked:
+    """Try the KMS key on each ring. A ring stays `unopened` if there is no verdict.
+
+    A KMS is asked only with `kms_secret`: it may refuse this machine what it grants the cluster's pods.
+    """
+    faults, unopened = [*checked.faults], dict[str, WrappedRing]()
+    for uid, ring in checked.unopened.items():
+        if not (kms_secret or (ring.kms_key_id.startswith(SECRET_SCHEME) and (store.uid or store.secret))):
+            unopened[uid] = ring
+            continue
+        try:
+            with _open_key(connect, ring, kms_secret) as key:
+                unwrap_ring(key, ring)
+        except KeyRefused as error:
+            faults.append(f"{RINGS}: {error} (uid {uid})")
+        except (KmsUnreachable, NotFound, RequestFailed) as error:
+            progress(f"{ring.kms_key_id} cannot be tried: {error}")
+            unopened[uid] = ring
+    return replace(checked, faults=faults, unopened=unopened)
+
+
+def rewrap_keys(
+    connect: Callable[[], ApiClient], store: StoreAccess, cluster: str, uid: str = "", kms_secret: str = ""
+) -> list[Rewrapped]:
+    """Wrap the data keys of one cluster's backups and exported logs under the newest version of their KMS key."""
+    rewrap = partial(_rewrap, connect, kms_secret or store.spec.get("kmsSecret", {}).get("name", ""))
+
+    async def work(opened: ObjectStore) -> list[Rewrapped]:
+        owner, done = await _choose_owner(opened, cluster, find_owner(uid or store.uid)), list[Rewrapped]()
+        for contents in await find_backups(opened, cluster):
+            if find_owner(contents.uid) == owner and (ring := await read_key_ring(contents)):
+                if (new := rewrap(ring)) != ring:
+                    await replace_key_ring(contents, new)
+                done.append(_describe(contents.folder, ring, new))
+        logs = await open_logs(opened, name_folder(cluster, owner))
+        run = next((each for each in reversed(logs.runs) if each.key_ring), None)  # readers use its ring for all runs
+        if run and run.key_ring:
+            if (new := rewrap(run.key_ring)) != run.key_ring:
+                await opened.put(f"{logs.folder}{RUNS}/{run.run}", replace(run, key_ring=new).to_json().encode())
+            done.append(_describe(logs.folder, run.key_ring, new))
+        return done
+
+    return read_store(store, work)
+
+
+def _describe(folder: str, old: WrappedRing, new: WrappedRing) -> Rewrapped:
+    return Rewrapped(folder=folder, kms_key_id=new.kms_key_id, previous_version=old.version, version=new.version)
+
+
+async def _choose_owner(store: ObjectStore, cluster: str, uid: str) -> str:
+    """Return `uid`, or else that of the only cluster of the name that has a backup or logs in the store."""
+    backups = {find_owner(each.uid) for each in await find_backups(store, cluster)}
+    owners = sorted(each for each in backups.union(await store.list_folders(f"{ROOT}/{cluster}")) if uid in ("", each))
+    if not owners:
+        which = f"{cluster} with uid {uid}" if uid else cluster
+        raise NotFound(f"{store.url} has neither a backup nor logs of {which}", remedy=see("backup ls"))
+    if len(owners) > 1:
+        problem = f"{store.url} has data of {len(owners)} clusters named {cluster} ({', '.join(owners)})"
+        raise InvalidArgument(problem, field=UID, remedy=("choose one with ", UID), reason="Ambiguous")
+    return owners[0]
+
+
+def _rewrap(connect: Callable[[], ApiClient], secret: str, ring: WrappedRing) -> WrappedRing:
+    """Return the ring under the newest version of its key, which may be `ring` itself."""
+    try:
+        with _open_key(connect, ring, secret) as key:
+            new = wrap_ring(key, unwrap_ring(key, ring))
+            unwrap_ring(key, new)  # it is about to replace the only other wrapping
+    except KmsError as error:
+        remedy = (
+            "" if ring.kms_key_id.startswith(SECRET_SCHEME) else (KMS_SECRET, " names a Secret with the KMS's settings")
+        )
+        raise OperationFailed(f"{ring.kms_key_id}: {error}", remedy=remedy, reason=type(error).__name__) from error
+    return ring if new.version == ring.version else replace(new, rotations=ring.rotations + 1)
+
+
+@contextmanager
+def _open_key(connect: Callable[[], ApiClient], ring: WrappedRing, secret: str) -> Iterator[KmsKey]:
+    if ring.kms_key_id.startswith(SECRET_SCHEME):
+        secret = ring.kms_key_id.removeprefix(SECRET_SCHEME)
+    with mount_keys(read_keys(connect, secret, "the namespace that has it")) as folder:
+        yield open_kms_key(ring.kms_key_id, folder if secret else None)
