@@ -42,6 +42,7 @@ RUN: Final = "operations"  # of the ledger
 INTERVAL_S: Final = 0.05  # between two commits of a client
 BACK_S: Final = 5.0  # a backtrack goes at most this far
 SETTLE_S: Final = 240.0  # for all operations of a cycle, one after the other
+BEGIN_S: Final = 30.0  # an admitted operation shows step `waiting` until the next pass, perhaps of a new operator
 LOOK_S: Final = 0.25
 
 
@@ -78,6 +79,7 @@ class OperationsSoak:
         self._injectors = {each.name: Injector(each.local) for each in regions}
         self._books: dict[str, list[Attempt]] = {each.name: [] for each in regions}
         self._revisions = count(1)
+        self._unexplained: dict[str, float] = {}  # since when each wait has lacked a reason
         self._began = 0.0  # of the present cycle
 
     def cycle(self) -> None:
@@ -220,9 +222,12 @@ class OperationsSoak:
         self._await(find_silence)
 
     def _check_waits(self) -> None:
-        self._find(
+        lines = [
             f"{each.name}: {line}" for each in self._regions for line in oracle.find_unexplained_waits(each.read())
-        )
+        ]
+        now = time.monotonic()
+        self._unexplained = {line: self._unexplained.get(line, now) for line in lines}
+        self._find(line for line, since in self._unexplained.items() if now - since > BEGIN_S)
 
     def _find_unstopped(self) -> Iterator[str]:
         for region in self._regions:
