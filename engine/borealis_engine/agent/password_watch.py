@@ -11,7 +11,6 @@ from typing import Final
 
 from borealis_engine.contract.status import DatabaseSpec, PasswordCheck
 from borealis_engine.host.errors import ServerDied, StatementFailed
-from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.server import Server
 from borealis_engine.transport.tasks import start_task
 
@@ -50,7 +49,7 @@ class PasswordWatch:
                 log.warning("could not check the master password: %s", error)
                 matches = None
             self._report(PasswordCheck(digest=spec.digest, matches=matches))
-            await sleep_on_grid(EVERY_S)
+            await asyncio.sleep(EVERY_S)
             if not self._is_needed():
                 self._report(PasswordCheck())
                 return
