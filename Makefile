@@ -5,11 +5,15 @@ VENV ?= .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 WORKERS ?= 2
+ENGINE := postgresql
+PG_MAJOR ?= 17
+# The long suites run on the major version of the engine image, unless PG_BIN names other programs.
+SHIPPED = PG_BIN="$(or $(PG_BIN),$(CURDIR)/.programs/postgresql-$(PG_MAJOR)/bin)"
 # Without bytecode each of the tests' many Python processes would compile the project again.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check units static test test-long programs suite background installcheck sim mutants growth demo soak bench images mysql-image s3-image image-names docs manifest e2e clean
+.PHONY: help setup check units static test test-long test-files test-all postgresql mysql programs suite background installcheck sim mutants growth demo soak bench images mysql-image s3-image image-names docs manifest e2e clean
 
 help:  ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## */\t/' | expand -t 14
@@ -40,21 +44,31 @@ static: setup
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-# `test` and `test-long` together run each test and each schedule once. tests/suites.py says which tests are long.
+# `test` and `test-long` together run each test and each schedule once.
 test: setup  ## check, 360 simulated schedules, real PostgreSQL, a whole cluster with failover, backtrack and restore
 	tools/prepare postgres
 	$(MAKE) --no-print-directory --jobs 2 suite background MARKS="not long" BACKGROUND="static sim SEEDS=300"
 
-# PATIENT=only runs what has no deadline: the schedules and some tests. PATIENT=no runs the rest.
-LONG_no := long and not patient
-LONG_only := long and patient
 test-long: setup programs  ## all other tests but those on kind, and 240 more schedules; needs micromamba (DEPTH=full repeats more)
-	$(MAKE) --no-print-directory --jobs 2 suite $(if $(filter no,$(PATIENT)),,background) MARKS="$(or $(LONG_$(PATIENT)),long)" \
+	$(SHIPPED) $(MAKE) --no-print-directory --jobs 2 suite background MARKS=long \
 		BACKGROUND="sim FIRST_SEED=300 SEEDS=$(if $(filter full,$(DEPTH)),1700,200)"
 
-programs:
+test-files: setup postgresql  ## the tests in FILES=..., on the PostgreSQL of the long suites (PG_MAJOR=16; MARKS=core)
+	$(SHIPPED) $(BIN)/pytest $(FILES) -m "$(MARKS)" -rfEs --durations 5
+
+test-all: setup programs  ## every test of every suite; continues an unfinished run (RESTART=1; ONLY=pattern; RECORD=1 writes the seconds for CI)
+	$(BIN)/python -m tools.ci $(if $(RESTART),--restart) $(if $(ONLY),--only '$(ONLY)') $(if $(RECORD),--record)
+
+postgresql:
+	$(if $(PG_BIN),,tools/prepare postgresql-$(PG_MAJOR))
+
+mysql:
+	tools/prepare mysql
+
+programs: postgresql
 	tools/prepare postgres
 	tools/prepare postgresql-18
+	tools/prepare valgrind
 	tools/prepare mysql
 	tools/prepare seaweedfs
 	tools/prepare vault
@@ -64,7 +78,7 @@ programs:
 # The tests of a file share servers and clusters, so a file stays with one worker. Left to itself, xdist begins the
 # files of few tests last. These take minutes, and the other workers would wait.
 suite: setup
-	$(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder -m "$(MARKS)" -rfEs --folder-times --durations 10
+	$(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder -m "$(MARKS)" -rfEs --durations 10
 
 # Static checks and schedules have no deadlines: they take the CPU time that waiting tests leave.
 background: setup
@@ -92,16 +106,15 @@ mutants: setup  ## one known bug at a time in the core, and which schedules and 
 growth: setup  ## a volume that grows from nothing to 128 TiB, without disks: the operator's planning and the placement of blobs
 	$(BIN)/python -m benchmarks.growth
 
-ENGINE := postgresql
 PROGRAMS = $(if $(findstring mysql,$(ENGINE)),mysql,postgres)
 demo: setup  ## a cluster on this machine without Kubernetes: load, a killed writer, the failover (ENGINE=mysql; KEEP=1 keeps it; REGIONS=2: a switchover between two regions)
 	tools/prepare $(PROGRAMS)
 	$(BIN)/python -m borealis_local.demo --engine $(ENGINE) $(if $(KEEP),--keep) $(if $(REGIONS),--regions $(REGIONS))
 
-soak: setup  ## an encrypted local cluster under load, with random kills, freezes and power cuts (ENGINE=mysql MINUTES=5 SEED=n REPORT=file PLAIN=1; TRAVEL=1: clones, backtracks)
-	tools/prepare $(PROGRAMS)
-	$(BIN)/python -m borealis_local.soak --engine $(ENGINE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
-		$(if $(REPORT),--report $(REPORT)) $(if $(TRAVEL),--travel) $(if $(PLAIN),--plain)
+soak: setup $(if $(findstring mysql,$(ENGINE)),mysql,postgresql)  ## an encrypted local cluster under load, with random kills, freezes and power cuts (ENGINE=mysql MINUTES=5 SEED=n REPORT=file PLAIN=1; TRAVEL=1: clones, backtracks; OPERATIONS=1: overlapping operations, also with REGIONS=2)
+	$(if $(OPERATIONS),tools/prepare pgbouncer)
+	$(SHIPPED) $(BIN)/python -m borealis_local.soak --engine $(ENGINE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
+		$(if $(REPORT),--report $(REPORT)) $(if $(TRAVEL),--travel) $(if $(OPERATIONS),--operations) $(if $(REGIONS),--regions $(REGIONS)) $(if $(PLAIN),--plain)
 
 bench: setup  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (45 minutes; LONG=1: 2 hours; QUICK=1; PARTS=mysql; MINUTES=60 is a limit)
 	tools/prepare postgres
@@ -111,7 +124,6 @@ bench: setup  ## against stock PostgreSQL and MySQL; writes docs/reference/perfo
 
 # --- images, manifest, Kubernetes -----------------------------------------------------------------------------------
 BASE ?= debian:trixie-slim
-PG_MAJOR ?= 17
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 OPERATOR_IMAGE ?= borealis/operator:$(VERSION)
 ENGINE_IMAGE ?= borealis/engine:$(PG_MAJOR)-$(VERSION)
@@ -151,11 +163,11 @@ manifest:  ## deploy/borealis.yaml, rendered from the chart
 	deploy/render > deploy/borealis.yaml.new || { rm deploy/borealis.yaml.new; exit 1; }
 	mv deploy/borealis.yaml.new deploy/borealis.yaml
 
-e2e: setup  ## every scenario on a kind cluster of its own (KEEP=1 keeps it, DEPTH=full repeats the failovers)
+e2e: setup  ## every scenario on a kind cluster of its own (FILES=... chooses some, KEEP=1 keeps it, DEPTH=full repeats the failovers)
 	@for tool in docker kind kubectl helm; do command -v $$tool >/dev/null || \
 		{ echo "make e2e needs $$tool: install it and say make e2e again" >&2; exit 1; }; done
 	rm -rf e2e/out
-	$(BIN)/python -m pytest e2e --verbose -s --durations 0
+	$(BIN)/python -m pytest $(or $(FILES),e2e) --verbose -s -rfEs --durations 10
 
 clean:  ## remove what the other targets made: environment, caches, reports, the kind cluster of e2e
 	-@if command -v kind >/dev/null; then kind delete clusters borealis-e2e borealis-e2e-second 2>/dev/null; fi

@@ -18,7 +18,7 @@ import yaml
 
 from e2e import evidence, images, kind, provisioner
 from e2e.database import Database
-from e2e.process import OUT, ROOT, run
+from e2e.process import OUT, ROOT
 from e2e.release import Release
 from e2e.report import Report, Scenario
 from e2e.user import User
@@ -57,7 +57,6 @@ THEMES = (
     "regions",
     "upgrade",
 )
-POSTPONED = {"test_rotated": "bad_input"}  # runs just before that theme, so that others use the time that it waits
 REPEATS = [str(n + 1) for n in range(5 if FULL else 1)]
 repeated = pytest.mark.parametrize("repeat", REPEATS, ids=REPEATS)
 
@@ -134,7 +133,7 @@ def client(cluster: kind.Kind, published: images.Images) -> ClientPod:
     return made
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def operator(published: images.Images, release: Release) -> Release:
     """Return the release once it is installed; install it if this run left out the scenario that does."""
     if not release.pods():
@@ -142,11 +141,13 @@ def operator(published: images.Images, release: Release) -> Release:
     return release
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def quickstart(cluster: kind.Kind, operator: Release, database: Database) -> Database:
-    """Return the database once it is whole; apply it if this run left out the scenario that does."""
-    if not cluster.kubectl("get", "dbcluster", database.name, "-o", "name", check=False):
-        cluster.kubectl("apply", "-f", "examples/quickstart.yaml")
+    """Return the database with the spec of its example, whichever files have run before, once it has settled."""
+    cluster.kubectl("apply", "-f", "examples/quickstart.yaml")
+    change = [{"op": "replace", "path": "/spec", "value": EXAMPLE["spec"]}]
+    cluster.kubectl("patch", "dbcluster", database.name, "--type=json", "--patch", json.dumps(change))
+    database.wait_until_settled(timeout=300)
     database.wait_until_whole(READERS, timeout=300)
     return database
 
@@ -171,16 +172,12 @@ def scenario(request: pytest.FixtureRequest, report: Report, cluster: kind.Kind)
     print(f"\n{json.dumps(line.to_json())}")  # noqa: T201
     if not passed:
         folder = evidence.collect(cluster, request.node.name)
-        print(f"\nevidence in {folder.relative_to(OUT.parent.parent)}")  # noqa: T201
+        request.node.add_report_section("teardown", "evidence", evidence.summarize(folder))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Sort the tests by theme; ValueError for a file that THEMES does not name."""
-
-    def place(item: pytest.Item) -> tuple[int, bool]:
-        return THEMES.index(POSTPONED.get(item.name, item.path.stem.removeprefix("test_"))), item.name not in POSTPONED
-
-    items.sort(key=place)
+    """Sort the tests by theme, and then as their file has them; ValueError for a file that THEMES does not name."""
+    items.sort(key=lambda item: (THEMES.index(item.path.stem.removeprefix("test_")), item.location[1]))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -190,10 +187,3 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     if call.when == "call":
         item.passed = outcome.passed  # type: ignore[attr-defined]
     return outcome
-
-
-def pytest_sessionfinish() -> None:
-    """Print the report at the end of the output."""
-    path = OUT / "report.json"
-    if path.exists():
-        print(f"\n{run('cat', str(path))}")  # noqa: T201

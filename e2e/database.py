@@ -7,6 +7,8 @@ from typing import Any
 from urllib.parse import quote
 
 import pykube
+from borealis_engine.testing.waiting import DeadlinePassed
+from borealis_local.local_cluster import is_settled
 
 from e2e.process import wait_until
 
@@ -48,8 +50,8 @@ class Database:
 
         try:
             return wait_until(f"{name}={status} of {self.name}", there, timeout=timeout)
-        except AssertionError as late:
-            raise AssertionError(f"{late}; conditions are {self.status().get('conditions')}") from late
+        except DeadlinePassed as late:
+            raise DeadlinePassed(f"{late}; conditions are {self.status().get('conditions')}") from late
 
     def status_if_whole(self, readers: int, *, word: str = "available") -> dict[str, Any] | None:
         """Return the status if all is there: Ready, six of six storage nodes, all readers; else None."""
@@ -61,6 +63,10 @@ class Database:
     def wait_until_whole(self, readers: int, *, timeout: float, word: str = "available") -> dict[str, Any]:
         """Wait until nothing is missing and the status says `word`; return the status."""
         return wait_until(f"{self.name} is whole", lambda: self.status_if_whole(readers, word=word), timeout=timeout)
+
+    def wait_until_settled(self, *, timeout: float) -> None:
+        """Wait until the operator has carried out the spec, and no pod is terminating."""
+        wait_until(f"{self.name} has settled", lambda: is_settled(self.raw(), self._list_pods()), timeout=timeout)
 
     def _list_pods(self, **labels: str) -> list[dict[str, Any]]:
         wanted = {"borealis.dev/cluster": self.name} | {f"borealis.dev/{key}": value for key, value in labels.items()}

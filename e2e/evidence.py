@@ -31,6 +31,13 @@ def collect(kind: Kind, scenario: str) -> Path:
     return folder
 
 
+def summarize(folder: Path) -> str:
+    """Return the last events and the end of the operator's log, for a machine that keeps only the output of a run."""
+    files = sorted([*folder.glob("*.events"), *folder.glob("*operator*.log")])
+    ends = ("\n".join([file.name, *(line[:300] for line in file.read_text().splitlines()[-25:])]) for file in files)
+    return "\n\n".join([f"all evidence is in {folder}", *ends])
+
+
 def _logs(kind: Kind, folder: Path, namespace: str) -> None:
     pods = kind.kubectl("get", "pods", "-n", namespace, "-o", "name", check=False).split()
     for pod in pods:

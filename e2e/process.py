@@ -1,20 +1,27 @@
 """Runs other programs (docker, kind, kubectl, helm), each with a deadline and with its output in the error."""
 
+import re
 import subprocess
-import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
+
+from borealis_engine.testing.waiting import DeadlinePassed, eventually_sync
 
 T = TypeVar("T")
 
 ROOT = Path(__file__).resolve().parent.parent
 OUT = ROOT / "e2e" / "out"
-LONGEST_PAUSE_S = 1.0
+TIMED_OUT = 124  # the exit status of timeout(1), and of the scripts that wait in a pod
+GAVE_UP = re.compile("timed out waiting|context deadline exceeded")  # kubectl and helm have no such status
 
 
 class CommandFailed(AssertionError):
-    """A program exited with a status other than 0, or did not end in time."""
+    """A program exited with a status other than 0."""
+
+
+class CommandLate(CommandFailed, DeadlinePassed):
+    """A program did not end in time, or gave up its own wait."""
 
 
 def run(
@@ -30,27 +37,26 @@ def run(
             command, input=stdin, capture_output=True, text=True, timeout=timeout, check=False, cwd=ROOT, env=env
         )
     except subprocess.TimeoutExpired as late:
-        raise CommandFailed(f"{_words(command)}: no end within {timeout:.0f} s") from late
+        raise CommandLate(f"{_words(command)}: no end within {timeout:.0f} s") from late
     if check and done.returncode != 0:
-        raise CommandFailed(f"{_words(command)}: exit {done.returncode}\n{done.stdout[-4000:]}\n{done.stderr[-4000:]}")
+        error = CommandLate if done.returncode == TIMED_OUT or GAVE_UP.search(done.stderr) else CommandFailed
+        raise error(f"{_words(command)}: exit {done.returncode}\n{done.stdout[-4000:]}\n{done.stderr[-4000:]}")
     return done.stdout
 
 
 def wait_until(what: str, look: Callable[[], T | None], *, timeout: float, every: float = 0.25) -> T:
-    """Return the first result of `look` that is neither None nor False; AssertionError with `what` after `timeout`.
+    """Return the first result of `look` that is neither None nor False. A command that fails is tried again."""
+    last = ""
 
-    A look that runs kubectl takes CPU time from what it waits for. So the pause after a slow look is longer.
-    """
-    end, last = time.monotonic() + timeout, ""
-    while (began := time.monotonic()) < end:
+    def check() -> tuple[T] | None:
+        nonlocal last
         try:
             found = look()
         except CommandFailed as failed:
             found, last = None, f": {failed}"
-        if found is not None and found is not False:
-            return found
-        time.sleep(max(every, min(LONGEST_PAUSE_S, 4 * (time.monotonic() - began))))
-    raise AssertionError(f"{what}: not within {timeout:.0f} s{last}")
+        return None if found is None or found is False else (found,)
+
+    return eventually_sync(check, lambda: what + last, seconds=timeout, every=every)[0]
 
 
 def _words(command: Sequence[str]) -> str:

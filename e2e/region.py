@@ -9,6 +9,7 @@ from typing import Any
 
 import pykube
 from borealis_engine.contract.names import GATEWAY_PORT
+from borealis_engine.testing.waiting import DeadlinePassed
 
 from e2e.database import Database
 from e2e.kind import RESTRICTED, Kind
@@ -132,5 +133,5 @@ def _await_deletion(region: Region) -> None:
     look = ("get", "namespace", region.name, "--ignore-not-found", "-o", "name")
     try:
         wait_until(f"namespace {region.name} is gone", lambda: not region.kubectl(*look), timeout=GONE_S, every=1)
-    except AssertionError as late:
-        raise AssertionError(f"{late}\n{region.describe()}") from late
+    except DeadlinePassed as late:
+        raise DeadlinePassed(f"{late}\n{region.describe()}") from late

@@ -4,6 +4,8 @@ import json
 import time
 from typing import Any
 
+import pytest
+
 from e2e import scripts
 from e2e.conftest import READERS
 from e2e.database import API, Database
@@ -11,6 +13,8 @@ from e2e.kind import Kind
 from e2e.process import wait_until
 from e2e.report import Scenario
 from e2e.workload import ClientPod, Ledger
+
+pytestmark = pytest.mark.core
 
 SNAPSHOT = "quickstart-monday"
 

@@ -2,8 +2,6 @@
 
 import time
 
-import pytest
-
 from e2e import isolated
 from e2e.database import Database
 from e2e.kind import Kind
@@ -11,7 +9,6 @@ from e2e.process import wait_until
 from e2e.report import Scenario
 from e2e.volume import read_metrics
 from e2e.workload import UNLIMITED, ClientPod, Ledger
-from tests.suites import FULL
 
 SIZE_MB = 500
 DATA_MB = 420  # of random bytes: with the log, more than seven tenths of the two claims of a zone
@@ -37,7 +34,6 @@ print(done)
 """
 
 
-@pytest.mark.skipif(not FULL, reason="takes four minutes; DEPTH=full has it")
 def test_page_nodes(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
     """A node for pages added to each zone, filled, emptied and removed again, all under load."""
     with isolated.database(

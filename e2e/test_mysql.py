@@ -14,6 +14,8 @@ from e2e.release import Release
 from e2e.report import Scenario
 from e2e.workload import ClientPod, Ledger
 
+pytestmark = pytest.mark.core
+
 FAILOVER_S = 30
 
 

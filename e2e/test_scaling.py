@@ -62,6 +62,7 @@ def autoscaled(quickstart: Database) -> Iterator[Database]:
     quickstart.wait_until_whole(READERS, timeout=240)
 
 
+@pytest.mark.core
 def test_by_load(
     scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, metrics: None, autoscaled: Database
 ) -> None:

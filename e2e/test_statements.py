@@ -8,15 +8,12 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import pytest
-
 from e2e import isolated, scripts
 from e2e.database import Database
 from e2e.kind import Kind
 from e2e.process import wait_until
 from e2e.report import Scenario
 from e2e.workload import ClientPod, Ledger
-from tests.suites import FULL
 
 RECORD_MB = 700
 LARGE_SIZE = "5Gi"  # too small if the writer took such a record for growth that goes on
@@ -27,7 +24,6 @@ PEAK = r"sed -n 's/^VmHWM:[[:space:]]*\([0-9]*\) kB/\1/p' /proc/1/status"
 CANCELLED = ("53100", "57014", "57P01", "25006")  # disk full, cancelled, terminated, read-only
 
 
-@pytest.mark.skipif(not FULL, reason="takes six minutes; DEPTH=full has it")
 def test_large_record(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
     """One record of 700 MB in the log under load: readers go on to serve, and a failover after it loses nothing."""
     with isolated.database(cluster, quickstart, "large", readers=2, size=LARGE_SIZE) as database:

@@ -5,6 +5,8 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+import pytest
+
 from e2e import scripts
 from e2e.conftest import READERS
 from e2e.database import Database
@@ -22,6 +24,7 @@ APPLIED_S = 30
 OPENED = "opened-7400"
 
 
+@pytest.mark.core
 def test_network_policies(
     scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, published: Images
 ) -> None:

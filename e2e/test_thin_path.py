@@ -12,6 +12,7 @@ import time
 from typing import Any
 
 import psycopg
+import pytest
 
 from e2e import scripts
 from e2e.conftest import READERS, repeated
@@ -28,6 +29,7 @@ LIMIT_S = 60
 DELETIONS = 10 if FULL else 1  # of the writer's pod
 
 
+@pytest.mark.core
 def test_install(scenario: Scenario, cluster: Kind, published: Images, release: Release, database: Database) -> None:
     """Install by helm, apply the quickstart, and everything lies where it should."""
     release.install(published)
@@ -44,6 +46,7 @@ def test_install(scenario: Scenario, cluster: Kind, published: Images, release: 
     assert len({database.zone_of(pod) for pod in (writer, *readers)}) == READERS + 1
 
 
+@pytest.mark.core
 def test_sql(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
     """SQL through both endpoints, through port-forward, and from every reader."""
     quickstart.wait_until_whole(READERS, timeout=120)
@@ -60,6 +63,7 @@ def test_sql(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: D
 
 
 @repeated
+@pytest.mark.core
 def test_writer_process_killed(
     scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, repeat: str
 ) -> None:
@@ -73,6 +77,7 @@ def test_writer_process_killed(
     _record_recovery(scenario, quickstart)
 
 
+@pytest.mark.core
 def test_writer_pod_deleted(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
     """The writer's pod deleted under load."""
     scenario.limit = 1.5
@@ -89,6 +94,7 @@ def test_writer_pod_deleted(scenario: Scenario, cluster: Kind, client: ClientPod
     scenario.figures |= {"deletions": len(gaps), "median_seconds": round(statistics.median(gaps), 3)}
 
 
+@pytest.mark.core
 def test_zone_of_storage_lost(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
     """A zone's storage nodes cordoned and their pods deleted under load: no commit fails."""
     old = quickstart.wait_until_whole(READERS, timeout=180)
@@ -112,6 +118,7 @@ def test_zone_of_storage_lost(scenario: Scenario, cluster: Kind, client: ClientP
 
 
 @repeated
+@pytest.mark.core
 def test_writer_node_frozen(
     scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, release: Release, repeat: str
 ) -> None:
@@ -163,6 +170,7 @@ def test_operator_killed_in_failover(
     _record_recovery(scenario, quickstart)
 
 
+@pytest.mark.core
 def test_scale(scenario: Scenario, cluster: Kind, quickstart: Database) -> None:
     """Readers added and removed by kubectl scale."""
     quickstart.wait_until_whole(READERS, timeout=180)

@@ -46,6 +46,7 @@ def test_clone_under_load(scenario: Scenario, cluster: Kind, client: ClientPod, 
     cluster.kubectl("delete", "dbcluster", twin.name, "--wait=false")
 
 
+@pytest.mark.core
 def test_backtrack(scenario: Scenario, user: User, client: ClientPod, shop: Database) -> None:
     """A dropped table comes back by a backtrack, with clients connected and every commit of before."""
     with Ledger(client=client, url=shop.url(), name="before") as before:

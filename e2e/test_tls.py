@@ -153,8 +153,7 @@ def test_short_lifetimes(scenario: Scenario, cluster: Kind, client: ClientPod, c
 def test_rotated(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database) -> None:
     """Leaves and CA have rolled over without a restart, and return to their usual lifetimes under load.
 
-    The second half of `test_short_lifetimes`. Other scenarios may run in between, unless they restart a container
-    or keep the operator or a kubelet away for half a minute.
+    The second half of `test_short_lifetimes`.
     """
     if not ROTATION.certificates:
         pytest.skip("test_short_lifetimes has not run")

@@ -101,6 +101,7 @@ def test_drain(
     _change_unnoticed(scenario, client, proxied, drain)
 
 
+@pytest.mark.core
 def test_no_operator(scenario: Scenario, cluster: Kind, client: ClientPod, proxied: Database, release: Release) -> None:
     """The writer killed while no operator runs, by the multi-host URI and by the proxy."""
     _kill_unattended(scenario, cluster, client, proxied, release.stopped())
@@ -112,6 +113,7 @@ def test_no_api(scenario: Scenario, cluster: Kind, client: ClientPod, proxied: D
     release.wait_until_ready(120)
 
 
+@pytest.mark.core
 def test_zone_cut_off(
     scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: Database, release: Release
 ) -> None:

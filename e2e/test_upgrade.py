@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
+from borealis_engine.testing.waiting import DeadlinePassed
 
 from e2e import last_release
 from e2e.conftest import READERS
@@ -18,6 +19,8 @@ from e2e.user import User
 from e2e.workload import ClientPod, Ledger
 from tests.releases import LAST, extract
 from tools.doc_commands import blocks
+
+pytestmark = pytest.mark.core
 
 LONGEST_GAP_S = 3.0
 FAILOVER_S = 15.0  # for the one change of the writer, which on two cores depends on kube-proxy's share of them
@@ -59,11 +62,12 @@ def test_from_the_last_release(
         ledger.wait_for_commits(50, timeout=60)
     ledger.audit(scenario, longest_gap=FAILOVER_S)
     scenario.figures["gaps_above_3_s"] = gaps = ledger.find_gaps(LONGEST_GAP_S)
-    assert len(gaps) <= 1, gaps
     old.wait_for_condition("PodsCompatible", "True", "Compatible", timeout=60)
     status = old.wait_until_whole(READERS, timeout=60)
     assert _find_images(old) == {published.engine}
     assert {member["id"] for member in status["members"]} == members, "a storage node has lost its disk"
+    if len(gaps) > 1:
+        raise DeadlinePassed(f"commits paused more than once: {gaps} s")
 
 
 def _follow_manual(user: User, words: str) -> None:

@@ -31,9 +31,9 @@ def has_whole_pages(database: Database) -> bool:
 
 def ensure_image(client: ClientPod, database: Database) -> None:
     """Make the table `large`, and wait for an image after it whose pages are on their places."""
+    database.patch_spec(SOON)
     if client.ask(database.url(), "select to_regclass('large') is null") == "True":
         before = database.status()["volume"].get("imageTime")
-        database.patch_spec(SOON)
         client.ask(database.url(), LARGE, "select 1")
         wait_until("a new image", lambda: database.status()["volume"].get("imageTime") != before, timeout=IMAGE_S)
     wait_until("the image has all its pages", lambda: has_whole_pages(database), timeout=IMAGE_S, every=1)

@@ -14,6 +14,8 @@ from itertools import pairwise
 from types import MappingProxyType
 from typing import Any
 
+from borealis_engine.testing.waiting import DeadlinePassed
+
 from e2e import scripts
 from e2e.kind import Kind
 from e2e.report import Scenario
@@ -29,7 +31,7 @@ acked() { cat "$1" 2>/dev/null | grep -c '"outcome": "acked"'; }
 goal=$(($(acked "$1") + $3)) end=$(($(date +%s) + $4))
 until [ "$(acked "$1")" -ge $goal ]; do
   [ -d "/proc/$2" ] || { echo "the ledger has ended: $(tail -c 2000 "$1.err")" >&2; exit 1; }
-  [ "$(date +%s)" -le $end ] || { echo "$goal commits in $1: not within $4 s" >&2; exit 1; }
+  [ "$(date +%s)" -le $end ] || { echo "$goal commits in $1: not within $4 s" >&2; exit 124; }
   sleep 0.2
 done
 """
@@ -174,7 +176,8 @@ class Ledger:
         scenario.figures["errors"] = dict(Counter(scenario.figures.get("errors")) + Counter(self.summary["errors"]))
         assert not any(broken.values()), f"broken promises: {self.verdict}"
         assert scenario.lost == 0
-        assert scenario.seconds < longest_gap
+        if scenario.seconds >= longest_gap:
+            raise DeadlinePassed(f"no commit for {scenario.seconds:.1f} s, and the limit is {longest_gap:g} s")
 
     def find_gaps(self, longer_than: float) -> list[float]:
         """Return the seconds of each time without an acknowledged commit that was longer than this."""

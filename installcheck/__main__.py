@@ -81,7 +81,7 @@ def main() -> None:
     except Unavailable as reason:
         say(f"left out: the suites cannot be had here: {reason}")
         say("0 passed, 0 failed, 2 skipped")
-        return
+        sys.exit(os.environ.get("CI") == "true")
     finally:
         shutil.rmtree(place, ignore_errors=True)
     say(f"{passed} passed, {failed} failed" + (f", {skipped} skipped" if skipped else ""))

@@ -1,6 +1,5 @@
 """A real Prometheus that scrapes a local cluster as the chart's PodMonitors do, and has the chart's alert rules."""
 
-import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from urllib.parse import urlsplit
 import urllib3
 import yaml
 from borealis_engine.contract.names import PROBE_PORT
+from borealis_engine.host.testing import allocate_port
 from borealis_engine.testing.programs import find_programs
 from borealis_local.local_cluster import LocalCluster
 from borealis_manage.operations import pods
@@ -56,8 +56,7 @@ def scraping(local: LocalCluster, folder: Path) -> Iterator[Prometheus]:
         "scrape_configs": [{"job_name": "borealis", "static_configs": list(_list_targets(local))}],
     }
     (folder / "prometheus.yaml").write_text(yaml.safe_dump(configuration))
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        prometheus = Prometheus(f"127.0.0.1:{free.getsockname()[1]}")
+    prometheus = Prometheus(f"127.0.0.1:{allocate_port()}")
     words = ["--config.file=prometheus.yaml", "--storage.tsdb.path=data", f"--web.listen-address={prometheus.address}"]
     with subprocess.Popen([program, *words, "--log.level=warn"], cwd=folder) as process:
         try:

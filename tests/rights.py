@@ -16,6 +16,7 @@ from typing import Any
 import kopf
 import yaml
 from aiohttp import web
+from borealis_engine.testing.waiting import eventually
 from borealis_local.server.http import Server
 from borealis_local.server.paths import parse_path
 from borealis_local.server.store import Group, Key
@@ -137,14 +138,16 @@ class RunningOperator:
 
     async def until(self, condition: Callable[[], Any], why: str, *, seconds: float = 60.0) -> None:
         """Let the world go on until `condition` holds; AssertionError with `why` after `seconds`."""
-        deadline = time.monotonic() + seconds
-        while not condition():
-            assert time.monotonic() < deadline, f"{why}: {self.status()}"
-            self.objects.fetch()
-            self.world.run()
-            self.objects.keep()
-            self.wakeups.wake(self.key)
-            await asyncio.sleep(0.05)
+
+        def advance() -> Any:
+            if not (found := condition()):
+                self.objects.fetch()
+                self.world.run()
+                self.objects.keep()
+                self.wakeups.wake(self.key)
+            return found
+
+        await eventually(advance, lambda: f"{why}: {self.status()}", seconds=seconds, every=0.05)
 
 
 def _merged(live: Any, change: Any) -> Any:

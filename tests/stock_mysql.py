@@ -1,18 +1,18 @@
 """Two stock MySQL servers for tests of the import, and a database that has what is hard to import."""
 
 import shutil
-import socket
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Final
 
 import pymysql
+from borealis_engine.host.testing import allocate_port
 from borealis_engine.mysql.binaries import MysqlBinaries
 from borealis_engine.mysql.sql.schema import MASTER_RIGHTS
 from borealis_engine.postgres.testing.place import place
+from borealis_engine.testing.waiting import eventually_sync
 from borealis_manage.mysql_uri import parse_mysql_uri
 from pymysql.constants import CLIENT
 
@@ -117,18 +117,19 @@ def stock_servers(binaries: MysqlBinaries) -> Iterator[tuple[str, str]]:
 
 def await_answers(folder: Path, *uris: str) -> None:
     """Wait until the servers whose directories are in `folder` take logins."""
-    deadline = time.monotonic() + 120
-    while not all(map(_answers, uris)):
-        assert time.monotonic() < deadline, [log.read_text() for log in folder.glob("*.err")]
-        time.sleep(0.1)
+    eventually_sync(
+        lambda: all(map(_answers, uris)),
+        lambda: [log.read_text() for log in folder.glob("*.err")],
+        seconds=120,
+        every=0.1,
+    )
 
 
 @contextmanager
 def serving(command: list[str], data: Path, account: str) -> Iterator[str]:
     """Run a server, and yield its URI. The statements in `account` make a user that is named as the directory is."""
     data.with_suffix(".sql").write_text(account)
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = allocate_port()
     files = [f"--datadir={data}", f"--init-file={data}.sql", f"--log-error={data}.err", "--socket=socket"]
     with subprocess.Popen(
         [*command, *files, "--bind-address=127.0.0.1", f"--port={port}", "--skip-name-resolve"]

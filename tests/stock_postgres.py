@@ -1,7 +1,6 @@
 """A stock PostgreSQL for tests, with a database that has what is hard to import."""
 
 import os
-import socket
 import subprocess
 import threading
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ from typing import Any, Final
 
 import psycopg
 from borealis_engine.host.account import choose_account, own
+from borealis_engine.host.testing import allocate_port
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.testing.place import place
 
@@ -74,8 +74,7 @@ def stock_server(binaries: Binaries, roles: str = ROLES, superuser: str = "postg
         (folder / "password").write_text(PASSWORD)
         own(folder, account)
         run("initdb", "-N", f"-U{superuser}", "-Ascram-sha-256", "--pwfile=password", "-EUTF8", "--locale=C")
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = free.getsockname()[1]
+        port = allocate_port()
         options = f"-F -h 127.0.0.1 -p {port} -k {folder} --wal_level=logical --wal_retrieve_retry_interval=100"
         run("pg_ctl", "start", "--log=log", "-o", options)
         try:

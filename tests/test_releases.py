@@ -124,6 +124,7 @@ async def restore(folder: Path, backup: BackupPlace, old: set[str], *, tree: Pat
             return await read_rows(agent)
 
 
+@pytest.mark.core
 async def test_a_volume_goes_from_an_earlier_release_to_this_one_and_back(
     folder: Path, release: str, old: set[str]
 ) -> None:

@@ -13,6 +13,8 @@ from borealis_operator.api.snapshot import scheduled_name
 from tests.rights import OWN, RunningOperator, operating
 from tests.test_repository_rbac import ADMISSION, granted
 
+pytestmark = pytest.mark.long
+
 SPEC = {
     "readers": 2,
     "databaseName": "app",

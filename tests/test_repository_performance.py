@@ -3,12 +3,12 @@
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 
 import pytest
+from borealis_engine.testing.waiting import eventually_sync
 from borealis_local.ledger.book import Attempt, Outcome
 
 from benchmarks import (
@@ -203,10 +203,7 @@ def state(member: Member) -> str:
 
 
 def await_state(member: Member, *, stopped: bool) -> None:
-    until = time.monotonic() + 30
-    while (state(member) == "T") is not stopped:
-        assert time.monotonic() < until, state(member)
-        time.sleep(0.001)
+    eventually_sync(lambda: (state(member) == "T") is stopped, lambda: state(member))
 
 
 def held_up_and_failed(ail: Callable[[Sequence[Member]], AbstractContextManager[None]], member: Member) -> None:
@@ -309,10 +306,7 @@ def test_the_files_of_the_fullest_disk_are_measured(tmp_path: Path) -> None:
         (tmp_path / name).write_bytes(b"x" * size)
     watch = DiskWatch([tmp_path / "a", tmp_path / "b"])
     watch.start()
-    until = time.monotonic() + 30
-    while not watch.most_log:
-        assert time.monotonic() < until
-        time.sleep(0.01)
+    eventually_sync(lambda: watch.most_log)
     watch.stop()
     assert 3 << 20 <= watch.most_log <= watch.most_used < 4 << 20
 

@@ -26,13 +26,10 @@ def test_test_and_test_long_divide_all_tests_between_them():
     assert selections == [["not long"], ["long"]]
 
 
-def test_the_two_parts_that_ci_runs_divide_test_long_between_them():
-    parts = [commands("test-long", f"PATIENT={part}") for part in ("no", "only")]
-    assert [re.findall(r'bin/pytest .*-m "([^"]*)"', part) for part in parts] == [
-        ["long and not patient"],
-        ["long and patient"],
-    ]
-    assert ["simulator.sim" in part for part in parts] == [False, True]
+@pytest.mark.parametrize("target", ["test-long", "test-files", "soak"])
+def test_the_long_suites_run_on_the_major_version_of_the_image(target):
+    (major,) = re.findall(r"PG_MAJOR=(\d+)", commands("images"))
+    assert f'/.programs/postgresql-{major}/bin" ' in commands(target, "PG_BIN=")
 
 
 def test_test_long_goes_on_with_the_schedule_after_the_last_of_test():
@@ -44,25 +41,7 @@ def test_test_long_goes_on_with_the_schedule_after_the_last_of_test():
     ("target", "needs"), [("demo", False), ("test", False), ("images", False), ("test-long", True)]
 )
 def test_only_long_tests_need_micromamba(target, needs):
-    assert bool(re.search("tools/prepare (seaweedfs|postgresql-18)", commands(target))) is needs
-
-
-@pytest.mark.parametrize(
-    "entry",
-    sorted(
-        {*suites.SLOW, *suites.LONG, *suites.SHORT, *suites.FIRST, *suites.FIRST_CASE, *suites.ON_MYSQL}.union(
-            *suites.REPEATS.items()
-        )
-    ),
-)
-def test_an_entry_of_the_suites_names_tests_that_exist(entry):
-    path, _, test = entry.partition("::")
-    assert (ROOT / path).exists()
-    assert not test or re.search(f"(def|class) {test.partition('[')[0]}", (ROOT / path).read_text())
-
-
-def test_what_a_repeat_repeats_is_no_repeat():
-    assert [test for test in suites.REPEATS.values() if test.startswith(tuple(suites.REPEATS))] == []
+    assert bool(re.search("tools/prepare (seaweedfs|postgresql-)", commands(target))) is needs
 
 
 def test_the_linter_sees_all_code():

@@ -106,7 +106,7 @@ class Judge:
                 counts += self.run_suite(suite)
         except Unavailable as reason:
             say(f"left out: the rest of {part} cannot be had here: {reason}")
-            counts["skipped"] += 1
+            counts["failed" if os.environ.get("CI") == "true" else "skipped"] += 1
         progress(f"{part}: {_render(counts)}")
         counts["skipped"] += counts["refused"] + counts["failed on plain too"]
         return counts

@@ -5,13 +5,13 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from borealis_engine.testing.waiting import eventually_sync
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.access import find_login
 from borealis_manage.operations.clusters import cluster_path
@@ -23,8 +23,15 @@ from borealis_local.state import State
 
 COMMAND_S = 240
 RECOVERY_S = 90.0
-POLL_S, SLOWEST_POLL_S = 0.2, 1.0  # each request costs a TLS handshake, so a long wait asks less often
+POLL_S = 0.2  # each request costs a TLS handshake
 STEADY_RATE = 100  # commits a second; a ledger without a limit takes every CPU
+
+
+def is_settled(cluster: Mapping[str, Any], pods: Iterable[Mapping[str, Any]]) -> bool:
+    """Return whether a DBCluster's status is of its current spec and shows no operation, and no pod is terminating."""
+    status = cluster.get("status", {})
+    idle = status.get("observedGeneration") == cluster["metadata"]["generation"] and not status.get("operation")
+    return idle and not any("deletionTimestamp" in pod["metadata"] for pod in pods)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +80,22 @@ class LocalCluster:
         path = cluster_path("default", self.name)
         self.client().request("PATCH", path, {"spec": spec}, kind="application/merge-patch+json")
 
+    def spec(self) -> dict[str, Any]:
+        """Return the cluster's spec."""
+        return dict(self.client().request("GET", cluster_path("default", self.name))["spec"])
+
+    def restore(self, spec: dict[str, Any]) -> None:
+        """Replace the cluster's spec, and wait until the cluster has settled with it."""
+        change = [{"op": "replace", "path": "/spec", "value": spec}]
+        self.client().request("PATCH", cluster_path("default", self.name), change, kind="application/json-patch+json")
+        self.until(lambda: self.settled() and self.healthy(spec["readers"]), "the cluster has not settled")
+
+    def settled(self) -> bool:
+        """Return whether the operator has carried out the spec, and no pod is terminating."""
+        client = self.client()
+        live = client.request("GET", cluster_path("default", self.name))
+        return is_settled(live, client.items("/api/v1/namespaces/default/pods"))
+
     def kill_server(self, pod: str) -> None:
         """SIGKILL the database server of an instance pod."""
         body = {"postgres": {"namespace": "default", "name": pod}}
@@ -87,11 +110,7 @@ class LocalCluster:
 
     def until(self, condition: Callable[[], object], what: str, *, seconds: float = RECOVERY_S) -> None:
         """Wait until `condition` holds; AssertionError with `what`, status and logs after `seconds`."""
-        began = time.monotonic()
-        while not condition():
-            waited = time.monotonic() - began
-            assert waited < seconds, f"{what}: {self._evidence()}"
-            time.sleep(min(POLL_S + waited / 10, SLOWEST_POLL_S))
+        eventually_sync(condition, lambda: f"{what}: {self._evidence()}", seconds=seconds, every=POLL_S)
 
     def healthy(self, readers: int = 2) -> bool:
         """Return whether the cluster is available with all readers and six of six storage nodes."""

@@ -30,6 +30,7 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.dialect import DIALECTS, Client, Row
 from borealis_engine.testing.forked import Program
 from borealis_engine.testing.prepared_image import PREPARED
+from borealis_engine.testing.waiting import eventually
 
 DEADLINE_S: Final = 120.0
 POLL_S: Final = 0.05
@@ -131,21 +132,24 @@ class Agent:
     async def until(self, wanted: Callable[[InstanceStatus], bool], deadline_s: float = DEADLINE_S) -> InstanceStatus:
         """Wait for a status; TimeoutError with the log if it does not come."""
         last: object = "no status"
-        try:
-            # One connection for all polls: a TLS handshake costs fifteen times as much as a request.
-            async with asyncio.timeout(deadline_s), self._session() as session:
-                while True:
-                    try:
-                        last = status = await self._read_status(session)
-                        if wanted(status):
-                            return status
-                    except aiohttp.ClientError as error:
-                        last = error
-                    if self.process is not None and self.process.returncode is not None:
-                        raise RuntimeError(f"{self.name} ended with {self.process.returncode}:\n{self.log()}")
-                    await asyncio.sleep(POLL_S)
-        except TimeoutError as error:
-            raise TimeoutError(f"{self.name} is at {last}:\n{self.log()}") from error
+
+        async def reached() -> InstanceStatus | None:
+            nonlocal last
+            try:
+                last = status = await self._read_status(session)
+                if wanted(status):
+                    return status
+            except aiohttp.ClientError as error:
+                last = error
+            if self.process is not None and self.process.returncode is not None:
+                raise RuntimeError(f"{self.name} ended with {self.process.returncode}:\n{self.log()}")
+            return None
+
+        # One connection for all polls: a TLS handshake costs fifteen times as much as a request.
+        async with self._session() as session:
+            return await eventually(
+                reached, lambda: f"{self.name} is at {last}:\n{self.log()}", seconds=deadline_s, every=POLL_S
+            )
 
     async def ready(self, role: Role, deadline_s: float = DEADLINE_S) -> InstanceStatus:
         """Wait until it serves in a role."""

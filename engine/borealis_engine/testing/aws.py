@@ -8,7 +8,8 @@ from typing import Any, Final
 
 import botocore.session
 
-from borealis_engine.testing.server_process import choose_address, is_listening, run_server
+from borealis_engine.host.testing import allocate_address
+from borealis_engine.testing.server_process import is_listening, run_server
 
 PORT: Final = 5000
 REGION: Final = "eu-west-1"
@@ -36,7 +37,7 @@ class AwsServer:
 @contextmanager
 def run_aws_server(environment: Mapping[str, str] | None = None) -> Iterator[AwsServer]:
     """Run moto's server for the time of the block. `environment` has moto's own settings."""
-    address = choose_address()
+    address = allocate_address()
     command = [sys.executable, "-m", "moto.server", "-H", address, "-p", str(PORT)]
     with run_server(command, lambda: is_listening(address, PORT), environment):
         yield AwsServer(f"http://{address}:{PORT}")

@@ -1,6 +1,5 @@
 """A pod that consists of its control server and its probe server, and a way to call them in any role."""
 
-import secrets
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
@@ -12,6 +11,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.status import StorageState, StorageStatus
 from borealis_engine.contract.volume import Generation, Member, MemberId, VolumeConfig
 from borealis_engine.control.server import Changes, Reply, Surface, serve_control, serve_probes
+from borealis_engine.host.testing import allocate_address
 from borealis_engine.service.accept_limiter import Drop
 from borealis_engine.testing.authority import make_certificates
 from borealis_engine.transport.tls import load_tls
@@ -63,7 +63,7 @@ async def control_pod(tmp_path: Path) -> AsyncIterator[ControlPod]:
     folders = make_certificates(tmp_path / "own", cluster_uid=CLUSTER)
     make_certificates(tmp_path / "foreign", cluster_uid="uid-2")
     config = VolumeConfig(cluster_uid=CLUSTER, generation=Generation(1), revision=1, sealed=True, members=SIX)
-    host = f"127.{200 + secrets.randbelow(50)}.{secrets.randbelow(256)}.9"
+    host = allocate_address()
     pod = ControlPod(host=host, folders=folders, foreign=tmp_path / "foreign", config=config)
     surface = Surface(
         status=pod.status,

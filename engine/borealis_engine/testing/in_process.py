@@ -1,6 +1,5 @@
 """One storage node in this process, behind real connections; its disk is the test's, so that it can fail."""
 
-import secrets
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -10,6 +9,7 @@ from borealis_engine.contract.names import ROLE_INSTANCE, ROLE_STORAGE
 from borealis_engine.contract.volume import Epoch, Generation, Member, MemberId, VolumeConfig
 from borealis_engine.core.member.node import Node
 from borealis_engine.core.messages import Prepare, Promise, RoomLeft
+from borealis_engine.host.testing import allocate_address
 from borealis_engine.storage.clock import StallFreeClock
 from borealis_engine.storage.metrics import StorageMetrics
 from borealis_engine.storage.shell import Shell
@@ -30,7 +30,7 @@ class InProcessNode:
     def __init__(self, folders: dict[str, Path], disk: Any, *, sizes: Sizes = DEFAULT_SIZES) -> None:
         self.disk = disk
         self.folders = folders
-        host = f"127.{100 + secrets.randbelow(90)}.{secrets.randbelow(256)}.{1 + secrets.randbelow(250)}"
+        host = allocate_address()
         self.member = Member(id=MEMBER, name="node", zone="a", address=f"{host}:7400")
         others = tuple(Member(id=MemberId(f"{n:016d}"), name=f"n{n}", zone="b") for n in range(5))
         self.config = VolumeConfig(

@@ -24,6 +24,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.status import Claim, StorageState, StorageStatus
 from borealis_engine.contract.volume import Generation, Joining, Member, MemberId, VolumeConfig
 from borealis_engine.encryption.ring import KEY_BYTES, KeyRing
+from borealis_engine.host.testing import allocate_subnet
 from borealis_engine.kms.secret_key import CURRENT, SecretKey
 from borealis_engine.kms.wrapping import wrap_ring
 from borealis_engine.testing.authority import make_certificates
@@ -44,7 +45,7 @@ class LoopbackCluster:
         self.cluster = cluster
         self.cluster_uid = str(uuid.uuid4())
         self.lease_s = lease_s
-        self.subnet = f"127.{64 + secrets.randbelow(128)}.{secrets.randbelow(256)}"
+        self.subnet = allocate_subnet()
         self.certificates = make_certificates(directory / "tls", cluster_uid=self.cluster_uid)
         self.keys: KeyRing | None = None  # see `encrypt`
         self.key_folder = directory / "key"  # as the Secret of a `secret://` key is mounted

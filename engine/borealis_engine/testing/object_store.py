@@ -9,6 +9,7 @@ from typing import Final, Self
 from borealis_engine.backup.store.errors import StoreFailed
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.backup.store.settings import ENDPOINT
+from borealis_engine.host.testing import allocate_address
 from borealis_engine.testing.programs import find_programs
 
 PORT: Final = 8333
@@ -23,7 +24,7 @@ class S3Server:
 
     def __init__(self, folder: Path) -> None:
         self._weed = find_programs("seaweedfs") / "weed"
-        self.address = f"127.{64 + secrets.randbelow(128)}.{secrets.randbelow(256)}.1"
+        self.address = allocate_address()
         self.secret, self._data = folder / "secret", folder / "data"
         self._process: asyncio.subprocess.Process | None = None
         self.settings = {

@@ -1,7 +1,6 @@
 """Runs another maker's server for a test, on a loopback address of its own."""
 
 import os
-import secrets
 import socket
 import subprocess
 import time
@@ -11,11 +10,6 @@ from typing import Final
 
 START_S: Final = 60.0
 POLL_S: Final = 0.05
-
-
-def choose_address() -> str:
-    """Return a loopback address that tests beside this one are unlikely to have."""
-    return f"127.{64 + secrets.randbelow(128)}.{secrets.randbelow(256)}.1"
 
 
 @contextmanager

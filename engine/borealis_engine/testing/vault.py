@@ -10,8 +10,9 @@ from typing import Any, Final
 import hvac
 from hvac.exceptions import VaultError
 
+from borealis_engine.host.testing import allocate_address
 from borealis_engine.testing.programs import find_programs
-from borealis_engine.testing.server_process import choose_address, run_server
+from borealis_engine.testing.server_process import run_server
 
 POLICY: Final = "borealis"  # has the rights that the guide names, and no others
 _RULES: Final = """
@@ -37,7 +38,7 @@ class VaultServer:
 @contextmanager
 def run_vault() -> Iterator[VaultServer]:
     """Run Vault for the time of the block."""
-    address, token = f"{choose_address()}:8200", secrets.token_hex(8)
+    address, token = f"{allocate_address()}:8200", secrets.token_hex(8)
     command = [str(find_programs("vault") / "vault"), "server", "-dev", "-dev-no-store-token"]
     command += [f"-dev-listen-address={address}", f"-dev-root-token-id={token}"]
     root = hvac.Client(f"http://{address}", token=token)

@@ -16,7 +16,7 @@ T = TypeVar("T")
 SCALE: Final = float(os.environ.get("BOREALIS_DEADLINE_SCALE", "1"))
 DEADLINE_S: Final = 30.0
 SHORTEST_PAUSE_S: Final = 0.002
-LONGEST_PAUSE_S: Final = 1.0
+SLOWDOWN: Final = 5  # of the checks in a long wait
 
 
 class DeadlinePassed(AssertionError, TimeoutError):
@@ -69,7 +69,7 @@ def eventually_sync(
 
 def _choose_pause(every: float, waited: float) -> float:
     """Pause longer in a long wait, since each check takes CPU time from the processes that it waits for."""
-    return max(every, min(waited / 20, LONGEST_PAUSE_S))
+    return max(every, min(waited / 20, SLOWDOWN * every))
 
 
 def _describe(what: str | Callable[[], object], seconds: float) -> DeadlinePassed:

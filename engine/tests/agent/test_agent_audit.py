@@ -17,7 +17,7 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_lsn
 from borealis_engine.testing.programs import require_pgaudit
 
-pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql")]
+pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="s3cret", database_name="app", digest="d")
 FLOOD = "do $$ begin loop raise log 'flood'; end loop; end $$"
 

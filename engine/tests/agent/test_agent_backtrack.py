@@ -19,11 +19,12 @@ from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock, signal_all
 from borealis_engine.testing.dialect import Dialect
+from borealis_engine.testing.waiting import eventually
 
 from .sources import SPEC
 from .tables import REPETITIVE, create_large, read_numbers, require_equal, sum_large
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 PARAMETERS = {"postgresql": {"track_commit_timestamp": "on"}}
 
 
@@ -76,6 +77,7 @@ async def follows(reader: Agent, writer: Agent) -> None:
     await reader.until(lambda status: status.ready and status.replay_lsn >= end)
 
 
+@pytest.mark.core
 async def test_every_time_keeps_its_content_across_backtracks(pods: list[Agent], dialect: Dialect) -> None:
     writer, reader, _ = pods
     await ask(writer, SPEC, "create database other", *dialect.prepare("p", "insert into t values (9)"))
@@ -183,9 +185,7 @@ async def freeze_at(writer: Agent, name: str, point: str, words: str) -> None:
         BacktrackRequest(uid=name, name=name, point=point, epoch=(await writer.status()).epoch),
     )
     assert await writer.post(names.BACKTRACK, request.to_json()) == 202
-    async with asyncio.timeout(DEADLINE_S):
-        while words not in writer.log()[known:]:  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+    await eventually(lambda: words in writer.log()[known:], seconds=DEADLINE_S, every=0.001)
     assert writer.process is not None
     await writer.process.freeze()
 

@@ -13,10 +13,11 @@ from borealis_engine.contract import names
 from borealis_engine.contract.status import Role
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, POLL_S, Agent, ask, read_clock
+from borealis_engine.testing.waiting import eventually
 
 from .sources import HASTY, SPEC, Backup, find_refusal, lose_all, restore_rows, writing
 
-pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried")]
+pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.mark.long]
 
 
 @pytest_asyncio.fixture(scope="class", loop_scope="module")
@@ -60,9 +61,7 @@ class TestOneWriter:
         for number in range(3):
             copied = {*own.glob("log/*")}
             await ask(writer, SPEC, f"create table t{number}(i int)", f"insert into t{number} values (1)")
-            async with asyncio.timeout(DEADLINE_S):
-                while {*own.glob("log/*")} <= copied:  # noqa: ASYNC110 - files come
-                    await asyncio.sleep(POLL_S)
+            await eventually(lambda copied=copied: {*own.glob("log/*")} > copied, seconds=DEADLINE_S, every=POLL_S)
         assert (await backup.shows()).trouble
         (own / "blobs").unlink()
         await backup.reaches_now()

@@ -19,12 +19,10 @@ from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock, r
 from borealis_engine.testing.clones import CloneNodes, RestoredNodes, cloning, count_bytes, revise
 from borealis_engine.testing.prepared_image import prepare_image
 
-from tests.suites import FULL
-
 from .markers import find_markers
 from .sources import NEW, SPEC, Backup, ask_to_lead, find_refusal, running, writing
 
-pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried")]
+pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.mark.long]
 STEPS = ("load", "failover", "undone", "backtrack", "clone", "restore", "new-key")
 CATALOG = b"information_schema"  # in an empty database of every engine, and so in image 0
 ROWS = 200  # of each step
@@ -224,7 +222,7 @@ class TestWithoutKey:
             found = search(*folders)
             assert (pages - found["blobs"], logs[place] - found["log"]) == (set(), set()), place
 
-    @pytest.mark.parametrize("way", ["volume", "bucket"] if FULL else ["volume"])
+    @pytest.mark.parametrize("way", ["volume", "bucket"])
     async def test_its_snapshot_is_restored_with_a_key(self, travels: Travels, folder: Path, way: str) -> None:
         nodes = copy_snapshot(travels, folder, way)
         async with running(nodes) as first:
@@ -239,6 +237,7 @@ class TestWithoutKey:
 class TestWithKey:
     encrypted = True
 
+    @pytest.mark.core
     def test_no_place_has_a_marker_or_a_key(self, travels: Travels) -> None:
         nodes = travels.writer.nodes
         keys = (*nodes.keys.data_keys, (nodes.key_folder / CURRENT).read_bytes())
@@ -249,7 +248,7 @@ class TestWithKey:
         refusal = await find_refusal(travels.backup.place, folder)
         assert "spec.storageEncrypted: true and spec.kmsKeyId: secret://shop-key" in refusal
 
-    @pytest.mark.parametrize("way", ["volume", "bucket"] if FULL else ["bucket"])
+    @pytest.mark.parametrize("way", ["volume", "bucket"])
     async def test_its_snapshot_is_restored_under_another_key(self, travels: Travels, folder: Path, way: str) -> None:
         """The first instance has a wrong key of the source, then the right one, and dies with its image."""
         nodes, source, mounted = copy_snapshot(travels, folder, way), travels.writer.nodes, folder / "source-key"

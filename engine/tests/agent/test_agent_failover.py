@@ -18,10 +18,11 @@ from borealis_engine.fastpath import SWITCH
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, signal_all
 from borealis_engine.testing.dialect import Client, Dialect
+from borealis_engine.testing.waiting import eventually
 
 from .tables import require_equal
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.cluster]
 MIB = 1 << 20
 LEASE_S = 4.0
 LONG_LEASE_S = 300.0
@@ -87,12 +88,12 @@ async def caught_up(agent: Agent, epoch: int, lsn: int) -> None:
     await agent.until(lambda s: s.role is Role.READER and s.ready and s.epoch == epoch and s.replay_lsn >= lsn)
 
 
+@pytest.mark.smoke
+@pytest.mark.core
 async def test_creation_failover_under_load_and_the_old_writer_s_return(agents: list[Agent]) -> None:
     writer, load = await create(agents), Load()
     task = asyncio.create_task(load.run(writer, 1))
-    async with asyncio.timeout(DEADLINE_S):
-        while len(load.acked) < 200:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await eventually(lambda: len(load.acked) >= 200, seconds=DEADLINE_S, every=0.01)
     pid = agents[2].server_pid()
     os.kill(writer.server_pid(), signal.SIGKILL)
     await task
@@ -176,6 +177,7 @@ async def more(writer: Agent, load: Load) -> None:
             load.acked.append(number)
 
 
+@pytest.mark.core
 async def test_a_frozen_writer_cannot_commit_after_its_successor_was_elected(agents: list[Agent]) -> None:
     writer, load = await create(agents), Load()
     await seed(writer, load)
@@ -195,6 +197,7 @@ async def test_a_frozen_writer_cannot_commit_after_its_successor_was_elected(age
     assert -1 not in await rows(writer)
 
 
+@pytest.mark.core
 async def test_a_writer_that_runs_before_its_agent_does_answers_nobody_after_its_lease(agents: list[Agent]) -> None:
     writer, load = await create(agents), Load()
     await seed(writer, load)
@@ -223,6 +226,7 @@ PATIENT_LEASE_S = 8.0  # seconds; long enough for a commit to be cancelled while
 
 @pytest.mark.parametrize("agents", [(CALM_LEASE_S, {})], indirect=True)
 @pytest.mark.parametrize("how", ["cancel", "terminate"])
+@pytest.mark.core
 async def test_a_commit_waits_for_the_volume_also_after_it_was_cancelled(agents: list[Agent], how: str) -> None:
     writer, load, nodes = await create(agents), Load(), agents[0].nodes
     await seed(writer, load)
@@ -301,9 +305,7 @@ async def test_a_commit_that_no_longer_waits_ends_the_leadership_and_is_not_seen
 
 async def no_server(agent: Agent, before: set[int]) -> None:
     """Wait until none of these processes runs."""
-    async with asyncio.timeout(DEADLINE_S):
-        while agent.server_pids() & before:  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+    await eventually(lambda: not agent.server_pids() & before, seconds=DEADLINE_S, every=0.02)
 
 
 async def waits_for_the_volume(connection: Client, dialect: Dialect, pid: int) -> None:

@@ -17,7 +17,7 @@ from borealis_engine.testing.clones import CloneNodes, RestoredNodes, cloning, c
 from .sources import HASTY, NEW, SPEC, Backup, ask_to_lead, find_refusal, lose_all, restore_rows, running, writing
 from .tables import create_large, read_numbers, sum_large
 
-pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried")]
+pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.mark.long]
 
 
 @dataclass(frozen=True)

@@ -18,12 +18,13 @@ from borealis_engine.contract.volume import parse_lsn
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, signal_all
 from borealis_engine.testing.forked import ENV_CONSTANTS
+from borealis_engine.testing.waiting import eventually
 
 from tests.suites import FULL
 
 from .tables import require_equal
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="master", master_password="s3'cret", database_name="app", digest="d1")
 ACCOUNTS = 20_000
 PADDING = {"mysql": f", padding char(60) default '{'x' * 60}'"}  # so that a row makes as much log as in PostgreSQL
@@ -66,9 +67,7 @@ async def make_image(bank: "Bank", writer: Agent, maker: Agent) -> int:
 async def begins_an_image(maker: Agent) -> None:
     """Wait until replay stands still for the next image."""
     before = maker.log().count(maker.dialect.paused)
-    async with asyncio.timeout(DEADLINE_S):
-        while maker.log().count(maker.dialect.paused) == before:  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+    await eventually(lambda: maker.log().count(maker.dialect.paused) != before, seconds=DEADLINE_S, every=0.005)
 
 
 class Bank:
@@ -190,9 +189,11 @@ async def test_an_instance_becomes_the_writer_before_it_has_its_pages(pods: list
         assert await new.post(names.PROMOTE) == 202
         await new.ready(Role.WRITER)
         load = [asyncio.create_task(bank.run(new, seed)) for seed in (11, 22)]
-        async with asyncio.timeout(DEADLINE_S):
-            while "fetched the last of" not in new.log() or bank.transactions < done + 50:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        await eventually(
+            lambda new=new, done=done: "fetched the last of" in new.log() and bank.transactions >= done + 50,
+            seconds=DEADLINE_S,
+            every=0.01,
+        )
         for task in load:
             task.cancel()
         await asyncio.gather(*load, return_exceptions=True)
@@ -224,9 +225,7 @@ async def test_after_all_instances_have_died_a_new_one_first_fetches_what_the_la
     await writer.kill()
     await maker.kill()
     await new.start()
-    async with asyncio.timeout(DEADLINE_S):
-        while "hot pages after" not in new.log():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+    await eventually(lambda: "hot pages after" in new.log(), seconds=DEADLINE_S, every=0.005)
     signal_all(signal.SIGSTOP, (node.pid for node in nodes.processes.values()))
     try:
         async with asyncio.timeout(5), await new.connect(SPEC) as client:  # a missing page is an error after ten

@@ -12,7 +12,7 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.vault import run_vault
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="owner", master_password="secret", database_name="app", digest="d1")
 
 

@@ -16,11 +16,12 @@ from borealis_engine.contract.volume import Lsn, Pin, format_lsn, parse_lsn
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock, read_lsn
 from borealis_engine.testing.clones import CloneNodes, cloning, count_bytes, revise
+from borealis_engine.testing.waiting import eventually
 
 from .sources import HASTY, NEW, SPEC, ask_to_lead, writing
 from .tables import create_large, read_numbers, require_equal, sum_large
 
-pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried")]
+pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.mark.long]
 TABLE = "create table t(i int primary key)", "insert into t values (1)"
 
 
@@ -84,9 +85,7 @@ async def test_the_lease_is_lost_right_after_the_first_election(writer: Agent, f
     async with cloning(CloneNodes(folder / "copy", writer.nodes, "latest")) as (agent, *_):
         await agent.start()
         await ask_to_lead(agent)
-        async with asyncio.timeout(DEADLINE_S):
-            while '"elected"' not in agent.log():  # noqa: ASYNC110 - the first heartbeat follows in half a second
-                await asyncio.sleep(0.005)
+        await eventually(lambda: '"elected"' in agent.log(), seconds=DEADLINE_S, every=0.005)
         agent.process.send_signal(signal.SIGSTOP)
         await asyncio.sleep(agent.nodes.lease_s)  # the length of the stall is the fault
         agent.process.send_signal(signal.SIGCONT)
@@ -139,9 +138,7 @@ async def test_a_copy_of_now_has_what_the_storage_nodes_of_its_zone_have_not_hea
         await writer.kill()
         await nodes.start(0, 3, format_disk=False)
         copying = asyncio.create_task(restored(successor, folder / "1", "latest"))
-        async with asyncio.timeout(DEADLINE_S):
-            while not log.exists() or '"attaching"' not in log.read_text():  # noqa: ASYNC110
-                await asyncio.sleep(0.1)
+        await eventually(lambda: log.exists() and '"attaching"' in log.read_text(), seconds=DEADLINE_S, every=0.1)
         await asyncio.sleep(1)  # an answer without the commit would have come by now
         assert await successor.post(names.PROMOTE) == 202
         await successor.ready(Role.WRITER)

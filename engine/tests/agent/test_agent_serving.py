@@ -23,8 +23,9 @@ from borealis_engine.testing.agents import DEADLINE_S, Agent
 from borealis_engine.testing.authority import HOST, SERVER
 from borealis_engine.testing.dialect import Dialect
 from borealis_engine.testing.tokens import AUDIENCE, SigningKey
+from borealis_engine.testing.waiting import eventually
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 lasts = pytest.mark.asyncio(loop_scope="module")  # for tests that use `lasting`
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
 FOLLOWS = """
@@ -196,9 +197,7 @@ async def test_a_stopped_writer_refuses_connections_while_its_successor_takes_ov
     began = loop.time()
     writer.process.terminate()
     await writer.until(lambda status: status.role is Role.STOPPED)
-    async with asyncio.timeout(DEADLINE_S):
-        while writer.server_pids():  # noqa: ASYNC110 (there is no event to wait for)
-            await asyncio.sleep(0.01)
+    await eventually(lambda: not writer.server_pids(), seconds=DEADLINE_S, every=0.01)
     assert await reader.post(names.PROMOTE) == 202
     with pytest.raises(dialect.connection_error, match="refused"):
         await writer.connect(SPEC)

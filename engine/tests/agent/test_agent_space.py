@@ -20,7 +20,7 @@ from borealis_engine.testing.pages import fake_image
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.tasks import stop_tasks
 
-pytestmark = [pytest.mark.postgres, pytest.mark.slow]
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 MIB = 1 << 20
 DEADLINE_S = 60.0
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")

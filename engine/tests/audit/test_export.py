@@ -1,6 +1,5 @@
 """Records on their way into an object store and back: none is lost in silence, and each stays until its own time."""
 
-import asyncio
 import gzip
 import json
 import logging
@@ -24,6 +23,7 @@ from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.core.messages import BacktrackMark, EpochStart
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.main.logs import VERBATIM, JsonLines, Patient
+from borealis_engine.testing.waiting import eventually
 
 RULES = AuditRules(classes=("ddl", "write"), roles=("app",), retention_days=10)
 RING = WrappedRing(kms_key_id="secret://k", version="1", key_ids=(), wrapping_key="", data_keys="")
@@ -57,16 +57,10 @@ class Pod:
         ]
 
 
-async def until(holds):
-    async with asyncio.timeout(30):
-        while not holds():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
-
-
 async def test_each_log_gets_its_records_and_standard_output_those_of_the_audit(tmp_path):
     pod = Pod(tmp_path)
     async with pod.exporter.running():
-        await until(lambda: pod.printed)
+        await eventually(lambda: pod.printed)
         pod.add("wanted")
         pod.add("another class", statement_class="read")
         pod.add("another role", role="other")
@@ -135,14 +129,14 @@ async def test_a_store_that_is_away_costs_bounded_memory_and_leaves_a_gap(tmp_pa
     monkeypatch.setattr(exporter, "FLUSH_S", 0.01)
     pod = Pod(tmp_path / "away", limit=3000)
     async with pod.exporter.running():
-        await until(lambda: pod.printed and pod.trail.status.trouble)
+        await eventually(lambda: pod.printed and pod.trail.status.trouble)
         assert "make the folder, or correct spec.backup.url" in pod.trail.status.trouble
         for number in range(200):
             pod.add(str(number))
         assert pod.trail.backlogs["audit"]._size <= 3000
-        await until(lambda: pod.trail.status.lost.get("audit"))
+        await eventually(lambda: pod.trail.status.lost.get("audit"))
         (tmp_path / "away").mkdir()
-        await until(lambda: pod.trail.status.stored and not pod.trail.status.trouble)
+        await eventually(lambda: pod.trail.status.stored and not pod.trail.status.trouble)
     gap, *rest = await pod.read()
     assert (gap["kind"], gap["missing"]) == ("gap", pod.trail.status.lost["audit"])
     assert [record["sequence"] for record in rest] == list(range(gap["missing"] + 1, 203))
@@ -193,9 +187,9 @@ async def test_records_wait_for_the_data_keys_and_a_rotation_is_one(tmp_path, mo
     assert list(tmp_path.iterdir()) == []
     pod.keys.inherit(KeyRing.generate())
     async with pod.exporter.running():
-        await until(lambda: pod.trail.status.stored)
+        await eventually(lambda: pod.trail.status.stored)
         pod.key_ring = replace(RING, version="2")
-        await until(lambda: "version 2 of secret://k" in pod.printed[-1])
+        await eventually(lambda: "version 2 of secret://k" in pod.printed[-1])
     assert await pod.told() == ["early", "started", "operator", "stopped"]
     logs = await open_logs(ObjectStore(tmp_path.as_uri(), None), name_folder("shop", "uid"))
     assert logs.runs[-1].key_ring.version == "2"
@@ -237,7 +231,7 @@ async def test_a_new_writer_records_why_it_is_one(tmp_path, marks, copied, actio
     pod = Pod(tmp_path)
     history = tuple(EpochStart(epoch=n, start=n, backtrack=mark) for n, mark in enumerate([None, *marks], 1))
     record_takeover(pod.trail, history, copied=copied)
-    await until(lambda: pod.printed)
+    await eventually(lambda: pod.printed)
     assert json.loads(pod.printed[0])["action"] == action
 
 

@@ -18,6 +18,7 @@ from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.proto.backup import LogSpan, render_log
 from borealis_engine.proto.manifest import ImagePoint, Manifest, Piece, render_manifest
 from borealis_engine.testing.backups import SIZE, FakeBackup
+from borealis_engine.testing.waiting import eventually
 
 DEADLINE_S = 10.0
 HISTORY: History = (EpochStart(epoch=Epoch(1), start=Lsn(0)),)
@@ -94,12 +95,6 @@ async def copying(backup: FakeBackup, images: Images) -> AsyncIterator[Callable[
             await task
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():  # noqa: ASYNC110 - times pass
-            await asyncio.sleep(0.01)
-
-
 async def copied(backup: FakeBackup, images: Images) -> None:
     """Wait until the newest image is there, with all its blobs and the log since."""
     assert images.held is not None
@@ -107,7 +102,7 @@ async def copied(backup: FakeBackup, images: Images) -> None:
     span = LogSpan(start=start, end=Lsn(start + SIZE))
     await backup.contents.put_log(span, render_log(start, bytes(SIZE), complete_at=1.0))
     name, found = images.held.manifest, backup.contents
-    await until(lambda: name in {image.name for image in found.images.values()})
+    await eventually(lambda: name in {image.name for image in found.images.values()}, seconds=DEADLINE_S)
     [image] = (image for image in found.images.values() if image.name == name)
     assert image.places <= await backup.contents.list_blobs()
 

@@ -24,6 +24,8 @@ from borealis_engine.proto.manifest import Piece
 from borealis_engine.testing.backups import FakeBackup, blob_name
 from crc32c import crc32c
 
+pytestmark = pytest.mark.slow
+
 OLD = blob_name(0)  # only the oldest image has it, which is due to expire
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -17,6 +17,9 @@ from borealis_engine.core.messages import EpochStart, History
 from borealis_engine.postgres.formats.wal_format import WalFormat
 from borealis_engine.postgres.testing.memory import MemoryVolume
 from borealis_engine.testing.backups import SIZE, FakeBackup
+from borealis_engine.testing.waiting import eventually
+
+pytestmark = pytest.mark.long
 
 DEADLINE_S = 10.0
 
@@ -73,19 +76,13 @@ class Copying:
     async def reaches_now(self) -> None:
         """Wait until the copier tells that all that is committed now is in the store."""
         now = time.time()
-        await until(lambda: self.told > now)
+        await eventually(lambda: self.told > now, seconds=DEADLINE_S)
 
     async def find_completion(self) -> float:
         """Return up to when a restoration finds the backup complete."""
         again = Contents(self.contents.store, self.contents.folder)
         await again.read()
         return await again.find_completion(again.find_restorable()[-1])
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():  # noqa: ASYNC110 - times pass
-            await asyncio.sleep(0.01)
 
 
 @pytest.fixture
@@ -115,7 +112,7 @@ async def test_what_is_told_can_be_restored(copying: Copying) -> None:
 async def test_nothing_is_told_while_nobody_knows_where_the_commits_end(copying: Copying) -> None:
     """The node that is read may be cut off from the writer together with the copier."""
     async with copying.at_work():
-        await until(lambda: copying.told > 0)
+        await eventually(lambda: copying.told > 0, seconds=DEADLINE_S)
         copying.answers.clear()
         await asyncio.sleep(0.2)
         cut_off = time.time()
@@ -126,7 +123,7 @@ async def test_nothing_is_told_while_nobody_knows_where_the_commits_end(copying:
 
 async def test_an_end_that_an_election_has_cut_off_is_not_waited_for(copying: Copying) -> None:
     async with copying.at_work():
-        await until(lambda: copying.told > 0)
+        await eventually(lambda: copying.told > 0, seconds=DEADLINE_S)
         copying.end = Lsn(copying.end + 5)  # a part of a record
         await asyncio.sleep(0.2)
         copying.end = Lsn(copying.end - 5)
@@ -136,19 +133,19 @@ async def test_an_end_that_an_election_has_cut_off_is_not_waited_for(copying: Co
 
 async def test_log_is_copied_although_the_clock_is_set_back(copying: Copying, monkeypatch: pytest.MonkeyPatch) -> None:
     async with copying.at_work():
-        await until(lambda: copying.told > 0)
+        await eventually(lambda: copying.told > 0, seconds=DEADLINE_S)
         copying.commit()
         real = time.time
         monkeypatch.setattr(time, "time", lambda: real() - 3600)
-        await until(lambda: copying.contents.end == copying.end)
-        await until(lambda: copying.told < real() - 3000)
+        await eventually(lambda: copying.contents.end == copying.end, seconds=DEADLINE_S)
+        await eventually(lambda: copying.told < real() - 3000, seconds=DEADLINE_S)
 
 
 async def test_a_clock_that_is_ahead_promises_nothing(copying: Copying, monkeypatch: pytest.MonkeyPatch) -> None:
     real = time.time
     monkeypatch.setattr(time, "time", lambda: real() + 3600)
     async with copying.at_work():
-        await until(lambda: copying.told > real())
+        await eventually(lambda: copying.told > real(), seconds=DEADLINE_S)
         for _ in range(2):  # by a part of the log, and by a mark
             assert real() - DEADLINE_S < await copying.find_completion() <= real()
             await copying.reaches_now()

@@ -272,6 +272,7 @@ def test_donors_are_the_one_who_surely_holds_it_and_the_others_but_never_who_is_
 
 
 @given(st.data())
+@pytest.mark.slow
 def test_what_is_pulled_from_several_comes_out_whole_and_in_order(data: st.DataObject) -> None:
     size, ahead = data.draw(st.integers(1, 60)), 16
     log = bytes(range(size))

@@ -241,6 +241,7 @@ class Course:
 
 @settings(max_examples=300, deadline=None)
 @given(st.data())
+@pytest.mark.long
 def test_a_floor_never_falls_nor_passes_what_a_pin_or_the_newest_image_needs(data: st.DataObject) -> None:
     course = Course(data)
     steps = (Course.make, Course.make, Course.publish, Course.pin, Course.elect, Course.plan, Course.plan, Course.plan)

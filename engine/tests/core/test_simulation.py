@@ -12,6 +12,8 @@ from borealis_engine.simulator.schedules.region_scripts import REGION_SCRIPTS
 from borealis_engine.simulator.schedules.scripts import SCRIPTS
 from borealis_engine.simulator.world import Totals
 
+pytestmark = pytest.mark.long
+
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 CAUGHT_BY = {  # after a change that gives seeds another meaning, `make mutants` names others
     "an ack before the bytes are durable": Plan(seed=0),

@@ -17,6 +17,7 @@ from borealis_engine.kms.errors import KeyRefused, KmsUnreachable
 from borealis_engine.kms.secret_key import SecretKey
 from borealis_engine.kms.wrapping import unwrap_ring, wrap_ring
 from borealis_engine.testing.nodes import StorageNodes
+from borealis_engine.testing.waiting import eventually
 
 KEY_ID = "secret://shop-key"
 
@@ -56,9 +57,7 @@ class Pod:
         return await stopping.wait()
 
     async def until(self, wanted):
-        async with asyncio.timeout(20):
-            while not wanted(self.keeper.status.key):  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await eventually(lambda: wanted(self.keeper.status.key), lambda: self.keeper.status.key, seconds=20)
         return self.keeper.status.key
 
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.host import directories
+from borealis_engine.testing.waiting import eventually
 
 
 async def test_a_deletion_waits_until_it_is_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -30,7 +31,5 @@ async def test_a_deletion_is_not_put_off_for_ever(tmp_path: Path, monkeypatch: p
     trash = directories.Trash()
     (data := tmp_path / "data").mkdir()
     await trash.put(data)
-    async with asyncio.timeout(60):
-        while data.exists():  # noqa: ASYNC110 - there is no event for it
-            await asyncio.sleep(0.01)
+    await eventually(lambda: not data.exists(), seconds=60, every=0.01)
     await trash.wait_empty()

@@ -34,6 +34,8 @@ from crc32c import crc32c
 
 from tests.suites import FULL
 
+pytestmark = pytest.mark.long
+
 MIB = 1 << 20
 POINT = ImagePoint(
     system_identifier=1, major="17", alignment=4 * MIB, epoch=Epoch(2), redo=Lsn(5 * MIB), end=Lsn(6 * MIB),

@@ -17,6 +17,7 @@ from borealis_engine.images.image_choice import ImageChoice, newest_usable
 from borealis_engine.images.starting_image import InitialImage, LaterImage
 from borealis_engine.proto.image import Image, ImageDescription, parse_head, render_head
 from borealis_engine.proto.manifest import ImagePoint, Manifest, Piece, render_manifest
+from borealis_engine.testing.waiting import eventually
 
 HISTORY: History = (
     EpochStart(epoch=Epoch(1), start=Lsn(100), image="zero"),
@@ -111,9 +112,7 @@ async def test_the_chosen_image_is_in_use_until_the_instance_is_ready(monkeypatc
     chosen = await choice.choose(HISTORY, set())
     assert isinstance(chosen, LaterImage)
     assert (chosen.name, chosen.log_start, chosen.manifest.point.end) == ("new", 200, 400)
-    async with asyncio.timeout(10):
-        while images.used.count("new") < 3:  # noqa: ASYNC110 (there is no event to wait for)
-            await asyncio.sleep(0.001)
+    await eventually(lambda: images.used.count("new") >= 3, seconds=10, every=0.001)
     choice.release()
     await asyncio.sleep(0.01)
     before = len(images.used)
@@ -134,9 +133,7 @@ async def test_an_image_is_kept_until_its_pages_are_here_and_its_log_is_replayed
     steps = (choice.release_pages, release_log) if pages_first else (release_log, choice.release_pages)
     for step in steps:
         images.used.clear()
-        async with asyncio.timeout(10):
-            while images.used.count("new") < 3:  # noqa: ASYNC110
-                await asyncio.sleep(0.001)
+        await eventually(lambda: images.used.count("new") >= 3, seconds=10, every=0.001)
         step()
     before = len(images.used)
     await asyncio.sleep(0.02)

@@ -242,12 +242,14 @@ async def keep_evicting(faults: PageFaults, evicted: list[int]) -> None:
 
 @pytest.mark.parametrize("evicts", [False, True], ids=["all pages come", "pages go again"])
 @pytest.mark.parametrize("seed", [0, 2, 4] if FULL else [4])
+@pytest.mark.long
 async def test_random_operations_find_what_they_find_in_complete_files(tmp_path: Path, seed: int, evicts: bool) -> None:
     await work_at_random(tmp_path, seed, evicts)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("evicts", [False, True], ids=["all pages come", "pages go again"])
+@pytest.mark.long
 async def test_the_compilers_sanitizers_find_no_error_in_the_library(tmp_path: Path, evicts: bool) -> None:
     """Neither an access outside of its memory nor undefined behaviour may happen on the way."""
     await work_at_random(tmp_path, 0, evicts, build_with_sanitizers(tmp_path))

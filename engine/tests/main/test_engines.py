@@ -31,7 +31,7 @@ def test_missing_programs_are_named_with_the_remedy(tmp_path):
         open_engine(POSTGRESQL, {ENV_PG_BIN: str(tmp_path)})
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_programs_load_no_engine_before_one_is_chosen():
     script = (
         "import sys, borealis_engine.main.agent, borealis_engine.main.materializer\n"

@@ -23,7 +23,7 @@ from borealis_engine.store.blobs import file_of, stored_blobs
 from borealis_engine.store.disk import ReadOnlyDisk
 from borealis_engine.testing import StorageNodes
 
-pytestmark = pytest.mark.slow  # six nodes
+pytestmark = pytest.mark.long
 
 SEGMENT = 4 << 20
 

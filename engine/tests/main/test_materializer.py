@@ -5,7 +5,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 from borealis_engine.main.materializer import NICE
+
+pytestmark = pytest.mark.long
 
 SCRIPT = """
 import os

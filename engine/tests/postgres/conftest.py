@@ -1,6 +1,5 @@
 """Instances of a real PostgreSQL on a volume in memory."""
 
-import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 
@@ -8,6 +7,7 @@ import pytest
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.account import choose_account
+from borealis_engine.host.testing import allocate_subnet
 from borealis_engine.images.starting_image import InitialImage, LaterImage
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.engine import PostgresEngine
@@ -28,13 +28,14 @@ async def attach(
 ) -> AsyncIterator[Callable[..., Replica]]:
     """Return a function that starts instance number n, in the place of an earlier one. All are stopped at the end."""
     made: list[Replica] = []
+    subnet = allocate_subnet()
 
     def make(
         number: int, *, configuration: ServerConfiguration | None = None, parameters: Mapping[str, str] | None = None,
         server_tls: Path | None = None, later: LaterImage | None = None, has_clients: bool = True,
         logs: LogSink | None = None,
     ) -> Replica:  # fmt: skip
-        run, addresses = folder / f"run-{number}", (f"127.9.{os.getpid() % 250}.{number}",) if has_clients else ()
+        run, addresses = folder / f"run-{number}", (f"{subnet}.{number}",) if has_clients else ()
         place = LocalSettings(
             name=f"instance-{number}", addresses=addresses, port=5432, sockets=str(run), shared_buffers=32 * MIB
         )

@@ -28,18 +28,13 @@ from borealis_engine.testing import make_certificates
 from borealis_engine.testing.authority import HOST, SERVER
 from borealis_engine.testing.aws import REGION, run_aws_server
 from borealis_engine.testing.tokens import AUDIENCE, SigningKey, make_rds_token, run_oidc_server
+from borealis_engine.testing.waiting import eventually
 from borealis_manage.operations.tokens import sign_for_sts
 
 MASTER = DatabaseSpec(master_username="master", master_password="s3cret-word", database_name="", digest="d")
 SECRET = "s" * 40
 LOGGING = Settings(parameters={"log_connections": "on"})
 WEB = RoleMapping(role="app", kind=IdentityKind.SERVICE_ACCOUNT, name="default/web")
-
-
-async def until(condition):
-    async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
 
 
 class Database:
@@ -81,7 +76,7 @@ class Database:
         before = self.counters.refused[Refusal.NO_TLS]
         with pytest.raises(psycopg.OperationalError, match=r"rejects connection .* no encryption"):
             await self.log_in(user, password, "disable")
-        await until(lambda: self.counters.refused[Refusal.NO_TLS] == before + 1)
+        await eventually(lambda: self.counters.refused[Refusal.NO_TLS] == before + 1, seconds=60)
 
 
 @pytest.fixture
@@ -149,13 +144,13 @@ async def create_the_roles(database, policy):
     async with await database.connect("master", MASTER.master_password) as master:
         await master.execute("create role app password 'own-password'; grant app to master")
         await database.enforce(policy)
-        await until(lambda: faults().get(logins.MAPPINGS_FIELD))
+        await eventually(lambda: faults().get(logins.MAPPINGS_FIELD), seconds=60)
         assert faults()[logins.MAPPINGS_FIELD] == (
             'role all cannot log in: run CREATE ROLE "all" LOGIN; role app cannot log in: run ALTER ROLE "app" LOGIN'
         )
         await master.execute('alter role app login; create role "all" login')
     await database.enforce(policy)
-    await until(lambda: not faults())
+    await eventually(lambda: not faults(), seconds=60)
     await database.log_in("master", MASTER.master_password, "disable")
 
 
@@ -166,7 +161,9 @@ async def log_in_by_each_kind(database, tokens, arn, caplog):
     names = ["serviceAccount:default/web", "oidcUser:ann", f"awsArn:{arn}", "accessKeySecret:ONE"]
     assert list(database.identities.values()) == names
     assert sorted(database.counters.accepted.values()) == [1, 1, 1, 1]
-    await until(lambda: all(f'identity="{ticket}" method=ldap' in caplog.text for ticket in database.identities))
+    await eventually(
+        lambda: all(f'identity="{ticket}" method=ldap' in caplog.text for ticket in database.identities), seconds=60
+    )
 
 
 async def refuse_each_flaw(database, key, sts_url, monkeypatch):

@@ -15,6 +15,7 @@ from .test_tuning import Attach, begin, maker, show
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_a_bad_value_that_only_a_start_shows_costs_itself_alone(attach: Attach) -> None:
     wanted = Settings(parameters={"min_wal_size": "2MB", "work_mem": "5MB", "nix": "1"}, read_only=True, digest="one")
     replica, tuning = await begin(attach, wanted)
@@ -26,6 +27,7 @@ async def test_a_bad_value_that_only_a_start_shows_costs_itself_alone(attach: At
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_without_its_parameters_if_it_does_not_start_and_no_trial_shows_why(
     attach: Attach, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -39,6 +41,7 @@ async def test_without_its_parameters_if_it_does_not_start_and_no_trial_shows_wh
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_what_a_start_would_show_is_told_before_it_is_in_force(attach: Attach, tmp_path: Path) -> None:
     certificate = make_certificates(tmp_path, cluster_uid="uid")[SERVER]
     bad = {
@@ -60,6 +63,7 @@ async def test_what_a_start_would_show_is_told_before_it_is_in_force(attach: Att
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_a_start_that_the_memory_does_not_suffice_for_is_not_made(attach: Attach) -> None:
     replica, tuned = await begin(
         attach, Settings(parameters={"max_pred_locks_per_transaction": "1000000", "work_mem": "5MB"}, digest="one")
@@ -70,6 +74,7 @@ async def test_a_start_that_the_memory_does_not_suffice_for_is_not_made(attach: 
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_what_a_removal_leaves_is_tried_too(attach: Attach, tmp_path: Path) -> None:
     certificate = make_certificates(tmp_path, cluster_uid="uid")[SERVER]
     old = {"ssl_max_protocol_version": "TLSv1.1"}
@@ -82,6 +87,7 @@ async def test_what_a_removal_leaves_is_tried_too(attach: Attach, tmp_path: Path
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_what_started_once_and_does_not_any_more_costs_itself_alone(
     attach: Attach, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -96,6 +102,7 @@ async def test_what_started_once_and_does_not_any_more_costs_itself_alone(
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_of_two_that_do_not_go_together_the_one_in_force_stays(attach: Attach, tmp_path: Path) -> None:
     certificate = make_certificates(tmp_path, cluster_uid="uid")[SERVER]
     first = {"ssl_min_protocol_version": "TLSv1.3"}

@@ -40,6 +40,7 @@ from borealis_engine.postgres.testing import MemoryVolume
 from borealis_engine.sql_engine import server_certificate
 from borealis_engine.sql_engine.setup import MIB, LocalSettings, ServerConfiguration
 from borealis_engine.testing.authority import HOST, SERVER, make_certificates
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.tasks import start_task, stop_tasks
 from borealis_engine.transport.tls_files import read_tls_files
 
@@ -171,6 +172,7 @@ def test_settings_come_back_as_they_went() -> None:
     ],
     ids=lambda value: value[:20],
 )
+@pytest.mark.long
 def test_what_is_wrong_is_refused_in_plain_words_and_the_rest_is_taken(
     attach: Attach, binaries: Binaries, name: str, value: str, words: str
 ) -> None:
@@ -184,6 +186,7 @@ def test_what_is_wrong_is_refused_in_plain_words_and_the_rest_is_taken(
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 def test_every_parameter_of_our_own_and_every_unfit_one_is_refused(attach: Attach, binaries: Binaries) -> None:
     catalogue = Catalogue(binaries, attach(1).setup)
     vetted = catalogue.vet(dict.fromkeys([*OWN, *UNFIT], "1"))
@@ -222,6 +225,7 @@ async def show(replica: Replica, name: str) -> str:
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_a_change_is_reloaded_or_waits_for_the_restart_and_a_removal_likewise(attach: Attach) -> None:
     first = Settings(parameters={"work_mem": "5MB", "wrk_mem": "1", "datestyle": "x" * 1000}, digest="one")
     replica, tuning = await begin(attach, first)
@@ -247,6 +251,7 @@ async def test_a_change_is_reloaded_or_waits_for_the_restart_and_a_removal_likew
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_a_parameter_of_the_start_waits_also_when_it_is_taken_away(attach: Attach) -> None:
     replica, tuning = await begin(attach, Settings(parameters={"wal_buffers": "2MB"}, digest="one"))
     assert (await show(replica, "wal_buffers"), tuning.pending) == ("2MB", ())
@@ -256,6 +261,7 @@ async def test_a_parameter_of_the_start_waits_also_when_it_is_taken_away(attach:
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_a_change_for_a_postgresql_that_has_ended_waits_for_the_next_one(attach: Attach) -> None:
     replica, tuning = await begin(attach, Settings(digest="one"))
     await replica.server.stop()
@@ -274,6 +280,7 @@ async def test_a_change_for_a_postgresql_that_has_ended_waits_for_the_next_one(a
         ("local_preload_libraries", "auto_explain", "could not access file"),  # it is not in the folder of plugins
     ],
 )
+@pytest.mark.long
 async def test_libraries_that_no_session_can_load_are_taken_back(
     attach: Attach, name: str, value: str, words: str
 ) -> None:
@@ -288,6 +295,7 @@ async def test_libraries_that_no_session_can_load_are_taken_back(
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_no_parameter_keeps_the_agent_from_its_work_nor_outlives_a_candidacy(
     attach: Attach, volume: MemoryVolume
 ) -> None:
@@ -325,6 +333,7 @@ def bare(attach: Attach, folder: Path) -> Replica:
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_a_missing_or_broken_certificate_means_no_tls_and_no_failure(bare: Replica) -> None:
     assert bare.setup.server_tls is not None
     (bare.setup.server_tls / "tls.crt").write_text("nonsense")
@@ -336,13 +345,10 @@ async def test_a_missing_or_broken_certificate_means_no_tls_and_no_failure(bare:
 
 
 @pytest.mark.postgres
+@pytest.mark.long
 async def test_a_renewed_certificate_is_shown_to_new_clients_and_a_broken_one_to_none(
     bare: Replica, folder: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def until(holds: Callable[[], bool]) -> None:
-        async with asyncio.timeout(20):
-            while not holds():  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
 
     async def verify(secret: Path) -> None:
         reader, writer = await asyncio.open_connection(bare.setup.place.addresses[0], 5432)
@@ -362,10 +368,10 @@ async def test_a_renewed_certificate_is_shown_to_new_clients_and_a_broken_one_to
         for name in ("first", "renewed"):
             secret = make_certificates(folder / name, cluster_uid=name)[SERVER]
             shutil.copytree(secret, bare.setup.server_tls, dirs_exist_ok=True)
-            await until(lambda secret=secret: bare.server.certificate == read_tls_files(secret).digest)
+            await eventually(lambda secret=secret: bare.server.certificate == read_tls_files(secret).digest, seconds=20)
             await verify(secret)
         shutil.copy(folder / "first" / SERVER / "tls.crt", bare.setup.server_tls)
-        await until(lambda: "clients get the earlier certificate" in caplog.text)
+        await eventually(lambda: "clients get the earlier certificate" in caplog.text, seconds=20)
         await bare.server.configure(bare.server.configuration)
         await verify(secret)
         assert bare.server.certificate == read_tls_files(secret).digest

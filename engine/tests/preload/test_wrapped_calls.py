@@ -22,7 +22,7 @@ from borealis_engine.proto.pages import PAGE
 
 from ..images.test_missing_pages import build_with_sanitizers
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not is_available(), reason="the preloaded library is not built")]
+pytestmark = [pytest.mark.skipif(not is_available(), reason="the preloaded library is not built"), pytest.mark.long]
 FILES, PAGES, LOST = tuple("0123456"), 64, 63  # as in every_call.c
 VALGRIND = ("valgrind", "--quiet", "--error-exitcode=9", "--leak-check=full")
 READ = "import os; os.write(1, os.pread(os.open('0', os.O_RDONLY), 8192, 0))"

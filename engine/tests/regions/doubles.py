@@ -31,6 +31,7 @@ from borealis_engine.proto.manifest import ImagePoint
 from borealis_engine.regions.gateway import Gateway
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.waiting import eventually
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -41,13 +42,6 @@ START = Lsn(LOG.alignment)
 DATABASE = 4711
 QUORUM = (0, 2, 3, 5)  # the storage nodes of two zones
 ENGINE = cast(Any, SimpleNamespace(name="mysql", major="8.4", log=LOG, files=TOY))
-
-
-async def until(holds: Callable[[], object], explain: Callable[[], object] = lambda: "") -> None:
-    deadline = time.monotonic() + DEADLINE_S
-    while not holds():
-        assert time.monotonic() < deadline, explain()
-        await asyncio.sleep(0.01)
 
 
 def make_gateway_certificate(folder: Path) -> str:
@@ -124,7 +118,7 @@ class Region:
             assert await task, "the gateway has ended by itself"
 
     async def shows(self, wanted: Callable[[GatewayStatus], object]) -> GatewayStatus:
-        await until(lambda: wanted(self.gateway.gateway_status), lambda: self.gateway.gateway_status)
+        await eventually(lambda: wanted(self.gateway.gateway_status), lambda: self.gateway.gateway_status)
         return self.gateway.gateway_status
 
     async def follows(self, end: int) -> GatewayStatus:
@@ -173,12 +167,12 @@ class Writer:
         self._framer.add_record(Kind.TRANSACTION, os.urandom(size))
         out = self._framer.out
         while len(out) > unsent:
-            await until(lambda: self.leadership.room)
+            await eventually(lambda: self.leadership.room)
             part = bytes(out[: min(self.leadership.room, len(out) - unsent)])
             self.leadership.append_wal(self.end, part)
             del out[: len(part)]
             self.end = Lsn(self.end + len(part))
-        await until(lambda: self.leadership.durable >= self.end)
+        await eventually(lambda: self.leadership.durable >= self.end)
         return self.end
 
     async def publish(self, files: Mapping[str, bytes], *, redo: Lsn) -> Path:

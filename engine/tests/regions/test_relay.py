@@ -25,9 +25,10 @@ from borealis_engine.proto.pages import EXTENT, PAGE
 from borealis_engine.regions import log_stream, relay, seeding
 from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.relay_leader import RelayLeader
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
-from .doubles import DEADLINE_S, LOG, QUORUM, START, Link, Region, join, until
+from .doubles import DEADLINE_S, LOG, QUORUM, START, Link, Region, join
 
 pytestmark = pytest.mark.slow  # four to eight storage nodes for each test
 
@@ -117,7 +118,7 @@ async def test_the_copy_of_an_image_goes_on_after_a_break_and_a_full_disk(
             ours, theirs = await read_newest(us), await read_newest(eu)
             assert ours.encryption is not None
             assert not ours.blobs.keys() & theirs.blobs.keys()
-            await until(lambda: not list(us.scratch.iterdir()))
+            await eventually(lambda: not list(us.scratch.iterdir()))
             first = theirs.point.log_start
             assert us.gateway.own.history[0].start == first > START
             assert await us.read_log(first, writer.end) == await eu.read_log(first, writer.end)
@@ -177,20 +178,20 @@ async def test_commits_wait_for_a_secondary_and_pass_again_within_a_record(
         keeping = start_task(bound.run(), "the bound")
         async with serve_control(surface, eu.changes, eu.nodes.tls(ROLE_INSTANCE), host=eu.host):
             await eu.change(max_rpo=0.3, gateway=eu.host)
-            await until(lambda: "spec.global.maxRpo" in bound.held)
+            await eventually(lambda: "spec.global.maxRpo" in bound.held)
             assert writer.leadership.room == 0
             report = replace(gateway._report(), state=RelayState.FOLLOWING)
             ahead = PeerStatus(name="us", report=report, reached=2 * writer.end)
             bound._note(GatewayStatus(tip=Tip(timeline=1, end=ahead.reached), peers=(ahead,)))
             assert not bound._reached, "the election has cut off what that gateway knows"
             async with us.running():
-                await until(lambda: not bound.held, lambda: gateway.gateway_status)
+                await eventually(lambda: not bound.held, lambda: gateway.gateway_status)
                 await us.shows(lambda seen: (seen.lag_s, seen.lag_bytes) == (0, 0))
                 await us.follows(await writer.commit())
             await writer.commit()
-            await until(lambda: bound.held)
+            await eventually(lambda: bound.held)
             await eu.change(max_rpo=0.0)
-            await until(lambda: not bound.held)
+            await eventually(lambda: not bound.held)
             await writer.commit()
         await stop_tasks(keeping)
 
@@ -202,7 +203,7 @@ async def test_log_is_served_beside_a_zone_that_hangs_and_not_without_any_node(
     await join(eu, us := Region(tmp_path, "us"))
     async with eu.running() as gateway, eu.writing() as writer, asyncio.timeout(DEADLINE_S):
         await writer.commit()
-        await until(lambda: gateway.ready)
+        await eventually(lambda: gateway.ready)
         async with eu.nodes.frozen(1, 4):
             while True:  # a busy machine may miss the gateway's time limit
                 pieces = us.gateway.links.follow_log(eu.peer, START)
@@ -247,7 +248,7 @@ async def test_a_resignation_that_is_cancelled_leaves_no_connection(eu: Region) 
         last = leader.leadership
         assert last is not None
         resigning = asyncio.create_task(leader.resign())
-        await until(last.ended.done)
+        await eventually(last.ended.done)
         await stop_tasks(resigning)
         await leader.resign()
     assert not last._members.connected

@@ -31,6 +31,8 @@ from borealis_engine.transport.tls import load_tls
 
 from .doubles import DEADLINE_S, Region, join, make_gateway_certificate
 
+pytestmark = pytest.mark.slow
+
 DATA = (f"{frames.LOG}?start=0", frames.IMAGE, frames.FIRST_IMAGE, f"{frames.FILES}?image={'0' * 64}&first=0")
 REPORT = RegionReport(
     region="eu", mandate=Mandate(), state=RelayState.PRIMARY, engine="postgresql", major="17", encrypted=False,

@@ -16,7 +16,7 @@ from borealis_engine.testing import StorageNodes, WriterDriver
 
 from .test_repair import rot
 
-pytestmark = pytest.mark.slow  # six processes for each test
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.driver import DEADLINE_S
 from borealis_engine.testing.forked import Program
 
-pytestmark = pytest.mark.slow  # six processes for each test
+pytestmark = pytest.mark.long
 
 MAIN = "borealis_engine.main.storage:main"
 

@@ -34,6 +34,8 @@ from borealis_engine.transport.wire_stream import WireStream
 
 from .test_node_lender import EPOCH, Owner
 
+pytestmark = pytest.mark.slow
+
 DEADLINE_S = 30.0
 LIBRARY = pytest.mark.parametrize("site", ["library"], indirect=True)
 

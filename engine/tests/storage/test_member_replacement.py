@@ -11,8 +11,9 @@ from borealis_engine.contract.status import StorageState, StorageStatus
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.driver import WAL_END
+from borealis_engine.testing.waiting import eventually
 
-pytestmark = pytest.mark.slow  # seven processes for each test
+pytestmark = pytest.mark.long
 
 LEASE_S = 2.0
 DEADLINE_S = 30.0
@@ -61,12 +62,11 @@ class Load:
 
 
 async def until_state(nodes: StorageNodes, number: int, state: StorageState, generation: int) -> StorageStatus:
-    async with asyncio.timeout(DEADLINE_S):
-        while True:
-            status = await nodes.status(number)
-            if (status.state, status.generation) == (state, generation):
-                return status
-            await asyncio.sleep(0.02)
+    async def reached() -> StorageStatus | None:
+        status = await nodes.status(number)
+        return status if (status.state, status.generation) == (state, generation) else None
+
+    return await eventually(reached, f"node {number} is {state} in generation {generation}", every=0.02)
 
 
 async def log_of(driver: WriterDriver, nodes: StorageNodes, number: int, upto: int, epoch: Epoch) -> bytes:
@@ -89,9 +89,7 @@ async def test_a_member_whose_disk_was_wiped_is_replaced_under_load(nodes: Stora
         assert joined.promised >= elected.epoch
         final = nodes.joined()
         await nodes.push(final, 6)
-        async with asyncio.timeout(DEADLINE_S):
-            while driver.proposer.config != final:  # noqa: ASYNC110 - the core tells nobody
-                await asyncio.sleep(0.01)
+        await eventually(lambda: driver.proposer.config == final, seconds=DEADLINE_S, every=0.01)
         await nodes.kill(1, 5)  # two members less: from here on each commit needs the new one
         await load.more(20)
         await load.stop()

@@ -54,6 +54,8 @@ from crc32c import crc32c
 from hypothesis import given
 from hypothesis import strategies as st
 
+pytestmark = pytest.mark.long
+
 SMALL = Sizes(file=256 * 1024, ahead=64 * 1024, step=32 * 1024)
 EPOCH = Epoch(2)
 

@@ -9,7 +9,7 @@ from .test_volume import log_of
 
 __all__ = ["nodes"]  # a fixture
 
-pytestmark = pytest.mark.slow  # six processes for each test
+pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize("same_place", [False, True])

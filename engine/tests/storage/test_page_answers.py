@@ -1,6 +1,5 @@
 """One node's answers about pages: what goes wrong with a request costs that request, or its connection, and no more."""
 
-import asyncio
 import hashlib
 import secrets
 from collections.abc import AsyncIterator
@@ -18,6 +17,7 @@ from borealis_engine.store.testing import FakeDisk
 from borealis_engine.testing import make_certificates
 from borealis_engine.testing.in_process import CLUSTER, MEMBER, InProcessNode, prepare
 from borealis_engine.testing.pages import fake_image
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.dial import Conversation, converse
 from borealis_engine.transport.errors import Disconnected, RequestRefused
 
@@ -153,9 +153,7 @@ async def test_an_upload_that_is_not_finished_leaves_nothing(site: InProcessNode
         await peer.send(m.ListImages())
         await peer.receive()
         assert site.disk.list("blobs")
-    async with asyncio.timeout(10):
-        while site.disk.list("blobs"):  # noqa: ASYNC110 - a thread makes it so
-            await asyncio.sleep(0.01)
+    await eventually(lambda: not site.disk.list("blobs"), seconds=10, every=0.01)
 
 
 async def test_a_storage_node_may_read_pages_and_bring_none(site: InProcessNode, peer: Conversation) -> None:

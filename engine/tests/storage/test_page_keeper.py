@@ -23,11 +23,12 @@ from borealis_engine.store.blobs import file_of
 from borealis_engine.store.errors import DiskFailed
 from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.pages import fake_image
+from borealis_engine.testing.waiting import eventually
 
 from .test_pages import MIB, SEGMENT, converged, file, files, wanted
-from .test_repair import OFTEN, RARELY, inside, rot, until
+from .test_repair import OFTEN, RARELY, inside, rot
 
-pytestmark = pytest.mark.slow  # six nodes for each test
+pytestmark = pytest.mark.long
 
 HASTY = PagePace(look_s=0.1, learn_s=0.1, grace_s=1.0)
 
@@ -57,7 +58,7 @@ async def test_blobs_that_are_lost_or_damaged_are_fetched_anew(
         file(nodes, 2, lost).unlink()
         rot(file(nodes, 2, damaged), 1000)
         rot(file(nodes, 2, image.name), 50)
-        await until(lambda: node.status().repaired == 3 and not node.status().damaged, node.status)
+        await eventually(lambda: node.status().repaired == 3 and not node.status().damaged, node.status)
         assert node.fit
     for blob in (lost, damaged):
         assert file(nodes, 2, blob).read_bytes() == image.fresh[blob].read_bytes()
@@ -88,10 +89,10 @@ async def test_a_reader_that_finds_damage_has_it_repaired(
     first = client._sources(piece.blob)[0]
     number = nodes.config.members.index(first)
     async with inside(nodes, number, RARELY) as node:
-        await until(lambda: node.status().scrubbed_at)
+        await eventually(lambda: node.status().scrubbed_at)
         rot(file(nodes, number, piece.blob), piece.offset + 5)
         assert await client.read(piece) == path.read_bytes()[piece.offset : piece.offset + piece.size]
-        await until(lambda: node.status().repaired == 1, node.status)
+        await eventually(lambda: node.status().repaired == 1, node.status)
 
 
 async def test_garbage_goes_after_the_grace_and_nothing_goes_while_the_members_are_silent(
@@ -108,13 +109,13 @@ async def test_garbage_goes_after_the_grace_and_nothing_goes_while_the_members_a
     before = files(nodes, 0)
     await nodes.kill(1, 2, 3, 4, 5)
     async with inside(nodes, 0, RARELY, page_pace=HASTY) as node:
-        await until(lambda: node.status().scrubbed_at)
+        await eventually(lambda: node.status().scrubbed_at)
         for known in ((), (3, 4)):  # both of these may have been away when the newest image was published
             await nodes.start(*known, format_disk=False)
             await asyncio.sleep(2 * HASTY.grace_s)
             assert (files(nodes, 0), node.status().pages_revision) == (before, 0)
         await nodes.start(5, format_disk=False)
-        await until(lambda: files(nodes, 0) == wanted(nodes, 0, [image]), node.status)
+        await eventually(lambda: files(nodes, 0) == wanted(nodes, 0, [image]), node.status)
 
 
 async def test_blobs_stay_while_their_image_is_on_its_way_for_longer_than_the_grace(
@@ -208,7 +209,7 @@ async def test_a_node_for_pages_keeps_an_image_that_is_read_after_its_log_is_gon
 async def test_a_node_out_of_service_changes_nothing(nodes: StorageNodes, client: ImageClient, tmp_path: Path) -> None:
     image = fake_image(tmp_path, *[10_000] * 4)
     async with inside(nodes, 0, RARELY, page_pace=HASTY) as node:
-        await until(lambda: node.status().pages_revision)
+        await eventually(lambda: node.status().pages_revision)
         node.shell.fail(DiskFailed("a write failed"))
         for blob, path in image.fresh.items():
             upload = node.shell.store.blobs.begin(blob, path.stat().st_size)  # type: ignore[union-attr]
@@ -229,7 +230,7 @@ async def test_a_blob_stays_until_its_new_place_has_confirmed_it(
     for number in (0, 3):
         await nodes.shows(number, lambda status: status.pages_revision == 2 and status.pages_leaving > 0)
     async with inside(nodes, 0, RARELY, page_pace=HASTY) as node:
-        await until(lambda: node.status().pages_leaving)
+        await eventually(lambda: node.status().pages_leaving)
         await asyncio.sleep(10 * HASTY.look_s)
         assert {number: files(nodes, number) for number in (0, 3)} == before
 
@@ -246,7 +247,7 @@ async def test_a_node_at_rest_asks_no_member_until_the_leader_names_an_image_tha
 
     async def look_thrice() -> None:
         before = calls["_look"]
-        await until(lambda: calls["_look"] > before + 3)
+        await eventually(lambda: calls["_look"] > before + 3)
 
     for name in calls:
         counting(name)
@@ -257,11 +258,11 @@ async def test_a_node_at_rest_asks_no_member_until_the_leader_names_an_image_tha
         image = fake_image(tmp_path, 10_000)
         await client.publish(image.manifest, image.fresh)
         driver.retain(Retention(revision=nodes.config.revision))
-        await until(lambda: node.keeper and node.keeper._is_at_rest() and inventory.log_start is not None)
+        await eventually(lambda: node.keeper and node.keeper._is_at_rest() and inventory.log_start is not None)
         await look_thrice()
         learnt = calls["_learn"]
         await look_thrice()
         assert calls["_learn"] == learnt
         inventory.blobs.forget(image.name)
         driver.retain(Retention(revision=nodes.config.revision, images=(image.name,)))
-        await until(lambda: image.name in inventory.blobs.images, node.status)
+        await eventually(lambda: image.name in inventory.blobs.images, node.status)

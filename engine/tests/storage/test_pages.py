@@ -30,7 +30,7 @@ from crc32c import crc32c
 
 from tests.suites import FULL
 
-pytestmark = pytest.mark.slow  # six nodes for each test
+pytestmark = pytest.mark.long
 
 MIB = 1 << 20
 DEADLINE_S = 60.0

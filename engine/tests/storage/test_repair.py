@@ -5,7 +5,7 @@ import errno
 import os
 import shutil
 import subprocess
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -30,11 +30,12 @@ from borealis_engine.store.journal_file import JournalFile
 from borealis_engine.store.records import LOGGED
 from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.driver import DEADLINE_S
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.errors import Disconnected
 
 from .test_volume import log_of, written
 
-pytestmark = pytest.mark.slow  # six nodes for each test
+pytestmark = pytest.mark.long
 
 LEASE_S = 3.0  # a busy machine does not end a leadership that the test needs
 
@@ -71,20 +72,13 @@ async def inside(
         yield node
 
 
-async def until(met: Callable[[], object], what: object = "") -> None:
-    try:
-        async with asyncio.timeout(DEADLINE_S):
-            while not met():  # noqa: ASYNC110 - a thread makes it so
-                await asyncio.sleep(0.01)
-    except TimeoutError as error:
-        raise TimeoutError(str(what() if callable(what) else what)) from error
-
-
 async def written_to_all(driver: WriterDriver, count: int, seed: int) -> bytes:
     """Do what `written` does, once all members stream. One that joins later has the log in fewer frames."""
-    async with asyncio.timeout(DEADLINE_S):
-        while any(peer.stage is not PeerStage.STREAMING for peer in driver.proposer._peers.values()):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await eventually(
+        lambda: all(peer.stage is PeerStage.STREAMING for peer in driver.proposer._peers.values()),
+        seconds=DEADLINE_S,
+        every=0.01,
+    )
     return await written(driver, count, seed)
 
 
@@ -115,13 +109,16 @@ async def test_a_read_that_finds_damage_has_it_repaired_and_the_node_stays_in_se
     async with WriterDriver(nodes) as driver, inside(nodes, 2, RARELY) as node:
         elected = await driver.wait_elected()
         data = await written_to_all(driver, 30, 1)
-        await until(lambda: node.state is StorageState.CURRENT and node.node.durable.flush == elected.end + len(data))
-        await until(lambda: node.repair and node.repair.scrubbed_at)
+        await eventually(
+            lambda: node.state is StorageState.CURRENT and node.node.durable.flush == elected.end + len(data),
+            seconds=DEADLINE_S,
+        )
+        await eventually(lambda: node.repair and node.repair.scrubbed_at, seconds=DEADLINE_S)
         for path, offset, end in logged(nodes, 2)[5:25:5]:
             rot(path, (offset + end) // 2)
         with pytest.raises(Disconnected):
             await log_of(driver, nodes, 2, elected.end + len(data), elected.epoch)
-        await until(lambda: node.status().repaired == 4, node.status)
+        await eventually(lambda: node.status().repaired == 4, node.status, seconds=DEADLINE_S)
         assert await log_of(driver, nodes, 2, elected.end + len(data), elected.epoch) == data
         await driver.append(b"goes on")
         assert (node.status().damaged, node.status().message, node.fit) == (0, "", True)
@@ -136,9 +133,11 @@ async def test_the_scrub_finds_damage_of_journal_and_image_by_itself(nodes: Stor
         rot(image, 2 << 20)
         path, offset, end = logged(nodes, 3)[8]
         rot(path, offset, end - offset)
-        await until(lambda: node.status().repaired == 2 and not node.status().damaged, node.status)
+        await eventually(
+            lambda: node.status().repaired == 2 and not node.status().damaged, node.status, seconds=DEADLINE_S
+        )
         scrubbed = node.status().scrubbed_at
-        await until(lambda: node.status().scrubbed_at > scrubbed)
+        await eventually(lambda: node.status().scrubbed_at > scrubbed, seconds=DEADLINE_S)
         assert await log_of(driver, nodes, 3, elected.end + len(data), elected.epoch) == data
         assert (node.status().damaged, node.fit) == (0, True)
         assert node.metrics.registry.get_sample_value("borealis_storage_repaired_total") == 2
@@ -153,15 +152,17 @@ async def test_what_no_member_gives_is_said_and_tried_again(nodes: StorageNodes)
         for number in range(6):
             await nodes.reaches(number, epoch=elected.epoch, flush=end, durable=end)
         for number in (1, 4):
-            await until(lambda number=number: recorded(nodes, number) == end)  # a second after it moved
+            await eventually(
+                lambda number=number: recorded(nodes, number) == end, seconds=DEADLINE_S
+            )  # a second after it moved
     async with inside(nodes, 1, OFTEN) as node:
         await nodes.kill(0, 2, 3, 4, 5)
         path, offset, frame_end = logged(nodes, 1)[6]
         rot(path, (offset + frame_end) // 2)
-        await until(lambda: "no other member gives it" in node.status().message, node.status)
+        await eventually(lambda: "no other member gives it" in node.status().message, node.status, seconds=DEADLINE_S)
         assert (node.status().damaged, node.fit) == (1, True)
         await nodes.start(4, format_disk=False)
-        await until(lambda: node.status().repaired == 1, node.status)
+        await eventually(lambda: node.status().repaired == 1, node.status, seconds=DEADLINE_S)
         assert (node.status().damaged, node.status().message) == (0, "")
 
 
@@ -204,10 +205,10 @@ async def test_a_damaged_promise_takes_a_running_node_out_of_service_for_good(no
     async with WriterDriver(nodes) as driver, inside(nodes, 2, OFTEN) as node:
         elected = await driver.wait_elected()
         data = await written(driver, 10, 6)
-        await until(lambda: node.node.durable.flush == elected.end + len(data))
+        await eventually(lambda: node.node.durable.flush == elected.end + len(data), seconds=DEADLINE_S)
         journal = next((nodes.data(2) / "journal").glob("*.log"))
         rot(journal, journal.read_bytes().index(b'"owner":"' + driver.owner.encode()))
-        await until(lambda: not node.fit, node.status)
+        await eventually(lambda: not node.fit, node.status, seconds=DEADLINE_S)
         assert "no proof that no promise or history is lost" in node.status().message
         assert (node.state, node.status().damaged) == (StorageState.FAILED, 1)
         await driver.append(b"goes on")
@@ -224,7 +225,7 @@ async def test_a_failed_sync_is_never_over_by_itself(
         elected = await driver.wait_elected()
         async with inside(nodes, 4, RARELY) as node:
             await driver.append(b"before")
-            await until(lambda: node.node.durable.flush == elected.end + 6)
+            await eventually(lambda: node.node.durable.flush == elected.end + 6, seconds=DEADLINE_S)
             if way == "python":
                 monkeypatch.setattr(NodeLender, "lend", lambda self, terms: False)
                 monkeypatch.setattr(os, "pwritev", refuse_to_write)
@@ -254,7 +255,7 @@ async def append_until_unfit(driver: WriterDriver, node: StorageNode) -> int:
     async with asyncio.timeout(DEADLINE_S):
         while node.fit:
             end = await driver.append(b".")
-            await until(settled)
+            await eventually(settled, seconds=DEADLINE_S)
     return end - 1
 
 

@@ -12,8 +12,9 @@ from borealis_engine.core.leading.leader import IN_FLIGHT
 from borealis_engine.core.leading.proposer import WINDOW
 from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.driver import DEADLINE_S
+from borealis_engine.testing.waiting import eventually
 
-pytestmark = pytest.mark.slow  # six processes for each test
+pytestmark = pytest.mark.long
 
 LEASE_S = 60.0  # no connection ends for want of answers, so that all is held that would ever be
 AILING = (0, 4)  # of two zones
@@ -106,8 +107,7 @@ async def test_members_that_answer_late_are_named_though_they_answer(tmp_path: P
 
 
 async def names_as_slow(driver: WriterDriver, wanted: set[str]) -> None:
-    loop = asyncio.get_running_loop()
-    until = loop.time() + DEADLINE_S
-    while (named := set(slow_members(driver.proposer.member_health(loop.time())))) != wanted:
-        assert loop.time() < until, named
-        await asyncio.sleep(0.02)
+    def named():
+        return set(slow_members(driver.proposer.member_health(asyncio.get_running_loop().time())))
+
+    await eventually(lambda: named() == wanted, named, seconds=DEADLINE_S, every=0.02)

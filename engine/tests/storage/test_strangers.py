@@ -30,11 +30,14 @@ from borealis_engine.testing import StorageNodes, make_certificates
 from borealis_engine.testing.control_pod import ControlPod
 from borealis_engine.testing.driver import WriterDriver
 from borealis_engine.testing.in_process import CLUSTER, InProcessNode, prepare
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.dial import converse
 from borealis_engine.transport.errors import Disconnected, RequestRefused
 from borealis_engine.transport.stream import Stream
 
-from .test_repair import RARELY, inside, until
+from .test_repair import RARELY, inside
+
+pytestmark = pytest.mark.long
 
 SLOW = 300  # strangers at each node
 DEADLINE_S = 10.0
@@ -148,9 +151,11 @@ async def test_idle_connections_leave_the_store_its_descriptors(tmp_path: Path) 
                 await stack.enter_async_context(idle)
         for _ in range(66):  # MiB: a journal file has 64
             await driver.append(bytes(1 << 20))
-        async with asyncio.timeout(6 * DEADLINE_S):
-            while [member.behind for member in driver.proposer.member_health(0.0)] != [0] * 6:  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
+        await eventually(
+            lambda: [member.behind for member in driver.proposer.member_health(0.0)] == [0] * 6,
+            seconds=6 * DEADLINE_S,
+            every=0.05,
+        )
         for number in range(6):
             assert len(list((nodes.data(number) / "journal").iterdir())) == 2
 
@@ -281,7 +286,7 @@ async def test_what_a_fresh_process_might_serve_ends_this_one(
     async with StorageNodes(tmp_path) as nodes, inside(nodes, 0, RARELY) as node:
         node.shell.fail(failure)
         if over:
-            await until(node.renewal.is_set)
+            await eventually(node.renewal.is_set)
         else:
             await asyncio.sleep(4 * IDLE_BEAT_S + 0.2)
             assert not node.renewal.is_set()
@@ -302,7 +307,7 @@ async def test_a_disk_that_could_not_be_opened_for_want_of_descriptors_is_tried_
         monkeypatch.setattr("borealis_engine.store.disk.RealDisk.open", refuse)
         async with inside(nodes, 0, RARELY) as node:
             assert "too many open files" in node.status().message
-            await until(node.renewal.is_set)
+            await eventually(node.renewal.is_set)
 
 
 @pytest.mark.parametrize("role", [names.ROLE_STORAGE, names.ROLE_GUEST])
@@ -311,7 +316,7 @@ async def test_the_certificate_of_a_storage_node_or_a_clone_writes_nothing(site:
     async with converse(site.endpoint(role), site.member) as conversation:
         with pytest.raises(Disconnected):
             await prepare(conversation, 2)
-    await until(lambda: counted(site, Drop.REJECTED) == 1)
+    await eventually(lambda: counted(site, Drop.REJECTED) == 1)
     assert site.node.durable.promised == 0
     async with converse(site.endpoint(role), site.member) as conversation:
         await conversation.send(GetImage(image="ab" * 32))
@@ -324,7 +329,7 @@ async def test_clones_leave_room_for_the_volumes_own(site: InProcessNode, monkey
     async with AsyncExitStack() as stack:
         roles = (names.ROLE_INSTANCE, *[names.ROLE_GUEST] * 4)
         made = [await stack.enter_async_context(converse(site.endpoint(role), site.member)) for role in roles]
-        await until(lambda: [each.open for each in made] == [True, False, False, True, True])
+        await eventually(lambda: [each.open for each in made] == [True, False, False, True, True])
 
 
 def counted(site: InProcessNode, reason: Drop) -> float | None:

@@ -13,13 +13,14 @@ from borealis_engine.core.effects import Elected
 from borealis_engine.store.disk import RealFile
 from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.driver import WAL_END
+from borealis_engine.testing.waiting import eventually
 
-from .test_repair import RARELY, inside, rot, until
+from .test_repair import RARELY, inside, rot
 from .test_volume import nodes, written
 
 __all__ = ["nodes"]  # a fixture
 
-pytestmark = pytest.mark.slow  # six processes for each test
+pytestmark = pytest.mark.long
 
 
 def image_of(nodes: StorageNodes, number: int, elected: Elected) -> Path:
@@ -137,7 +138,7 @@ async def test_an_image_that_the_disk_does_not_give_is_fetched_anew(
     monkeypatch.setattr(RealFile, "read", refuse)
     async with inside(nodes, 2, RARELY) as node, WriterDriver(nodes) as driver:
         end = await driver.append_when_elected(b"after")
-        await until(lambda: node.node.acceptor.has_image and node.node.durable.flush >= end, node.status)
+        await eventually(lambda: node.node.acceptor.has_image and node.node.durable.flush >= end, node.status)
         assert image.stat().st_ino != bad
-        await until(lambda: node.state is StorageState.CURRENT, node.status)
+        await eventually(lambda: node.state is StorageState.CURRENT, node.status)
         assert await held_by(driver, nodes, 2, len(data)) == data

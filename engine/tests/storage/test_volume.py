@@ -20,7 +20,7 @@ from borealis_engine.testing.driver import DEADLINE_S, WAL_END, WAL_START
 from borealis_engine.transport.dial import Conversation
 from borealis_engine.transport.errors import Disconnected, RequestRefused
 
-pytestmark = pytest.mark.slow  # six processes for each test
+pytestmark = pytest.mark.long
 
 LEASE_S = 1.0
 

@@ -24,6 +24,8 @@ from borealis_engine.store.disk import ReadOnlyDisk, RealDisk
 
 from .members import CLUSTER, MEMBER, filled
 
+pytestmark = pytest.mark.slow
+
 COMMANDS = (["inspect"], ["inspect", "--json"], ["verify"])
 NOBODY = 65534
 WRITING = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND

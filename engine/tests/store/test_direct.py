@@ -12,6 +12,8 @@ from borealis_engine.store.disk import DIRECT_FROM, RealDisk
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+pytestmark = pytest.mark.slow
+
 Opened = list[int]
 
 

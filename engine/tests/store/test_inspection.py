@@ -21,6 +21,8 @@ from hypothesis import strategies as st
 from .journal_model import START, random_batch
 from .members import CLUSTER, MEMBER, SMALL, VOLUME, filled
 
+pytestmark = pytest.mark.long
+
 
 def look(disk: FakeDisk) -> Report:
     """Inspect a disk and check that nothing was changed."""

@@ -60,6 +60,7 @@ def work(
 
 @settings(max_examples=80)
 @given(seed=st.integers(0, 2**32), cuts=st.lists(st.integers(1, 120), min_size=1, max_size=6), floors=st.booleans())
+@pytest.mark.slow
 def test_what_append_returned_for_survives_any_crash(seed: int, cuts: list[int], floors: bool) -> None:
     chance, disk, model = random.Random(seed), FakeDisk(), Model()
     journal = fresh(disk)

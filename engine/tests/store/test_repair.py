@@ -25,6 +25,8 @@ from hypothesis import strategies as st
 
 from .journal_model import START, Model, random_batch
 
+pytestmark = pytest.mark.long
+
 MEMBER = "00112233aabbccdd"
 LAST_BATCH = 80  # least number of bytes of the last promise
 SMALL = Sizes(file=8192, ahead=2048, step=1024)

@@ -15,6 +15,8 @@ from borealis_engine.transport.dial import converse
 from borealis_engine.transport.errors import NetError
 from borealis_engine.transport.tls_files import read_tls_files
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def looking_at_once(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,7 +3,6 @@
 import secrets
 import shutil
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -12,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from borealis_engine.contract.names import GATEWAY_PORT
+from borealis_engine.testing.waiting import eventually_sync
 
 from borealis_local.local_cluster import RECOVERY_S, LocalCluster
 from borealis_local.regions.link import Link, open_link
@@ -20,7 +20,7 @@ from borealis_local.regions.wire import Order
 
 NAME: Final = "shop"  # of the DBCluster in both regions
 SMALL: Final[Mapping[str, Any]] = {"readers": 0, "databaseName": "app", "storage": {"size": "2Gi"}}
-POLL_S, SLOWEST_POLL_S = 0.02, 0.5
+POLL_S = 0.04
 
 
 @dataclass(kw_only=True)
@@ -110,11 +110,7 @@ class GlobalDatabase:
 
     def until(self, condition: Callable[[], object], what: str, *, seconds: float = RECOVERY_S) -> None:
         """Wait until `condition` holds; AssertionError with `what` and the state of both regions after `seconds`."""
-        began = time.monotonic()
-        while not condition():
-            waited = time.monotonic() - began
-            assert waited < seconds, self.explain(what)
-            time.sleep(min(POLL_S + waited / 20, SLOWEST_POLL_S))
+        eventually_sync(condition, lambda: self.explain(what), seconds=seconds, every=POLL_S)
 
     def explain(self, what: str) -> str:
         """Return the message of a failure."""

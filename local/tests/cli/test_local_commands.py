@@ -19,6 +19,8 @@ from borealis_manage.operations.clusters import is_available, progress
 from click.testing import Result
 from typer.testing import CliRunner
 
+pytestmark = pytest.mark.long
+
 Run = Callable[..., Result]
 POD = {
     "apiVersion": "v1",

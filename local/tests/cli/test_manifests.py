@@ -19,6 +19,8 @@ from borealis_manage.kube.client import APPLY
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
+pytestmark = pytest.mark.slow
+
 HEAD = "apiVersion: x/v1\nkind: W\nmetadata: {name: a}\n"
 OBJECT = {"apiVersion": "x/v1", "kind": "W", "metadata": {"name": "a"}}
 JSON = json.dumps(OBJECT | {"spec": ["😀", 1.0, "\x7f"]}, indent="\t")

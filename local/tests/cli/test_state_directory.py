@@ -26,6 +26,8 @@ from borealis_manage.operations.access import Login
 from borealis_manage.operations.trust import Trust
 from psycopg.conninfo import conninfo_to_dict
 
+pytestmark = pytest.mark.slow
+
 OURS = {"pv.kubernetes.io/provisioned-by": PROVISIONER}
 IDS = [f"{n:032x}" for n in range(1, 7)]
 

@@ -29,8 +29,13 @@ def local(scratch: Path) -> Iterator[LocalCluster]:
         running.borealis("local", "down", "--purge")
 
 
+@pytest.fixture(scope="module")
+def first_spec(local: LocalCluster) -> dict:
+    return local.spec()
+
+
 @pytest.fixture
-def healthy(local: LocalCluster) -> LocalCluster:
-    """Wait until the quickstart is whole, so that a test may break it."""
-    local.until(local.healthy, "the cluster did not become whole")
+def healthy(local: LocalCluster, first_spec: dict) -> LocalCluster:
+    """Undo what earlier tests have changed in the quickstart's spec, and wait until it has settled."""
+    local.restore(first_spec)
     return local

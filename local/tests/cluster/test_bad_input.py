@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from borealis_engine.testing.waiting import eventually_sync
 from borealis_local.engines import engine_majors
 from borealis_local.local_cluster import LocalCluster
 from borealis_manage.kube.client import ApiClient
@@ -67,10 +68,7 @@ class Trial:
             time.sleep(0.2)
 
     def until(self, condition: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + DEADLINE_S
-        while not condition():
-            assert time.monotonic() < deadline, what
-            time.sleep(0.2)
+        eventually_sync(condition, what, seconds=DEADLINE_S, every=0.2)
 
 
 @pytest.fixture(scope="module")

@@ -15,6 +15,8 @@ from borealis_local.state import State
 from borealis_manage.errors import RequestFailed
 from borealis_manage.kube.client import ApiClient
 
+pytestmark = pytest.mark.slow
+
 API = "borealis.dev/v1alpha1"
 BASE = f"/apis/{API}/namespaces/default"
 MERGE = "application/merge-patch+json"

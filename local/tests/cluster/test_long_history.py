@@ -11,12 +11,8 @@ from benchmarks import history
 from benchmarks.cluster import Cluster
 from benchmarks.pgbench import PgBench
 
-GIGABYTES = float(os.environ.get("HISTORY_GB", "0"))
-pytestmark = [
-    pytest.mark.cluster,
-    pytest.mark.slow,
-    pytest.mark.skipif(not GIGABYTES, reason="takes minutes: HISTORY_GB says how much log to write, 3 or more"),
-]
+GIGABYTES = float(os.environ.get("HISTORY_GB", "3"))  # of WAL; less would fit into the claims
+pytestmark = pytest.mark.cluster
 
 
 @pytest.fixture(scope="module")

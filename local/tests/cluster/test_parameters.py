@@ -179,7 +179,8 @@ def test_what_takes_a_restart_rolls_under_load_and_loses_nothing(healthy: LocalC
 
 
 def test_a_value_that_postgresql_does_not_start_with_costs_nothing_but_itself(healthy: LocalCluster) -> None:
-    healthy.patch({"parameters": {ROLLED: VALUE}})  # it is in force already if the test above has run
+    healthy.patch({"parameters": {ROLLED: VALUE}})
+    healthy.until(healthy.settled, "the operator has not carried out the change")
     healthy.until(lambda: condition(healthy, "ParametersApplied").get("reason") == "Applied", "it was not applied")
     healthy.until(lambda: condition(healthy, "InstancesUpToDate").get("status") == "True", "the rollout did not end")
     healthy.until(healthy.healthy, "the cluster has not settled")

@@ -28,6 +28,16 @@ def find_server(uri: str, *, skip: int = 0) -> str:
         return ""
 
 
+def start_backup(local: LocalCluster, folder: str) -> StatusReader:
+    store = local.scratch / folder
+    store.mkdir()
+    local.patch({"backup": {"url": f"file://{store}"}})
+    statuses, begun = StatusReader.of(local.client(), "quickstart"), time.time()
+    local.until(lambda: statuses.is_backed_up(begun), "the backup does not begin")
+    return statuses
+
+
+@pytest.mark.smoke
 def test_the_writers_postgres_is_killed(healthy: LocalCluster) -> None:
     before, by_all_hosts = healthy.status(), healthy.borealis("uri", "--multi-host", "--verify")
     healthy.patch({"customEndpoints": [{"name": "all"}], "maxReaderLag": "1m"})
@@ -50,6 +60,7 @@ def test_the_writers_postgres_is_killed(healthy: LocalCluster) -> None:
     assert [ask(by_custom, "select pg_is_in_recovery()")[0][0] for _ in range(3)] == [True] * 3
 
 
+@pytest.mark.smoke
 def test_the_writer_is_killed_while_the_operator_stands_still(healthy: LocalCluster) -> None:
     before, pods = healthy.status(), healthy.names("pods")
     supervisor = int(State(root=healthy.state).lock.read_text())
@@ -136,13 +147,11 @@ def test_with_no_reader_left_a_new_instance_becomes_the_writer(healthy: LocalClu
     healthy.until(healthy.healthy, "scale-out did not end")
 
 
+@pytest.mark.smoke
 def test_a_backtrack_and_a_restore_reach_the_time_before_a_mistake(healthy: LocalCluster) -> None:
-    store = healthy.scratch / "store"
-    store.mkdir()
-    healthy.patch({"backtrackWindow": 1, "backup": {"url": f"file://{store}"}})
-    statuses, begun = StatusReader.of(healthy.client(), "quickstart"), time.time()
+    healthy.patch({"backtrackWindow": 1})
+    statuses = start_backup(healthy, "store")
     healthy.ask("create table orders as select generate_series(1, 1000) id")
-    healthy.until(lambda: statuses.is_backed_up(begun), "the backup does not begin")
     healthy.ask("insert into orders values (0)")
     before = datetime.now(UTC).isoformat()
     healthy.ask("delete from orders")
@@ -156,8 +165,10 @@ def test_a_backtrack_and_a_restore_reach_the_time_before_a_mistake(healthy: Loca
     healthy.borealis("local", "delete", "dbcluster", "restored")
 
 
+@pytest.mark.smoke
 def test_a_stop_ends_all_pods_and_a_start_has_every_row(healthy: LocalCluster) -> None:
-    """The cluster has a backup by now, so the materializer ends the log, and the next writer goes on after that."""
+    """With a backup, the materializer ends the log, and the next writer goes on after that."""
+    statuses = start_backup(healthy, "second-store")
     with healthy.ledger() as ledger:
         healthy.borealis("stop", "quickstart")
         assert [pod for pod in healthy.names("pods") if "quickstart" in pod] == []
@@ -167,10 +178,11 @@ def test_a_stop_ends_all_pods_and_a_start_has_every_row(healthy: LocalCluster) -
         result = ledger.audit()
     assert result["acked"] > 0
     assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
-    statuses, written = StatusReader.of(healthy.client(), "quickstart"), time.time()
+    written = time.time()
     healthy.until(lambda: statuses.is_backed_up(written), "the backup does not go on")
 
 
+@pytest.mark.smoke
 def test_deletion_leaves_nothing(healthy: LocalCluster) -> None:
     healthy.borealis("local", "delete", "dbcluster", "quickstart")
     for kind in ("pods", "pvc", "services", "endpointslices", "secrets", "configmaps", "dbinstances"):

@@ -117,14 +117,3 @@ def _load_certificate(tls: ssl.SSLContext, user: Object) -> None:
         for name in ("certificate", "key"):
             Path(scratch, name).write_bytes(base64.b64decode(user[f"client-{name}-data"]))
         tls.load_cert_chain(Path(scratch, "certificate"), Path(scratch, "key"))
-
-
-async def until(condition: Any, what: str) -> Any:
-    """Await `condition` again and again until its result is true, and return it; TimeoutError after the deadline."""
-    async with asyncio.timeout(DEADLINE_S):
-        while True:
-            answer = await condition()
-            if answer:
-                return answer
-            await asyncio.sleep(0.05)
-    raise AssertionError(what)

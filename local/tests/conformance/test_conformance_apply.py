@@ -2,8 +2,11 @@
 
 from typing import Any
 
+import pytest
 from kube import APPLY, MERGE
 from widgets import Widgets, widget
+
+pytestmark = pytest.mark.slow
 
 
 def owned(obj: dict[str, Any], manager: str, operation: str = "Apply") -> dict[str, Any]:

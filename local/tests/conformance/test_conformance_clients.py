@@ -11,11 +11,14 @@ import kopf
 import pykube
 import pytest
 import yaml
-from kube import MERGE, until
+from borealis_engine.testing.waiting import eventually
+from kube import MERGE
 from kubernetes import aio
 from kubernetes import client as official
 from kubernetes import config as official_config
 from widgets import GROUP, PLURAL, VERSION, Widgets, widget
+
+pytestmark = pytest.mark.long
 
 
 @pytest.mark.slow
@@ -116,13 +119,13 @@ async def test_kopf_handles_and_finalizes(widgets: Widgets, kubeconfig: Path) ->
         async def handled() -> bool:
             return (await widgets.get("w")).ok().get("status", {}).get("phase") == "handled"
 
-        await until(handled, "kopf did not handle the creation")
+        await eventually(handled, "kopf did not handle the creation")
         (await widgets.delete("w")).ok()
 
         async def gone() -> bool:
             return (await widgets.get("w")).code == 404
 
-        await until(gone, "kopf did not let the object go")
+        await eventually(gone, "kopf did not let the object go")
         assert deleted == ["w"]
     finally:
         stop.set()

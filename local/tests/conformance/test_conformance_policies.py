@@ -4,8 +4,11 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
-from kube import MERGE, Answer, Kube, until
+from borealis_engine.testing.waiting import eventually
+from kube import MERGE, Answer, Kube
 from widgets import GROUP, Widgets, widget
+
+pytestmark = pytest.mark.slow
 
 BASE = "/apis/admissionregistration.k8s.io/v1"
 WORDS = "spec.notes.keep is yes; remove the note first"
@@ -51,7 +54,7 @@ async def enforced(kube: Kube, widgets: Widgets) -> AsyncIterator[str]:
             assert made.code in (201, 409), made.body
             return (await widgets.delete("probe")).code == 422
 
-        await until(denies, "the policy is not enforced")
+        await eventually(denies, "the policy is not enforced")
         yield name
     finally:  # otherwise the namespace could not be deleted
         await kube.send("DELETE", f"{BASE}/validatingadmissionpolicybindings/{name}")

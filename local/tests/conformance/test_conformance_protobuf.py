@@ -9,6 +9,8 @@ import pytest
 from borealis_local.machinery import protobuf
 from kube import Kube
 
+pytestmark = pytest.mark.slow
+
 BODIES = json.loads((Path(__file__).parents[1] / "machinery" / "protobuf_bodies.json").read_text())
 SENT = [one for one in BODIES["kubectl"] if "/default/" in one["path"] and not one["path"].startswith("/apis/apps/")]
 ACCEPT = f"{protobuf.MEDIA_TYPE},application/json"

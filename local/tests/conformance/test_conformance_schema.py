@@ -6,6 +6,8 @@ import pytest
 from kube import MERGE
 from widgets import CRD, CRD_PATH, GROUP, VERSION, Widgets, widget
 
+pytestmark = pytest.mark.slow
+
 
 async def test_defaults_are_filled_in(widgets: Widgets) -> None:
     spec = (await widgets.create(widget("w", parts=[{"name": "x"}]))).ok()["spec"]

@@ -3,8 +3,11 @@
 import copy
 
 import pytest
-from kube import JSON_PATCH, MERGE, STRATEGIC, until
+from borealis_engine.testing.waiting import eventually
+from kube import JSON_PATCH, MERGE, STRATEGIC
 from widgets import VERSION, Widgets, widget
+
+pytestmark = pytest.mark.slow
 
 
 async def test_create_fills_metadata(widgets: Widgets) -> None:
@@ -171,7 +174,7 @@ async def test_what_is_owned_goes_with_its_owner(widgets: Widgets) -> None:
     async def gone() -> bool:
         return (await widgets.get("owned")).code == 404
 
-    await until(gone, "the dependent is still there")
+    await eventually(gone, "the dependent is still there")
 
 
 async def test_foreground_deletion_waits_for_dependents(widgets: Widgets) -> None:
@@ -188,14 +191,14 @@ async def test_foreground_deletion_waits_for_dependents(widgets: Widgets) -> Non
     async def child_is_going() -> bool:
         return "deletionTimestamp" in (await widgets.get("owned")).ok()["metadata"]
 
-    await until(child_is_going, "the dependent is not being deleted")
+    await eventually(child_is_going, "the dependent is not being deleted")
     assert (await widgets.get("owner")).code == 200
     (await widgets.patch("owned", {"metadata": {"finalizers": None}}, MERGE)).ok()
 
     async def gone() -> bool:
         return (await widgets.get("owner")).code == 404
 
-    await until(gone, "the owner is still there")
+    await eventually(gone, "the owner is still there")
 
 
 async def test_dry_run_stores_nothing(widgets: Widgets) -> None:

@@ -4,6 +4,8 @@ import pytest
 from kube import MERGE
 from widgets import Widgets, widget
 
+pytestmark = pytest.mark.slow
+
 
 async def test_a_list_has_a_version_and_kinds(widgets: Widgets) -> None:
     await widgets.create(widget("w"))

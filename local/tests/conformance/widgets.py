@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from kube import APPLY, Answer, Kube, until
+from borealis_engine.testing.waiting import eventually
+from kube import APPLY, Answer, Kube
 
 GROUP, PLURAL = "conformance.borealis.dev", "widgets"
 VERSION = f"{GROUP}/v1"
@@ -158,4 +159,4 @@ async def install(kube: Kube) -> None:
     async def served() -> bool:
         return (await kube.send("GET", f"/apis/{VERSION}/namespaces/{kube.namespace}/{PLURAL}")).code == 200
 
-    await until(served, "the kind is not served")
+    await eventually(served, "the kind is not served")

@@ -1,6 +1,5 @@
 """Containers that the fork server starts: a forked program cannot be told from one that was executed."""
 
-import asyncio
 import os
 import signal
 import sys
@@ -8,6 +7,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from borealis_engine.testing.waiting import eventually
 from borealis_local.node import process, shim
 from borealis_local.node.environment import Command
 
@@ -43,14 +43,8 @@ class Containers:
         self.log.unlink(missing_ok=True)
         command = Command(argv=("program", argument), env={**self.runtime.base_env, "GIVEN": "ä b", **env})
         run = await self.runtime.start(command, directory=self.root, log=self.log)
-        await until(lambda: self.log.read_text().endswith("\n"))
+        await eventually(lambda: self.log.read_text().endswith("\n"), seconds=DEADLINE_S)
         return run
-
-
-async def until(condition):
-    async with asyncio.timeout(DEADLINE_S):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
 
 
 def read_words(pid, name):
@@ -110,7 +104,7 @@ async def test_containers_outlive_the_fork_server_and_another_takes_its_place(co
     run = await containers.start("wait")
     server = shim.parent_of(run.pid)
     os.kill(server, signal.SIGKILL)
-    await until(lambda: shim.parent_of(run.pid) != server)
+    await eventually(lambda: shim.parent_of(run.pid) != server, seconds=DEADLINE_S)
     assert await (await containers.start("4")).wait() == 4
     assert await run.stop(DEADLINE_S) == 128 + signal.SIGTERM
 
@@ -118,10 +112,12 @@ async def test_containers_outlive_the_fork_server_and_another_takes_its_place(co
 async def test_the_shim_kills_all_when_the_kubelet_is_gone(containers):
     command = Command(argv=("sh", "-c", "(setsid sleep 600 &); echo on; exec sleep 600"), env={"PATH": os.defpath})
     run = await containers.runtime.start(command, directory=containers.root, log=containers.log)
-    await until(containers.log.read_text)
+    await eventually(containers.log.read_text, seconds=DEADLINE_S)
     main, orphan = shim.descendants(run.pid)
     run.orders.close()
-    await until(lambda: shim.parent_of(main) is shim.parent_of(orphan) is shim.parent_of(run.pid) is None)
+    await eventually(
+        lambda: shim.parent_of(main) is shim.parent_of(orphan) is shim.parent_of(run.pid) is None, seconds=DEADLINE_S
+    )
 
 
 async def test_a_directory_that_is_missing_is_an_error_of_the_start(containers):

@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from borealis_engine.host.testing import allocate_network
+from borealis_engine.testing.waiting import eventually
 from borealis_local.control.bootstrap import NODES
 from borealis_local.control.garbage import GarbageCollector
 from borealis_local.control.provisioner import GROUPS as PROVISIONER_GROUPS
@@ -28,7 +30,10 @@ from borealis_local.server.controller import changes_in, run_controller
 from borealis_local.state import State
 from borealis_local.testing import MemoryApi
 
+pytestmark = pytest.mark.long
+
 DEADLINE_S = 20.0
+NETWORK = allocate_network()
 SLEEP = "import time; time.sleep(600)"
 ORPHANS = """
 import os, sys, time
@@ -57,7 +62,7 @@ class Machine:
     def __init__(self, root: Path) -> None:
         self.state = State(root=root)
         self.state.prepare()
-        self.api = MemoryApi(network=200 + os.getpid() % 40)
+        self.api = MemoryApi(network=NETWORK)
         self.power = NodePower(NODES, self._power_changed)
         self.runtime = process.ContainerRuntime(process.base_environment(os.environ))
         around = WorkerContext(api=self.api, state=self.state, power=self.power, runtime=self.runtime)
@@ -84,14 +89,11 @@ class Machine:
 
     async def until(self, condition: Callable[[], Any], what: str = "condition") -> Any:
         """Wait until `condition` returns something true, and return it."""
-        try:
-            async with asyncio.timeout(DEADLINE_S):
-                while not (found := condition()):  # noqa: ASYNC110
-                    await asyncio.sleep(0.01)
-                return found
-        except TimeoutError:
-            pods = [p.get("status") for p in self.api.store.list(kubelet.PODS)]
-            raise AssertionError(f"{what}: {pods}") from None
+
+        def describe() -> str:
+            return f"{what}: {[pod.get('status') for pod in self.api.store.list(kubelet.PODS)]}"
+
+        return await eventually(condition, describe, seconds=DEADLINE_S)
 
     def status(self, name: str) -> dict[str, Any]:
         pod = self.api.find("Pod", name)

@@ -13,6 +13,8 @@ from borealis_local.connection import connect_to
 from borealis_local.state import State, candidate_networks, default_directory, new_identity, read_identity
 from borealis_manage.errors import CommandError, RequestFailed
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def state() -> Iterator[State]:

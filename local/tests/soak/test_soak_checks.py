@@ -20,7 +20,7 @@ from borealis_local.soak.books import Books
 from borealis_local.soak.postgres.changes import CHANGES, SETUP, PostgresChanges
 from borealis_local.soak.postgres.checks import CHECKS, EXTENSIONS, find_faults
 
-pytestmark = [pytest.mark.postgres, pytest.mark.slow]
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,7 +15,7 @@ import yaml
 from borealis_local.state import read_identity
 from borealis_manage.cli.main import Borealis, app
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 PROGRAMS = Path(sys.executable).parent
 FORBIDDEN = 'dbclusters.borealis.dev is forbidden: User "ann" cannot list resource "dbclusters" in the namespace "a"'
 

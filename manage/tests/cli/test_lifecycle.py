@@ -8,7 +8,7 @@ from borealis_manage.cli import output
 from borealis_manage.errors import CommandError, RequestFailed
 from borealis_manage.operations import clusters, creation, deletion, waiting
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 NOW = ("--timeout", "0")
 
 

@@ -10,6 +10,8 @@ from borealis_engine.contract.logins import LoginPolicy
 from borealis_engine.logins import rds_tokens, sts, web_tokens
 from borealis_manage.errors import RequestFailed
 
+pytestmark = pytest.mark.slow
+
 MAPPINGS = [
     {"role": "app", "awsArn": "arn:aws:iam::123456789012:role/etl"},
     {"role": "app", "accessKeySecret": "keys"},

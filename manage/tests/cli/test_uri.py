@@ -8,6 +8,8 @@ from borealis_manage.operations import clusters
 from borealis_manage.operations.trust import find_multi_host_uri
 from psycopg.conninfo import conninfo_to_dict
 
+pytestmark = pytest.mark.slow
+
 SERVICES = ("shop", "shop-instance-1", "shop-custom-reports")
 
 

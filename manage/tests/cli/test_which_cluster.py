@@ -21,7 +21,7 @@ from borealis_manage.kube.contexts import LOCAL_CONTEXT
 from borealis_manage.operations import inheritance
 from borealis_manage.operations.clusters import GROUP, belongs_to
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.long
 NO_WAIT = ("--timeout", "0")  # there is no operator, so a command ends with status 1 once it has made its object
 
 

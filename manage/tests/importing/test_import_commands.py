@@ -25,7 +25,7 @@ from tests.stock_postgres import (
     write_load,
 )
 
-pytestmark = [pytest.mark.postgres, pytest.mark.slow]
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SMALL = """
     create table t (id serial primary key); create table u (n int); insert into t default values;
     insert into u values (1); select lo_from_bytea(7, 'a')

@@ -20,7 +20,6 @@ from borealis_manage.mysql_uri import parse_mysql_uri
 from typer.testing import CliRunner
 
 from tests.stock_mysql import CHANGE, FILL, PASSWORD, SHOP, ask, connect, stock_servers
-from tests.suites import FULL
 
 pytestmark = [pytest.mark.mysql, pytest.mark.slow]
 DUMPS = Path(__file__).with_name("dumps")
@@ -193,7 +192,7 @@ def test_a_cutover_ends_only_with_equal_rows(pair: Pair) -> None:
         ("xa start 'x'; update t set n = 1; xa end 'x'; xa prepare 'x'; xa rollback 'x'", "an XA transaction"),
         ("set binlog_row_image = minimal; update t set n = 1", "only parts of rows"),
         ("update t set n = 1; flush binary logs; reset binary logs and gtids to 77", "no longer has the binlog"),
-    ][0 if FULL else 2 :],
+    ],
 )
 def test_what_cannot_be_followed_is_named(pair: Pair, statements: str, reason: str) -> None:
     pair.run()

@@ -17,6 +17,8 @@ from borealis_manage.operations import access
 from borealis_manage.operations.logs import LogLine
 from borealis_manage.operations.redaction import redact_log
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def store(shop, tmp_path):

@@ -9,6 +9,8 @@ from borealis_manage.cli.options import Target
 from borealis_manage.errors import NotFound
 from borealis_manage.operations import logs
 
+pytestmark = pytest.mark.slow
+
 WRITER, READER = "shop-instance-1-abcde", "shop-instance-2-abcde"
 
 

@@ -7,6 +7,8 @@ import pytest
 import yaml
 from borealis_manage.operations.redaction import redact_text
 
+pytestmark = pytest.mark.slow
+
 WRITER = "shop-instance-1-abcde"
 PLACE = "\nLOCATION:  exec_simple_query, postgres.c:1"
 IN_TEXT = [

@@ -13,6 +13,8 @@ import pytest
 import yaml
 from borealis_manage.cli import live
 
+pytestmark = pytest.mark.slow
+
 COMMAND = Path(sys.executable).with_name("borealis")
 
 

@@ -7,6 +7,8 @@ from borealis_manage.cli.status_view import Canvas, draw, draw_list, render
 from borealis_manage.operations.status.assembly import assemble
 from borealis_manage.operations.status.overview import Health
 
+pytestmark = pytest.mark.slow
+
 UNICODE = Canvas(ascii=False)
 LONG = "a-name-of-forty-characters-as-the-crd-all"
 

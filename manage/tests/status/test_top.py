@@ -7,6 +7,8 @@ from borealis_engine.contract.load import STEPS, Load, LoadReport
 from borealis_manage.cli import live, output
 from rich.console import Console
 
+pytestmark = pytest.mark.slow
+
 WRITER, READER, THIRD = (f"shop-instance-{number}-abcde" for number in (1, 2, 3))
 UPDATE = "update accounts set balance = balance + ? where id = ? and " + "x = ? and " * 9 + "last = ?"
 

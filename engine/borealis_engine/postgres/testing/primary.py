@@ -1,7 +1,6 @@
 """A primary without a volume, which starts in a second: for tests of the agent's SQL alone."""
 
 import asyncio
-import os
 import shutil
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -12,6 +11,7 @@ import psycopg
 
 from borealis_engine.host.account import choose_account, make_private, own
 from borealis_engine.host.errors import ServerDied
+from borealis_engine.host.testing import allocate_port
 from borealis_engine.images.archive import unpack
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.directory import write_access
@@ -30,7 +30,7 @@ async def primary(
     binaries: Binaries, image: Image, folder: Path, parameters: Mapping[str, str] | None = None
 ) -> AsyncIterator[SqlAddress]:
     """Start an image as a primary without a synchronous standby, and return the address of its private socket."""
-    port = 20_000 + os.getpid() % 10_000  # below 32768, from where Linux gives ports to outgoing connections
+    port = allocate_port()
     account, data, sockets = choose_account(), folder / "primary", folder / "sockets"
     for each in (data, sockets):
         make_private(each, account)

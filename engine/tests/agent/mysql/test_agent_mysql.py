@@ -21,6 +21,7 @@ from borealis_engine.testing.agents import DEADLINE_S, POLL_S, Agent, ask
 from borealis_engine.testing.authority import SERVER
 from borealis_engine.testing.clones import revise
 from borealis_engine.testing.forked import ENV_CONSTANTS
+from borealis_engine.testing.waiting import eventually
 
 from ..tables import require_equal
 
@@ -100,9 +101,10 @@ async def as_agent(agent, *statements):
 
 
 async def until_rows(agent, query, wanted):
-    async with asyncio.timeout(DEADLINE_S):
-        while await ask(agent, SPEC, query) != wanted:  # noqa: ASYNC110
-            await asyncio.sleep(POLL_S)
+    async def has_rows():
+        return await ask(agent, SPEC, query) == wanted
+
+    await eventually(has_rows, query, seconds=DEADLINE_S, every=POLL_S)
 
 
 async def test_clients_get_tls_utf8mb4_and_time_zones(pods):

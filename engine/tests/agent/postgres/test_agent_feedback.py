@@ -1,7 +1,5 @@
 """A query on a reader goes on although the writer has deleted and vacuumed the rows that it sees."""
 
-import asyncio
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
@@ -10,17 +8,12 @@ from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent
+from borealis_engine.testing.waiting import eventually
 
-pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql")]
+pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
 FEEDBACK = Settings(parameters={"hot_standby_feedback": "on", "max_standby_streaming_delay": "0"}, digest="f")
 HELD = "select xmin::text from pg_replication_slots where slot_name = 'volume'"
-
-
-async def until(condition: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not await condition():  # noqa: ASYNC110 - only PostgreSQL knows
-            await asyncio.sleep(0.1)
 
 
 async def test_the_writer_keeps_rows_that_a_readers_query_sees(folder: Path) -> None:
@@ -44,7 +37,7 @@ async def test_the_writer_keeps_rows_that_a_readers_query_sees(folder: Path) -> 
 
                 await ours.execute("create table t as select generate_series(1, 1000) i")
                 created = await ask("select pg_current_wal_flush_lsn()")
-                await until(lambda: seen(created))
+                await eventually(lambda: seen(created), seconds=DEADLINE_S)
                 await theirs.execute("begin isolation level repeatable read")
                 count = "select count(*) from t"
                 assert await (await theirs.execute(count)).fetchone() == (1000,)
@@ -52,11 +45,11 @@ async def test_the_writer_keeps_rows_that_a_readers_query_sees(folder: Path) -> 
                 async def held() -> bool:
                     return await ask(HELD) is not None
 
-                await until(held)
+                await eventually(held, seconds=DEADLINE_S)
                 await ours.execute("delete from t")
                 await ours.execute("vacuum t")
                 vacuumed = await ask("select pg_current_wal_flush_lsn()")
-                await until(lambda: seen(vacuumed))
+                await eventually(lambda: seen(vacuumed), seconds=DEADLINE_S)
                 assert await (await theirs.execute(count)).fetchone() == (1000,)
                 await theirs.execute("commit")
                 await reader.kill()
@@ -64,7 +57,7 @@ async def test_the_writer_keeps_rows_that_a_readers_query_sees(folder: Path) -> 
                 async def released() -> bool:
                     return not await held()
 
-                await until(released)
+                await eventually(released, seconds=DEADLINE_S)
         finally:
             await writer.kill()
             await reader.kill()

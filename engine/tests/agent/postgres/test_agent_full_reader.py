@@ -14,7 +14,7 @@ from borealis_engine.testing.agents import Agent
 
 from .test_agent_sparse_images import small_disk
 
-pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql")]
+pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.long]
 SPEC = DatabaseSpec(master_username="master", master_password="secret", database_name="app", digest="d1")
 
 

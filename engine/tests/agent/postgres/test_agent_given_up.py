@@ -16,8 +16,9 @@ from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.fastpath import SWITCH
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent
+from borealis_engine.testing.waiting import eventually
 
-pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql")]
+pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.long]
 LEASE_S = 12.0  # seconds; the guard's bound is a quarter
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
 WORDS = "canceling wait for synchronous replication due to user request"
@@ -53,9 +54,7 @@ async def test_no_text_that_users_have_logged_ends_a_leadership(writer: Agent) -
     async with await writer.connect(SPEC) as client:
         await client.execute("create table t(i int)")
         await client.execute("do $$ begin raise warning 'after them'; end $$")
-    async with asyncio.timeout(DEADLINE_S):
-        while "after them" not in writer.log():  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+    await eventually(lambda: "after them" in writer.log(), seconds=DEADLINE_S, every=0.02)
     assert writer.log().count(WORDS) >= len(FORGED) - 1
     status = await writer.status()
     assert (status.role, status.epoch) == (Role.WRITER, epoch)

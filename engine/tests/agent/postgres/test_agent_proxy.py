@@ -25,7 +25,12 @@ from borealis_engine.testing.waiting import eventually
 
 from .proxied import DEADLINE_S, SPEC, ProxiedCluster, Writes, ask, connect, run_proxied, serve_in_turn
 
-pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.asyncio(loop_scope="module")]
+pytestmark = [
+    pytest.mark.postgres,
+    pytest.mark.engine("postgresql"),
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.long,
+]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

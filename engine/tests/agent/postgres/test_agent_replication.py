@@ -3,7 +3,7 @@
 import asyncio
 import os
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -21,9 +21,10 @@ from borealis_engine.postgres.postmaster import Postmaster
 from borealis_engine.postgres.sql.session import SqlAddress, rows, session
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent
+from borealis_engine.testing.waiting import eventually
 from psycopg.pq import ExecStatus
 
-pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql")]
+pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="shop", digest="d")
 GIVEN = Settings(parameters={"wal_level": "logical"}, digest="given")
 DOCS = Path(__file__).parents[4] / "docs/guides/replication.md"
@@ -62,15 +63,6 @@ async def stock(folder: Path) -> AsyncIterator[tuple[SqlAddress, list[str]]]:
         await server.stop()
 
 
-async def until(condition: Callable[[], object], what: str) -> None:
-    try:
-        async with asyncio.timeout(DEADLINE_S):
-            while not (await found if asyncio.iscoroutine(found := condition()) else found):  # noqa: ASYNC110
-                await asyncio.sleep(0.1)
-    except TimeoutError as error:
-        raise TimeoutError(what) from error
-
-
 async def run(agent: Agent, *statements: str) -> list[tuple[object, ...]]:
     async with await agent.connect(SPEC) as connection:
         for statement in statements:
@@ -93,7 +85,7 @@ async def test_a_stock_subscriber_is_told_of_a_failover_and_misses_nothing_once_
             await reader.ready(Role.READER)
             await run(writer, TABLE, insert(0), *PUBLISH)
             may = "select 1 from pg_roles where rolname = 'subscriber' and rolreplication"
-            await until(lambda: run(writer, may), "the role may not replicate")
+            await eventually(lambda: run(writer, may), "the role may not replicate", seconds=DEADLINE_S)
             await refuses_base_backup(writer, "no_base_backup")
             await refuses_base_backup(reader, "no_base_backup|full_page_writes")
             await follow(writer, reader, sql_address, log)
@@ -164,29 +156,33 @@ async def follow(writer: Agent, reader: Agent, sql_address: SqlAddress, log: lis
             return bool(await there("select 1"))
         return False
 
-    await until(answers, "the stock PostgreSQL does not answer")
+    await eventually(answers, "the stock PostgreSQL does not answer", seconds=DEADLINE_S)
     async with session(sql_address) as connection:
         await connection.execute("set search_path = public")
         await connection.execute(TABLE.encode())
         await connection.execute(subscribe.encode())
-    await until(lambda: level(writer), f"it did not copy: {log[-20:]}")
+    await eventually(lambda: level(writer), f"it did not copy: {log[-20:]}", seconds=DEADLINE_S)
     await run(
         writer, insert(1000), "update orders set item = 'new' where id % 7 = 0", "delete from orders where id < 9"
     )
-    await until(lambda: level(writer), f"changes do not flow: {log[-20:]}")
+    await eventually(lambda: level(writer), f"changes do not flow: {log[-20:]}", seconds=DEADLINE_S)
 
     await writer.kill()
     assert await reader.post(names.PROMOTE) == 202
     await reader.ready(Role.WRITER)
     await run(reader, insert(2000))
-    await until(lambda: 'replication slot "shop" does not exist' in "".join(log), f"it was not told: {log[-20:]}")
+    await eventually(
+        lambda: 'replication slot "shop" does not exist' in "".join(log),
+        f"it was not told: {log[-20:]}",
+        seconds=DEADLINE_S,
+    )
     assert await run(reader, "select slot_name from pg_replication_slots") == [("volume",)]
     assert await there("select count(*) from orders where id >= 2000") == [(0,)]
     async with session(sql_address) as connection:
         await connection.execute("set search_path = public")
         for statement in (*AGAIN, subscribe):
             await connection.execute(statement.encode())
-    await until(lambda: level(reader), f"it did not copy again: {log[-20:]}")
+    await eventually(lambda: level(reader), f"it did not copy again: {log[-20:]}", seconds=DEADLINE_S)
     await run(reader, insert(3000))
-    await until(lambda: level(reader), f"changes do not flow again: {log[-20:]}")
+    await eventually(lambda: level(reader), f"changes do not flow again: {log[-20:]}", seconds=DEADLINE_S)
     assert await run(reader, "select count(*) from orders") == [(3991,)]

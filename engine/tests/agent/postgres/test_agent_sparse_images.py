@@ -22,6 +22,7 @@ pytestmark = [
     pytest.mark.postgres,
     pytest.mark.engine("postgresql"),
     pytest.mark.skipif(not is_available(), reason="the preloaded library is not built here"),
+    pytest.mark.long,
 ]
 SPEC = DatabaseSpec(master_username="master", master_password="s3'cret", database_name="app", digest="d1")
 COMPARE = {names.ENV_COMPARE_IMAGES: "true", names.ENV_HASTY_IMAGES: "true"}

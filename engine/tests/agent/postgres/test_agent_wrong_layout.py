@@ -18,6 +18,7 @@ pytestmark = [
     pytest.mark.postgres,
     pytest.mark.engine("postgresql"),
     pytest.mark.skipif(not LIBRARY.exists(), reason="the library is not built here"),
+    pytest.mark.long,
 ]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
 ENV_LIBRARY = "WRONG_LIBRARY"

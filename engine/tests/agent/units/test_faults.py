@@ -19,6 +19,7 @@ from borealis_engine.postgres.sql import session as sql
 from borealis_engine.postgres.testing.primary import primary
 from borealis_engine.proto.image import Image
 from borealis_engine.sql_engine.setup import InstanceSetup
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport import tasks
 
 CONFIG = VolumeConfig(cluster_uid="u", generation=Generation(1), revision=1, sealed=True, members=())
@@ -38,12 +39,6 @@ def make(folder: Path, live: Callable[[], Awaitable[None]], backup: Mock | None 
     )
     made.serve = live
     return made
-
-
-async def until(holds: Callable[[], object]) -> None:
-    async with asyncio.timeout(20):
-        while not holds():  # noqa: ASYNC110 - a status has no event
-            await asyncio.sleep(0.001)
 
 
 async def test_an_error_that_a_materializer_repeats_is_named(tmp_path: Path) -> None:
@@ -68,7 +63,7 @@ async def test_the_ends_of_the_backup_and_of_a_companion_are_named(tmp_path: Pat
 
     maker, stopping = make(tmp_path, live, Mock(status=BackupStatus(), run=lambda _: panic())), asyncio.Event()
     running = asyncio.create_task(maker.run(stopping))
-    await until(lambda: len(maker.status.faults) == 2)
+    await eventually(lambda: len(maker.status.faults) == 2, seconds=20)
     assert set(maker.status.faults.values()) == {"has ended with BaseException: a panic"}
     stopping.set()
     assert await running
@@ -98,7 +93,7 @@ async def test_a_statement_that_hangs_is_named(
         async with sql.session(address) as holder, sql.session(address) as waiter:
             await holder.execute("select pg_advisory_lock(1)")
             waiting = tasks.start_task(waiter.execute("select pg_advisory_lock(1)"), "the watch")
-            await until(tasks.describe_faults)
+            await eventually(tasks.describe_faults, seconds=20)
             assert tasks.describe_faults() == {"an SQL statement of the watch": "makes no progress"}
             await holder.execute("select pg_advisory_unlock(1)")
             await waiting

@@ -39,7 +39,7 @@ async def server(tmp_path: Path) -> AsyncIterator[S3Server]:
         yield server
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_an_s3_server(server: S3Server, tmp_path: Path) -> None:
     await use(ObjectStore(server.url, server.secret))
     with pytest.raises(StoreFailed, match=r"make the bucket, or correct spec.source.backup.url"):

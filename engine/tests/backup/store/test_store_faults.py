@@ -199,7 +199,7 @@ async def test_a_bucket_with_object_lock_gets_checksums(s3: StandIn) -> None:
     assert sums == [False, True, True]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_narrow_link_makes_progress(s3: StandIn, monkeypatch: pytest.MonkeyPatch) -> None:
     """The parts of the first upload never arrive, and an answer takes longer than a request may be silent."""
     monkeypatch.setattr(object_store, "ANSWER", timedelta(seconds=2))

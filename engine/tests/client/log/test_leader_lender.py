@@ -34,11 +34,12 @@ from borealis_engine.postgres.log.logwriter import LogWriter
 from borealis_engine.proto.image import Image
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.driver import WAL_END, make_image
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.dial import converse
 
 pytestmark = [
-    pytest.mark.slow,  # six nodes for each test
     pytest.mark.skipif(fastpath.library() is None, reason="the native library is not built here"),
+    pytest.mark.long,
 ]
 ENCRYPTED = pytest.mark.parametrize("leading", [KeyRing.generate()], ids=["encrypted"], indirect=True)
 DEADLINE_S = 20.0
@@ -97,9 +98,7 @@ class Leading:
         await self.until(lambda: lender.lent)
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(DEADLINE_S):
-            while not condition():  # noqa: ASYNC110 (there is no event to wait for)
-                await asyncio.sleep(STATUS_S)
+        await eventually(condition, seconds=DEADLINE_S, every=STATUS_S)
 
     async def nothing_is_reported(self) -> None:
         """Send WAL and check that D stays where it is."""

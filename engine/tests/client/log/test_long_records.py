@@ -23,6 +23,8 @@ from borealis_engine.postgres.formats.wal_format import WalFormat
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+pytestmark = pytest.mark.slow
+
 MIB = 1 << 20
 PIECE = 256 * 1024  # bytes in one message of a storage node
 LONG = 48 * MIB

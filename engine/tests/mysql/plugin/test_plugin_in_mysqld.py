@@ -3,7 +3,6 @@
 import asyncio
 import os
 import shutil
-import socket
 import ssl
 import subprocess
 import tempfile
@@ -19,11 +18,13 @@ from borealis_engine.contract.audit import AuditRules, LogEvent, LogExport, Reco
 from borealis_engine.contract.logins import IdentityKind
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.host.path_aliases import alias_descriptors, name_socket_folder
+from borealis_engine.host.testing import allocate_port
 from borealis_engine.logins.attempts import Identity, LoginAttempt, Refusal
 from borealis_engine.mysql.binaries import MysqlBinaries
 from borealis_engine.mysql.plugin.host import PluginHost, answer_token_checks
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.sql_engine.setup import Admission, InstanceSetup, LocalSettings
+from borealis_engine.testing.waiting import eventually
 from pymysql.constants import CLIENT, COMMAND
 
 pytestmark = [pytest.mark.mysql, pytest.mark.asyncio(loop_scope="module")]
@@ -88,7 +89,7 @@ class Server:
         return caught.value.args
 
     async def events_until(self, begin, last: Callable[[LogEvent], bool]):
-        await until(lambda: any(map(last, self.sink.events[begin:])))
+        await eventually(lambda: any(map(last, self.sink.events[begin:])), seconds=PATIENCE_S)
         return self.sink.events[begin:]
 
     async def mark(self):
@@ -100,7 +101,7 @@ class Server:
         begin = len(self.sink.events)
         await self.run(database="mysql")
         await self.events_until(begin, lambda each: each.kind is RecordKind.LOGOUT and each.database == "mysql")
-        await until(lambda: count(RecordKind.LOGIN) == count(RecordKind.LOGOUT))
+        await eventually(lambda: count(RecordKind.LOGIN) == count(RecordKind.LOGOUT), seconds=PATIENCE_S)
         return len(self.sink.events)
 
 
@@ -113,17 +114,10 @@ def attempt(connection, statement):
         return error
 
 
-async def until(condition):
-    async with asyncio.timeout(PATIENCE_S):
-        while not (await found if asyncio.iscoroutine(found := condition()) else found):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
 @asynccontextmanager
 async def serving(binaries: MysqlBinaries, data: Path, number: int) -> AsyncIterator[Server]:
     folder = name_socket_folder(data.with_name(f"run, {number}"))  # only an alias can name it
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = allocate_port()
     sink, sessions = Sink(LogExport(audit=AUDIT)), Sessions(folder / "sql")
     place = LocalSettings(name="test", addresses=("127.0.0.1",), port=port, sockets=str(folder))
     host = PluginHost(
@@ -147,7 +141,7 @@ async def serving(binaries: MysqlBinaries, data: Path, number: int) -> AsyncIter
             env={**os.environ, **host.environment}, pass_fds=alias_descriptors(),
         )  # fmt: skip
         try:
-            await until(is_up)
+            await eventually(is_up, seconds=PATIENCE_S)
             await host.require_loaded()
             yield Server(host, sessions, sink, port)
         finally:
@@ -317,7 +311,7 @@ async def test_an_empty_table_stays_empty_until_it_is_altered(source, database):
         for statement in ("begin", "insert into vacant values (1)"):
             await asyncio.to_thread(other.query, statement)
         altering = asyncio.create_task(source.run(alter, database=database))
-        await until(lambda: source.sessions.rows(waits, ("SHARED_READ_ONLY",)))
+        await eventually(lambda: source.sessions.rows(waits, ("SHARED_READ_ONLY",)), seconds=PATIENCE_S)
         await asyncio.to_thread(other.commit)  # after the agent has first seen the table empty
         assert refused((await altering)[0], "no primary key")
     failed = await source.run(
@@ -331,9 +325,9 @@ async def test_no_row_arrives_between_the_answer_and_the_statement(source, datab
     async with source.sessions.open() as session:
         await session.rows("lock instance for backup")  # it delays DDL before that asks for its table
         altering = asyncio.create_task(source.run(NUMBERING.replace("bare", "vacant"), database=database))
-        await until(lambda: source.sessions.rows(waits, ("BACKUP LOCK",)))
+        await eventually(lambda: source.sessions.rows(waits, ("BACKUP LOCK",)), seconds=PATIENCE_S)
         inserting = asyncio.create_task(source.run("insert into vacant (v, id) values (1, 5)", database=database))
-        await until(lambda: source.sessions.rows(waits, ("TABLE",)))
+        await eventually(lambda: source.sessions.rows(waits, ("TABLE",)), seconds=PATIENCE_S)
         await session.rows("unlock instance")
     assert (await altering, await inserting) == ([[]], [[]])
 

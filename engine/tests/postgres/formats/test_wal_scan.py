@@ -9,6 +9,8 @@ from borealis_engine.postgres.formats.testing import PAGE, SEGMENT, WalBuilder
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+pytestmark = pytest.mark.slow
+
 LENGTHS = st.one_of(
     st.integers(24, 200), st.integers(PAGE - 100, PAGE + 100), st.integers(SEGMENT - 100, 2 * SEGMENT + 100)
 )

@@ -28,8 +28,9 @@ from borealis_engine.postgres.testing import MemoryVolume
 from borealis_engine.postgres.testing.writer import make_writer
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.manifest import ImagePoint, Piece, parse_manifest
+from borealis_engine.testing.waiting import eventually
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 Attach: TypeAlias = Callable[..., Replica]
 MIB = 1 << 20
 
@@ -118,9 +119,10 @@ async def replayed(replica: Replica, upto: Lsn) -> None:
 
 
 async def until(connection: Session, question: str) -> None:
-    async with asyncio.timeout(120):
-        while (await rows(connection, question))[0] != (True,):  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
+    async def holds() -> bool:
+        return (await rows(connection, question))[0] == (True,)
+
+    await eventually(holds, question, seconds=120)
 
 
 async def fingerprint(replica: Replica) -> tuple[object, ...]:
@@ -248,9 +250,7 @@ async def test_pages_that_no_storage_node_gives_are_an_error_until_one_does(
             await lazy.faults.fill()
         assert lazy.faults.error.endswith("all storage nodes are away")
         away = False
-        async with asyncio.timeout(30):  # although nobody asks for those pages again
-            while lazy.faults.error:  # noqa: ASYNC110
-                await asyncio.sleep(0.05)
+        await eventually(lambda: not lazy.faults.error, seconds=30, every=0.05)
         assert await rows(connection, "select count(*) from t where i = 77777") == [(1,)]
         assert lazy.faults.left >= int(str(size)) * 0.8  # an index and a page need a few of them
     assert await fingerprint(lazy) == await fingerprint(writer)

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -41,6 +41,9 @@ from borealis_engine.postgres.testing import MemorySink, MemoryVolume
 from borealis_engine.proto.manifest import parse_manifest
 from borealis_engine.proto.pages import PAGE
 from borealis_engine.sql_engine.setup import Purpose, ServerConfiguration
+from borealis_engine.testing.waiting import eventually
+
+pytestmark = pytest.mark.long
 
 DEADLINE_S = 60.0
 Attach: TypeAlias = Callable[..., Replica]
@@ -110,12 +113,6 @@ async def run(replica: Replica, *statements: str) -> list[tuple[object, ...]]:
         return found
 
 
-async def until(condition: Callable[[], Awaitable[bool]]) -> None:
-    async with asyncio.timeout(DEADLINE_S):
-        while not await condition():  # noqa: ASYNC110 (there is no event to wait for)
-            await asyncio.sleep(0.02)
-
-
 WORK = (
     "insert into t select i, repeat('x', 500) from generate_series(1, 20000) i",
     "update t set i = i + 1 where i % 7 = 0",
@@ -155,7 +152,7 @@ async def test_a_new_instance_starts_from_the_newest_image_and_the_log_before_it
     expected = await run(writer, SUM)
     reader = attach(3, later=second)
     await reader.start(print)
-    await until(lambda: answers(reader, expected))
+    await eventually(lambda: answers(reader, expected), seconds=DEADLINE_S)
     reader.require_following()
 
 
@@ -166,7 +163,7 @@ async def test_without_a_checkpoint_there_is_no_image_and_replay_goes_on(writer:
     expected = await run(writer, SUM)
     for _ in range(5):
         await maker.look()
-    await until(lambda: answers(maker.replica, expected))
+    await eventually(lambda: answers(maker.replica, expected), seconds=DEADLINE_S)
     assert len(maker.images.images) == 1
     await run(writer, "checkpoint")
     await maker.make()
@@ -273,7 +270,7 @@ async def test_an_attempt_that_fails_is_said_and_replay_goes_on(
     assert maker.imaging.trouble == "no image could be made: no space left on device"
     await run(writer, *WORK)
     expected = await run(writer, SUM)
-    await until(lambda: answers(maker.replica, expected))
+    await eventually(lambda: answers(maker.replica, expected), seconds=DEADLINE_S)
     await maker.make()
     assert (maker.imaging.trouble, maker.counters.made, maker.counters.failed) == ("", 1, 1)
 
@@ -282,7 +279,9 @@ async def test_an_attempt_that_fails_is_said_and_replay_goes_on(
 async def test_a_page_that_has_rotted_here_gets_into_no_image(writer: Replica, maker: Maker) -> None:
     await maker.make()
     [(path,)] = await run(writer, "update t set i = i + 1", "checkpoint", "select pg_relation_filepath('t')")
-    await until(lambda: answers(maker.replica, [(20000, 0)], "select count(*), 0 from t where xmax = 0"))
+    await eventually(
+        lambda: answers(maker.replica, [(20000, 0)], "select count(*), 0 from t where xmax = 0"), seconds=DEADLINE_S
+    )
     async with quiesced(maker.replica.server.sql_address) as still:
         assert still
         spoil(maker.replica.data / str(path), valid=False)
@@ -319,12 +318,10 @@ async def test_comparisons_of_parts_find_a_difference_in_any_file(writer: Replic
 async def test_while_an_image_is_on_its_way_replay_goes_on_and_no_other_is_cut(writer: Replica, maker: Maker) -> None:
     maker.images.takes.clear()
     cut = asyncio.create_task(maker.make())
-    async with asyncio.timeout(DEADLINE_S):
-        while maker.imaging._publishing is None:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await eventually(lambda: maker.imaging._publishing is not None, seconds=DEADLINE_S, every=0.01)
     await run(writer, *WORK)
     expected = await run(writer, SUM)
-    await until(lambda: answers(maker.replica, expected))
+    await eventually(lambda: answers(maker.replica, expected), seconds=DEADLINE_S)
     maker.images.takes.set()
     await cut
 

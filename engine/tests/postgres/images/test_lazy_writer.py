@@ -20,7 +20,7 @@ from borealis_engine.proto.manifest import Piece
 
 from .test_images import LIVES, Attach, Maker, fingerprint, ignore, replayed, run
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 ROWS = 60_000
 SECONDS = 5.0
 CHANGES = (

@@ -26,6 +26,7 @@ from .test_images import Attach, Maker, ignore, replayed, run
 pytestmark = [
     pytest.mark.postgres,
     pytest.mark.skipif(not is_available(), reason="the preloaded library is not built here"),
+    pytest.mark.long,
 ]
 DISK = 112  # MiB
 ROWS = 60_000  # of 300 bytes in each of the tables

@@ -3,7 +3,7 @@
 import asyncio
 import threading
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
@@ -22,6 +22,7 @@ from borealis_engine.postgres.sql.session import RecoveryState, read_recovery, s
 from borealis_engine.postgres.testing import MemoryVolume
 from borealis_engine.postgres.writer import commit_message
 from borealis_engine.sql_engine.setup import MIB
+from borealis_engine.testing.waiting import eventually
 
 pytestmark = pytest.mark.postgres
 Attach: TypeAlias = Callable[[int], Replica]
@@ -68,12 +69,6 @@ async def run(replica: Replica, *statements: str) -> list[tuple[object, ...]]:
         return await cursor.fetchall() if cursor.description else []
 
 
-async def until(condition: Callable[[], Awaitable[bool]], seconds: float = 120) -> None:
-    async with asyncio.timeout(seconds):
-        while not await condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
-
-
 async def at(replica: Replica) -> RecoveryState:
     async with session(replica.server.sql_address) as connection:
         return await read_recovery(connection)
@@ -92,12 +87,12 @@ async def test_first_writer_then_failover_over_burnt_epochs_and_a_reader_that_fo
         await each.start(lines.append)
     leadership = await crown(a, volume, 2)
     await run(a, "create table t(i int)", "insert into t select generate_series(1, 1000)")
-    await until(lambda: seen(c, 1000))
+    await eventually(lambda: seen(c, 1000), seconds=120)
 
     leadership.frozen = True  # no quorum: this commit is never acknowledged, and no reader may see it
     hanging = asyncio.create_task(run(a, "insert into t values (0)"))
     unfed = volume.end
-    await until(lambda: grown(volume, unfed))
+    await eventually(lambda: grown(volume, unfed), seconds=120)
     await a.stop()
     await asyncio.gather(hanging, return_exceptions=True)
     assert isinstance(hanging.exception(), Exception)
@@ -108,18 +103,18 @@ async def test_first_writer_then_failover_over_burnt_epochs_and_a_reader_that_fo
     assert (await run(b, "select count(*) from t"))[0] == (1000,)
     assert (await run(b, "select substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"))[0] == ("00000007",)
     await run(b, "insert into t select generate_series(1, 5)")
-    await until(lambda: seen(c, 1005))
+    await eventually(lambda: seen(c, 1005), seconds=120)
     assert c.server.process.alive
     assert c.server.process.pid == pid
     assert (await at(c)).timeline == 7
 
     d = attach(4)  # a new instance follows the newest timeline at once
     await d.start(lines.append)
-    await until(lambda: seen(d, 1005))
+    await eventually(lambda: seen(d, 1005), seconds=120)
     await b.stop()
     await crown(d, volume, 9)
     await run(d, "insert into t values (1)")
-    await until(lambda: seen(c, 1006))
+    await eventually(lambda: seen(c, 1006), seconds=120)
 
 
 async def test_a_starting_postgresql_is_asked_for_no_session_that_it_would_refuse(attach: Attach) -> None:
@@ -145,7 +140,7 @@ async def test_a_writer_dies_among_the_zeros_of_a_switch_that_nobody_may_pad(
         leadership.writer.durable(volume.end)  # else group commit holds them back; D of the volume stays
         return await switched(volume, a)
 
-    await until(has_all_zeros)
+    await eventually(has_all_zeros, seconds=120)
     await a.stop()
     cut = Lsn(volume.end - 20_000)
     del volume.log[cut - volume.start :]
@@ -154,7 +149,7 @@ async def test_a_writer_dies_among_the_zeros_of_a_switch_that_nobody_may_pad(
     async def scanned() -> bool:
         return b.records.scanned == c.records.scanned == cut
 
-    await until(scanned)
+    await eventually(scanned, seconds=120)
     await crown(b, volume, 3, may_pad=False)
     assert committed <= volume.history[-1].start < cut
     await run(b, "insert into t values (2)")
@@ -162,7 +157,7 @@ async def test_a_writer_dies_among_the_zeros_of_a_switch_that_nobody_may_pad(
     async def follows() -> bool:
         return await run(c, "select i from t order by i") == [(1,), (2,)]
 
-    await until(follows)
+    await eventually(follows, seconds=120)
 
 
 async def test_promotion_after_a_segment_switch_and_inside_a_long_record(attach: Attach, volume: MemoryVolume) -> None:
@@ -173,7 +168,7 @@ async def test_promotion_after_a_segment_switch_and_inside_a_long_record(attach:
     leadership = await crown(a, volume, 2)
     await run(a, "create table t(i int)", "insert into t values (1)")
     await run(a, "select pg_switch_wal()")
-    await until(lambda: switched(volume, a))
+    await eventually(lambda: switched(volume, a), seconds=120)
     segment = a.image.alignment
     leadership.frozen = True
     await a.stop()
@@ -225,16 +220,16 @@ async def test_a_long_record_reaches_a_reader_in_pieces_and_its_candidate_after_
         await each.start(lines.append)
     leadership = await crown(a, volume, 2)
     await run(a, "create table t(i int)", "insert into t values (1)")
-    await until(lambda: seen(b, 1))
+    await eventually(lambda: seen(b, 1), seconds=120)
     before = volume.end
     await run(a, f"select pg_logical_emit_message(true, 'x', repeat('x', {80 * MIB}))", "insert into t values (2)")
     assert volume.end > before + 80 * MIB
-    await until(lambda: seen(b, 2))
+    await eventually(lambda: seen(b, 2), seconds=120)
 
     leadership.frozen = True
     whole = volume.end
     half = asyncio.create_task(run(a, f"select pg_logical_emit_message(true, 'x', repeat('x', {80 * MIB}))"))
-    await until(lambda: grown(volume, Lsn(whole + 60 * MIB)))
+    await eventually(lambda: grown(volume, Lsn(whole + 60 * MIB)), seconds=120)
     await a.stop()
     await asyncio.gather(half, return_exceptions=True)
     cut = whole + 40 * MIB
@@ -254,7 +249,7 @@ async def test_a_long_record_reaches_a_reader_in_pieces_and_its_candidate_after_
     assert c.records.passed == c.records.whole
     await crown(b, volume, 3)
     await run(b, "insert into t values (3)")
-    await until(lambda: seen(c, 3))
+    await eventually(lambda: seen(c, 3), seconds=120)
 
 
 async def test_a_promotion_after_10000_epochs_makes_the_files_of_the_numbers_burnt_since_alone(
@@ -276,7 +271,7 @@ async def test_a_promotion_after_10000_epochs_makes_the_files_of_the_numbers_bur
     await run(a, "create table t(i int)", "insert into t values (1)")
     b = attach(2)
     await b.start(lambda line: None)
-    await until(lambda: seen(b, 1))
+    await eventually(lambda: seen(b, 1), seconds=120)
     await a.stop()
     monkeypatch.setattr(directory, "write_histories", count)
     await crown(b, volume, 10_003)
@@ -291,7 +286,7 @@ async def test_an_instance_whose_log_was_given_up_attaches_again(attach: Attach,
         await each.start(lambda line: None)
     await crown(a, volume, 2)
     await run(a, "create table t(i int)", "insert into t values (1)")
-    await until(lambda: seen(b, 1))
+    await eventually(lambda: seen(b, 1), seconds=120)
     volume.floor = volume.end
     with pytest.raises(AttachFailed, match="given up"):
         await start_and_follow(late)
@@ -306,4 +301,4 @@ async def start_and_follow(replica: Replica) -> None:
         return False
 
     await replica.start(lambda line: None)
-    await until(gave_up)
+    await eventually(gave_up, seconds=120)

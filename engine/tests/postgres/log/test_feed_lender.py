@@ -5,7 +5,6 @@ The test plays the storage node and the walreceiver, on real connections.
 
 import asyncio
 import random
-import secrets
 import socket
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable
@@ -27,6 +26,7 @@ from borealis_engine.core.messages import EpochStart, Feed, History, Subscribe
 from borealis_engine.encryption.log import LogCipher, draw_salt
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.fastpath import layout
+from borealis_engine.host.testing import allocate_address
 from borealis_engine.postgres.formats import pgwire
 from borealis_engine.postgres.formats.testing import PAGE, SEGMENT, WalBuilder
 from borealis_engine.postgres.formats.wal_format import WalFormat
@@ -38,6 +38,7 @@ from borealis_engine.service.accept_limiter import Drop
 from borealis_engine.sql_engine.values import ReplayProgress
 from borealis_engine.testing import make_certificates
 from borealis_engine.testing.in_process import CLUSTER, MEMBER
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.channel import Endpoint
 from borealis_engine.transport.port import Port
 from borealis_engine.transport.stream import Stream
@@ -151,8 +152,7 @@ class Scene:
             self.got = end
 
     async def until(self, condition: Callable[[], object]) -> None:
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
+        await eventually(condition, seconds=DEADLINE_S)
 
 
 @pytest.fixture
@@ -167,7 +167,7 @@ async def scene(
         pytest.skip("the native library is not built here")
     monkeypatch.setattr(feed_lender, "LOOK_S", DEADLINE_S)
     monkeypatch.setattr("borealis_engine.client.requests.FEED_SILENCE_S", DEADLINE_S)
-    folders, host = make_certificates(tmp_path, cluster_uid=CLUSTER), f"127.191.{secrets.randbelow(256)}.1"
+    folders, host = make_certificates(tmp_path, cluster_uid=CLUSTER), allocate_address()
     ours, theirs = (load_tls(folders[role], cluster_uid=CLUSTER) for role in (ROLE_INSTANCE, ROLE_STORAGE))
     node = PlayedNode(Endpoint(tls=theirs, identity=MEMBER, generation=lambda: 1))
     member = Member(id=MEMBER, name="node", zone="a", address=f"{host}:7400")

@@ -14,6 +14,7 @@ from borealis_engine.postgres import settings
 from borealis_engine.postgres.sql.session import session
 from borealis_engine.postgres.testing import MemoryVolume
 from borealis_engine.postgres.testing.writer import make_writer
+from borealis_engine.testing.waiting import eventually
 
 from ...agent.units.test_supervisor import DEADLINE_S, ScriptedInstance
 from ..images.test_images import Attach, ignore, replayed, run
@@ -42,11 +43,13 @@ async def serve(
 
 async def until(done: Callable[[], bool], writer: Replica | None = None) -> None:
     """Wait for a condition. The writer commits meanwhile."""
-    async with asyncio.timeout(DEADLINE_S):
-        while not done():
-            if writer is not None:
-                await run(writer, "select pg_logical_emit_message(true, 'test', 'more')")
-            await asyncio.sleep(0.05)
+
+    async def is_done() -> bool:
+        if not (found := done()) and writer is not None:
+            await run(writer, "select pg_logical_emit_message(true, 'test', 'more')")
+        return found
+
+    await eventually(is_done, seconds=DEADLINE_S, every=0.05)
 
 
 async def test_a_reader_that_can_receive_no_log_never_becomes_ready(

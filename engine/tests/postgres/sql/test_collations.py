@@ -1,6 +1,5 @@
 """Collations whose recorded version is not the library's are found, and the master user can carry out the remedy."""
 
-import asyncio
 from pathlib import Path
 
 import pytest
@@ -13,6 +12,7 @@ from borealis_engine.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.postgres.sql.session import session
 from borealis_engine.postgres.testing.primary import primary
 from borealis_engine.proto.image import Image
+from borealis_engine.testing.waiting import eventually
 
 from .test_database import DEADLINE_S, SPEC, ask, run
 
@@ -37,9 +37,7 @@ async def test_outdated_collations_are_reported_until_the_remedy_is_done(
         kept = Provision(lambda: None)
 
         async def findings(count: int) -> tuple[str, ...]:
-            async with asyncio.timeout(DEADLINE_S):
-                while len(kept.collations) != count:  # noqa: ASYNC110
-                    await asyncio.sleep(0.02)
+            await eventually(lambda: len(kept.collations) == count, seconds=DEADLINE_S, every=0.02)
             return kept.collations
 
         await kept.apply(PostgresProvisioner(sql_address), SPEC, lambda: True)

@@ -23,7 +23,7 @@ from borealis_engine.postgres.sql.session import SqlAddress, session
 from borealis_engine.postgres.testing.primary import connect, primary
 from borealis_engine.proto.image import Image
 
-pytestmark = pytest.mark.postgres
+pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="shop", digest="d")
 PLAIN = replace(SPEC, database_name="")
 DEADLINE_S = 30.0

@@ -16,6 +16,8 @@ from borealis_operator.plan.facts import Agent
 from ..stage import KEY, Stage, change, told
 from .certified import DAY, ROLES, accepts, all_connect, leaf, pass_time, published, secret, signer, step, verdict
 
+pytestmark = pytest.mark.long
+
 SHORTEST = {"certificateLifetime": "2m", "authorityLifetime": "2m"}
 
 

@@ -18,6 +18,8 @@ from borealis_operator.reconcile.removal import Remover
 
 from ..stage import KEY, Stage, told
 
+pytestmark = pytest.mark.long
+
 GOOD = "correct horse"
 HOSTS = [
     f"{service}{form}"

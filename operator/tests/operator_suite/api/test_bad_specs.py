@@ -9,6 +9,8 @@ from borealis_operator.api.forgiving import forgive, parse_running, summarize, w
 
 from ..stage import KEY, Stage, told
 
+pytestmark = pytest.mark.long
+
 BAD: dict[str, tuple[dict[str, Any], str]] = {
     "too-many-readers": ({"readers": 16}, "spec.readers"),
     "no-number": ({"readers": "two"}, "spec.readers"),

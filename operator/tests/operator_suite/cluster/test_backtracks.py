@@ -9,6 +9,8 @@ from borealis_operator.reconcile.orphans import report_orphaned_backtrack
 
 from ..stage import KEY, Stage, change, report_storage, volume_of
 
+pytestmark = pytest.mark.long
+
 MADE = "2026-06-01T12:00:00Z"
 
 

@@ -14,6 +14,8 @@ from ..stage import KEY, Stage, change, report_storage, told
 from ..storage.growing import allow_growth, fill
 from ..storage.lost_member import PVC, VICTIM, config
 
+pytestmark = pytest.mark.long
+
 READY = "DisruptionBudgetsReady"
 FIRST = "orders-storage-0"
 

@@ -14,6 +14,8 @@ from borealis_operator.observe.link import essence
 from ..api.test_crds import admit, manifest
 from ..stage import KEY, change, told, volume_of
 
+pytestmark = pytest.mark.long
+
 INACCESSIBLE = "inaccessible-encryption-credentials-recoverable"
 UUID = "1234abcd-12ab-34cd-56ef-1234567890ab"
 ARN = "arn:aws:kms:eu-west-1:111122223333"

@@ -13,6 +13,8 @@ from borealis_operator.render.objects import rfc3339
 
 from ..stage import KEY, Stage, change, told, volume_of
 
+pytestmark = pytest.mark.long
+
 SKIP = "borealis.dev/skip-final-backup"
 CLAIM = "PersistentVolumeClaim"
 

@@ -19,6 +19,8 @@ from tests.suites import FULL
 from ..stage import KEY, Stage
 from ..storage.lost_member import config
 
+pytestmark = pytest.mark.long
+
 STEP = 0x100000
 START = 0x1000000
 PUSH = FakeWorld.push_volume

@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 
+import pytest
 from borealis_engine.contract.versions import Level
 from borealis_operator.reconcile.orphans import report_orphaned_snapshot
 
@@ -11,6 +12,8 @@ from ..stage import KEY, Stage, change, told, volume_of
 from ..storage.lost_member import VICTIM, a_while, entry
 from ..storage.test_slow_members import hears_late
 from .test_snapshots import commit, declare, said
+
+pytestmark = pytest.mark.long
 
 NOT_RESTORABLE = {"type": "Restorable", "status": "False", "reason": "NotAvailable", "message": "this release cannot"}
 

@@ -14,6 +14,8 @@ from ..stage import KEY, Stage, change, told
 from .test_snapshots import commit, declare, delete, remover, said
 from .test_source import LSN, environment, put
 
+pytestmark = pytest.mark.long
+
 BACKUP = {"url": URL, "secret": {"name": "store"}}
 HOURLY = {**BACKUP, "snapshotSchedule": "0 * * * *", "snapshotRetention": 2}
 STORED = {**BACKUP, "masterUsername": "borealis", "only": False}

@@ -16,6 +16,8 @@ from borealis_operator.reconcile.removal import Remover
 
 from ..stage import KEY, Stage, change, told
 
+pytestmark = pytest.mark.long
+
 START = 0x1000000
 DUE = 64 << 20
 

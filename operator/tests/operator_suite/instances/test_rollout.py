@@ -12,6 +12,8 @@ from borealis_operator.plan.instances.failover import Promote, decide_promotion
 from ..stage import KEY, Stage, change, told
 from ..values import pod, says
 
+pytestmark = pytest.mark.long
+
 ROLLED = "autovacuum_max_workers"
 
 

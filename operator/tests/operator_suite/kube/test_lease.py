@@ -4,6 +4,7 @@ import asyncio
 from unittest.mock import AsyncMock
 
 import pytest
+from borealis_engine.testing.waiting import eventually
 from borealis_operator.api.errors import KubeDown
 from borealis_operator.api.fields import Object
 from borealis_operator.kube import lease as leases
@@ -52,9 +53,7 @@ async def test_the_holder_renews_until_another_takes_over() -> None:
     await lease.acquire()
     keeper = asyncio.create_task(lease.keep())
     writes = len(kube.writes)
-    async with asyncio.timeout(5):
-        while len(kube.writes) < writes + 2:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await eventually(lambda: len(kube.writes) >= writes + 2, seconds=5, every=0.01)
     assert not keeper.done()
     thief = kube.objects["Lease", "system", "operator"]
     kube.put({**thief, "spec": {**thief["spec"], "holderIdentity": "b", "leaseDurationSeconds": 60}})

@@ -2,16 +2,16 @@
 
 import asyncio
 import contextlib
-import os
 from collections.abc import AsyncIterator
 
 import aiohttp
 import pytest
+from borealis_engine.host.testing import allocate_address
 from borealis_engine.service import accept_limiter
 from borealis_operator.main import health as probes
 from borealis_operator.main.health import Health
 
-HOST = f"127.78.{os.getpid() >> 8 & 255}.{os.getpid() % 254 + 1}"
+HOST = allocate_address()
 PORT = 7402
 DEADLINE_S = 10.0
 

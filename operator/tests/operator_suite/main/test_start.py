@@ -67,7 +67,7 @@ async def test_one_missing_kind_is_waited_for() -> None:
             await wait_for_api(Discovery([OWN - {"dbinstances"}]), parse_options([]))  # type: ignore[arg-type]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_operator_imports_no_synchronous_client() -> None:
     done = subprocess.run([sys.executable, "-c", START, "--help"], capture_output=True, text=True, check=True)
     modules = set(done.stdout.splitlines()[-1].split())

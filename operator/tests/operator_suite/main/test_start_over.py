@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.long
+
 LIVES = """
 import asyncio, os
 from borealis_operator.main import command

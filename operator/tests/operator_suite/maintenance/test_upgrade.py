@@ -17,6 +17,8 @@ from ..stage import KEY, Stage, told
 from ..storage.growing import allow_growth, fill, page_nodes
 from .upgraded import NEW, OLD, OPENS, WINDOW, ask_to_apply, images, is_asked, pending, upgrade_chart
 
+pytestmark = pytest.mark.long
+
 
 def break_image(stage: Stage, monkeypatch: pytest.MonkeyPatch, component: str, how: str) -> None:
     """Have new pods of a component fail with the new image: it cannot be pulled, or they never become ready."""

@@ -9,6 +9,8 @@ from borealis_operator.plan.storage.configuration import rebuild_config
 
 from ..stage import KEY, Stage, told
 
+pytestmark = pytest.mark.long
+
 ROLE = "borealis.dev/role"
 KINDS = ("Pod", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service", "EndpointSlice")
 

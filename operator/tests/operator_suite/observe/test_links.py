@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import os
 import ssl
 import time
 import tracemalloc
@@ -17,6 +16,8 @@ from borealis_engine.contract import names
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import DatabaseSpec, InstanceStatus, Role, StorageState, StorageStatus
 from borealis_engine.contract.volume import Generation, VolumeConfig
+from borealis_engine.host.testing import allocate_address
+from borealis_engine.testing.waiting import eventually
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.errors import AgentDown, AgentOutdated, AgentRefused
 from borealis_operator.api.tls.pem import Pair
@@ -29,9 +30,11 @@ from borealis_operator.observe.peer_identity import DISBELIEVED, make_context
 from borealis_operator.observe.port import Credentials, PodAddress
 from borealis_operator.observe.read_buffer import READ_BYTES
 
+pytestmark = pytest.mark.long
+
 VALID = Validity(now=time.time(), lifetime_s=86400)
 KEY = ClusterKey(namespace="shop", name="orders")
-HOST = f"127.77.{os.getpid() >> 8 & 255}.{os.getpid() % 254 + 1}"  # of this process: others test beside it
+HOST = allocate_address()
 PLACE = PodAddress(address=HOST, name="pod", role=names.ROLE_INSTANCE)
 
 
@@ -97,12 +100,6 @@ def credentials(authority: Pair) -> Credentials:
     return Credentials(cluster_uid="uid", ca=authority.certificate.pem, certificate=leaf.certificate.pem, key=leaf.key)
 
 
-async def until(holds: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
-        while not holds():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
 @pytest.fixture
 def authority() -> Pair:
     return make_authority("uid", VALID)
@@ -133,10 +130,10 @@ async def test_a_change_calls_for_a_pass_and_a_position_does_not(agent: Agent, l
     assert link.latest("u1").status == agent.status
     wakeups.clear()
     agent.status = InstanceStatus(name="pod", role=Role.READER, replay_lsn=77)
-    await until(lambda: link.latest("u1").status == agent.status)
+    await eventually(lambda: link.latest("u1").status == agent.status, seconds=10)
     assert wakeups == []
     agent.status = InstanceStatus(name="pod", role=Role.WRITER, epoch=2)
-    await until(lambda: wakeups == [KEY])
+    await eventually(lambda: wakeups == [KEY], seconds=10)
     assert link.latest("u1").status == agent.status
 
 
@@ -147,7 +144,7 @@ async def test_the_steps_of_a_start_share_a_pass(
 
     async def say(role: Role, message: str) -> None:
         agent.status = InstanceStatus(name="pod", role=role, message=message)
-        await until(lambda: link.latest("u1").status == agent.status)
+        await eventually(lambda: link.latest("u1").status == agent.status, seconds=10)
 
     monkeypatch.setattr("borealis_operator.observe.link.PROGRESS_S", 3600)
     await link.listen(KEY, credentials(authority), {"u1": PLACE})
@@ -159,7 +156,7 @@ async def test_the_steps_of_a_start_share_a_pass(
     assert wakeups == [KEY]
     monkeypatch.setattr("borealis_operator.observe.link.PROGRESS_S", 0)
     await say(Role.PROMOTING, "replaying")
-    await until(lambda: wakeups == [KEY, KEY])
+    await eventually(lambda: wakeups == [KEY, KEY], seconds=10)
 
 
 async def test_stream_and_request_have_small_buffers_and_other_connections_do_not(
@@ -168,7 +165,7 @@ async def test_stream_and_request_have_small_buffers_and_other_connections_do_no
     tracemalloc.start()
     try:
         await links[0].listen(KEY, credentials(authority), {"u1": PLACE})
-        await until(lambda: links[0].latest("u1").status == agent.status)
+        await eventually(lambda: links[0].latest("u1").status == agent.status, seconds=10)
         await links[0].read_status("u1")
         traces = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/sslproto.py")]).traces
     finally:
@@ -180,7 +177,7 @@ async def test_a_status_may_be_far_longer_than_the_buffer(agent: Agent, links: L
     link, _ = links
     await link.listen(KEY, credentials(authority), {"u1": PLACE})
     agent.status = replace(agent.status, message="x" * 20 * READ_BYTES)
-    await until(lambda: link.latest("u1").status == agent.status)
+    await eventually(lambda: link.latest("u1").status == agent.status, seconds=10)
     assert await link.read_status("u1") == agent.status
 
 
@@ -196,13 +193,13 @@ async def test_a_repeated_status_is_not_parsed_but_ends_the_silence(
 ) -> None:
     link, _ = links
     await link.listen(KEY, credentials(authority), {"u1": PLACE})
-    await until(lambda: link.latest("u1").status == agent.status)
+    await eventually(lambda: link.latest("u1").status == agent.status, seconds=10)
     first, clock = link.latest("u1").status, link._clock
-    await until(lambda: link.latest("u1").role_for > 0.5)
+    await eventually(lambda: link.latest("u1").role_for > 0.5, seconds=10)
     assert link.latest("u1").status is first
     alive_at = clock.now
     await agent.stop()
-    await until(lambda: link.latest("u1").suspect)
+    await eventually(lambda: link.latest("u1").suspect, seconds=10)
     assert link.latest("u1").silent_for < clock.now - alive_at + 0.4
 
 
@@ -215,7 +212,7 @@ async def test_a_lag_calls_for_a_pass_once_when_it_rises_above_the_bound(
     for bound, lag, woken in ((0.0, 9.0, 0), (5.0, 5.0, 0), (5.0, 5.1, 1), (5.0, 7.0, 1)):
         await link.listen(KEY, credentials(authority), {"u1": PLACE}, max_lag_s=bound)
         agent.status = replace(agent.status, lag_seconds=lag)
-        await until(lambda: link.latest("u1").status == agent.status)
+        await eventually(lambda: link.latest("u1").status == agent.status, seconds=10)
         assert len(wakeups) == woken
 
 
@@ -238,12 +235,12 @@ async def test_a_reset_is_confirmed_by_a_probe_and_forgiven(agent: Agent, links:
     await link.listen(KEY, credentials(authority), {"u1": PLACE})
     wakeups.clear()
     await agent.stop()
-    await until(lambda: link.latest("u1").suspect)
+    await eventually(lambda: link.latest("u1").suspect, seconds=10)
     assert link.latest("u1").refused
     assert wakeups == [KEY]
-    await until(lambda: link.latest("u1").silent_for > 0.2)
+    await eventually(lambda: link.latest("u1").silent_for > 0.2, seconds=10)
     await agent.start()
-    await until(lambda: not link.latest("u1").suspect)
+    await eventually(lambda: not link.latest("u1").suspect, seconds=10)
     assert link.latest("u1").silent_for == 0
 
 
@@ -252,10 +249,10 @@ async def test_a_frozen_agent_is_suspected(agent: Agent, links: Linked, authorit
     await link.listen(KEY, credentials(authority), {"u1": PLACE})
     agent.dumb = True
     assert not link.latest("u1").suspect
-    await until(lambda: link.latest("u1").suspect)
+    await eventually(lambda: link.latest("u1").suspect, seconds=10)
     assert not link.latest("u1").refused
     agent.dumb = False
-    await until(lambda: not link.latest("u1").suspect)
+    await eventually(lambda: not link.latest("u1").suspect, seconds=10)
 
 
 async def test_who_was_never_heard_is_suspected_at_once(links: Linked, authority: Pair) -> None:
@@ -324,7 +321,7 @@ async def test_a_trial_of_parameters_holds_no_pass_up_and_is_asked_for_once(
     for count, digest in enumerate(("first", "second"), 1):
         for _ in range(3):
             await link.set_settings("u1", Settings(digest=digest))
-        await until(lambda count=count: len(agent.asked) >= count)
+        await eventually(lambda count=count: len(agent.asked) >= count, seconds=10)
     assert agent.asked == ["PUT /settings"] * 2
 
 
@@ -335,13 +332,13 @@ async def test_what_became_of_parameters_calls_for_a_pass(agent: Agent, links: L
     for change in changes:
         wakeups.clear()
         agent.status = replace(agent.status, **change)
-        await until(lambda: wakeups == [KEY])
+        await eventually(lambda: wakeups == [KEY], seconds=10)
 
 
 async def test_the_clock_stands_still_while_the_loop_does() -> None:
     clock = RunningClock()
     clock.start()
-    await until(lambda: clock.now > 0.1)
+    await eventually(lambda: clock.now > 0.1, seconds=10)
     before = clock.now
     time.sleep(1.0)  # noqa: ASYNC251 the loop is to stand still
     await asyncio.sleep(0)
@@ -383,7 +380,7 @@ async def test_a_leaf_of_the_authority_that_names_another_role_gets_no_request(
     counted = DISBELIEVED.labels("certificate")._value.get()
     try:
         await link.listen(KEY, credentials(authority), {"u1": PLACE})
-        await until(lambda: link.latest("u1").suspect)
+        await eventually(lambda: link.latest("u1").suspect, seconds=10)
         assert link.latest("u1").status is None
         with pytest.raises(AgentDown, match="certificate"):
             await link.set_database("u1", DATABASE)
@@ -414,9 +411,9 @@ async def test_a_storage_node_is_asked_as_one(links: Linked, authority: Pair, tm
     try:
         place = replace(PLACE, role=names.ROLE_STORAGE, member="m1")
         await link.listen(KEY, credentials(authority), {"u1": place})
-        await until(lambda: isinstance(link.latest("u1").status, StorageStatus))
+        await eventually(lambda: isinstance(link.latest("u1").status, StorageStatus), seconds=10)
         await link.listen(KEY, credentials(authority), {"u1": replace(place, member="m2")})
-        await until(lambda: link.latest("u1").suspect)
+        await eventually(lambda: link.latest("u1").suspect, seconds=10)
         assert link.latest("u1").status is None
         with pytest.raises(AgentRefused, match="m2 was asked, and pod m1 answered"):
             await link.read_status("u1")
@@ -445,12 +442,12 @@ async def test_what_is_not_the_status_of_the_pod_that_was_asked_is_not_believed(
     link, _ = links
     agent.says = says
     await link.listen(KEY, credentials(authority), {"u1": PLACE})
-    await until(lambda: link.latest("u1").suspect)
+    await eventually(lambda: link.latest("u1").suspect, seconds=10)
     assert link.latest("u1").status is None
     with pytest.raises(AgentRefused):
         await link.read_status("u1")
     agent.says = b""
-    await until(lambda: link.latest("u1").status == agent.status)
+    await eventually(lambda: link.latest("u1").status == agent.status, seconds=10)
     assert not link.latest("u1").suspect
 
 
@@ -467,5 +464,5 @@ async def test_links_connect_one_after_the_other_but_wait_for_no_answer(
     monkeypatch.setattr(asyncio.get_running_loop(), "sock_connect", hang)
     monkeypatch.setattr("borealis_operator.observe.link.PROBE_S", 3600)
     await links[0].listen(KEY, credentials(authority), dict.fromkeys("abcde", PLACE))
-    await until(lambda: len(events) == 10)
+    await eventually(lambda: len(events) == 10, seconds=10)
     assert events == ["connection", "other work"] * 5

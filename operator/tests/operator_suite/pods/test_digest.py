@@ -19,6 +19,8 @@ from ..stage import KEY, Stage, add, change, told
 from ..storage.growing import allow_growth, fill, page_nodes
 from .placed import PLACED, deleted, pods, start
 
+pytestmark = pytest.mark.long
+
 LEAVES = [path.removeprefix(".") for path in leaves(crd_schema("DBCluster")["properties"]["spec"])]
 
 

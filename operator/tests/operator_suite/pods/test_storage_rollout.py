@@ -12,6 +12,8 @@ from borealis_operator.api.pods.containers import own_container
 from ..stage import KEY, Stage, change, report_storage, told
 from .placed import deleted, pods
 
+pytestmark = pytest.mark.long
+
 LARGER = {"resources": {"cpu": "1", "memory": "1Gi"}}
 ALL = [f"orders-storage-{index}" for index in range(6)]
 

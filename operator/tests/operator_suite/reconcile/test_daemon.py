@@ -16,6 +16,8 @@ from borealis_operator.reconcile.wakeups import Wakeups
 
 from ..stage import KEY, Stage, told
 
+pytestmark = pytest.mark.long
+
 RAISED = [KubeDown("no answer"), TimeoutError(), KeyError("metadata"), RecursionError(), ZeroDivisionError()]
 
 
@@ -94,6 +96,7 @@ async def test_a_deletion_goes_on_after_a_fault_of_ours(running: Stage, monkeypa
         raise ZeroDivisionError
 
     monkeypatch.setattr(registry, "CRASHED_S", 0.0)
+    running.kube.objects["DBCluster", KEY.namespace, KEY.name]["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z"
     remover = Remover(kube=running.kube, agents=running.world)
     wiring = Wiring(wakeups=Wakeups(), reconciler=running.reconciler, remover=remover)
     with monkeypatch.context() as patched:

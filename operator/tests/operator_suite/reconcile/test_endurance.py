@@ -9,6 +9,8 @@ from borealis_operator.kube.testing import FakeKube
 
 from ..stage import KEY, Stage
 
+pytestmark = pytest.mark.long
+
 
 def spoil(stage: Stage, secret: str, key: str) -> None:
     """Put bytes into a Secret that are no text."""

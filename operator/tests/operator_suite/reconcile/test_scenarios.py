@@ -246,6 +246,7 @@ async def test_deletion_leaves_nothing(running: Stage) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["creation", "failover"])
+@pytest.mark.long
 async def test_a_crash_after_each_action_converges(stage: Stage, scenario: str) -> None:
     """Crash after 0, 1, 2, ... writes of each pass, restart with no memory, and end where a clean run ends."""
     stage.declare({"readers": 2, "databaseName": "app"})

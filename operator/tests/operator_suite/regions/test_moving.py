@@ -17,6 +17,8 @@ from ..cluster.test_backtracks import outcome
 from ..stage import KEY, Stage, change, told, volume_of
 from .linked import VOLUME, Linked, ask, gateway_uid, hears, is_idle, judged, place
 
+pytestmark = pytest.mark.slow
+
 COMMIT = 0x100
 
 

@@ -16,6 +16,8 @@ from ..stage import KEY, Stage, change, told
 from .growing import GIB, allow_growth, fill, hold, sizes
 from .lost_member import PVC, a_while, config, lose_claim
 
+pytestmark = pytest.mark.long
+
 SIX = [f"orders-storage-{number}" for number in range(6)]
 
 

@@ -10,6 +10,8 @@ from borealis_operator.plan.storage import growth_steps, page_nodes
 from benchmarks import growing_world
 from benchmarks.growth import Course, GrowthFailed, repeatable, run
 
+pytestmark = pytest.mark.long
+
 GIB = 1 << 30
 SHORT = Course(end=160 * GIB, max_size="60Gi", blobs=6000, step=0.08)
 

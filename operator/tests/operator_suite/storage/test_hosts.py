@@ -11,6 +11,8 @@ from ..stage import KEY, Stage, told
 from .growing import allow_growth, fill
 from .lost_member import PVC, VICTIM, a_while, config, entry, lose_claim
 
+pytestmark = pytest.mark.long
+
 ZONE = "topology.kubernetes.io/zone"
 GPU = {"key": "gpu", "effect": "NoSchedule"}
 LATE = {"volumeBindingMode": "WaitForFirstConsumer"}

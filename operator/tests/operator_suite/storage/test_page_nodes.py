@@ -13,6 +13,8 @@ from ..stage import KEY, Stage, change, told
 from .growing import allow_growth, fill, hold, page_nodes, sizes
 from .lost_member import PVC, a_while, config, entry
 
+pytestmark = pytest.mark.long
+
 THREE = {"orders-storage-6": "a", "orders-storage-7": "b", "orders-storage-8": "c"}
 DRAIN = "borealis.dev/drain"
 

@@ -9,6 +9,8 @@ from borealis_engine.contract.status import StorageState
 from ..stage import KEY, Stage
 from .lost_member import PVC, VICTIM, a_while, assert_healed, condition_of, config, entry, lose_claim, names
 
+pytestmark = pytest.mark.long
+
 NOW = "2027-01-15T08:00:00Z"
 
 

@@ -100,6 +100,7 @@ async def test_what_somebody_else_made_is_not_cleared_up(running: Stage) -> None
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", ["complete", "give-up"])
+@pytest.mark.long
 async def test_a_crash_after_each_write_of_a_replacement_converges(running: Stage, scenario: str) -> None:
     """Crash after 0, 1, 2, ... writes of each pass, restart with no memory, and end where a clean run ends."""
     spec = running.kube.objects["DBCluster", KEY.namespace, KEY.name]["spec"]

@@ -7,6 +7,8 @@ import pytest
 from ..stage import KEY, Stage
 from .lost_member import VICTIM, a_while, assert_healed, condition_of, config, entry
 
+pytestmark = pytest.mark.long
+
 
 def hears_late(stage: Stage, *names: str, seconds: int = 10) -> None:
     """Have the writer say that these storage nodes are slow."""

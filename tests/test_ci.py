@@ -1,0 +1,124 @@
+"""Which jobs CI chooses, and what it makes of failures, deadlines, skips and interruptions."""
+
+import json
+import subprocess
+import sys
+import time
+
+import pytest
+from borealis_engine.testing.waiting import DeadlinePassed
+
+from installcheck.mysql.verdicts import PARTS
+from tests.repository import tracked
+from tools.ci import jobs, pool, run
+from tools.ci.jobs import Job
+from tools.ci.recording import Outcome, Verdict, is_late
+
+JOBS = [Job(file=f"{area}/test_{number}.py") for area in ("audit", "backup", "proxy") for number in range(10)]
+SIX_JOBS_S = 6 * JOBS[0].cost
+PREAMBLE = "import os, pathlib, pytest\ntries = pathlib.Path(__file__ + '.tries')\n"
+TEST = "def test_it():\n    first = not tries.exists()\n    tries.write_text('1' if first else '2')\n    {}\n"
+LATE_ONCE = "if first: raise TimeoutError('the evidence')"
+
+
+def choose(changed, commits=0):
+    return pool.fill(pool.order_pool(JOBS, changed=changed, commits=commits, seconds=SIX_JOBS_S), SIX_JOBS_S)
+
+
+def test_changed_tests_come_first_then_their_area_and_then_the_rotation():
+    chosen = choose(["engine/borealis_engine/postgres/proxy/route.py", "proxy/test_7.py"])
+    assert chosen == [JOBS[27], *JOBS[20:23], *JOBS[:2]]
+
+
+@pytest.mark.parametrize("interval", [1, 10, 50])
+def test_the_rotation_reaches_every_job_although_one_area_always_changes(interval):
+    runs = [choose(["proxy.py"], number * interval) for number in range(pool.COMMITS_PER_ROTATION)]
+    assert {job for chosen in runs for job in chosen} == set(JOBS)
+
+
+def test_each_test_is_in_one_job():
+    tests = {"a.py::one": True, "a.py::two": False, "a.py::three": False}
+    found = jobs.list_jobs(Outcome(test=test, verdict=Verdict.COLLECTED, core=core) for test, core in tests.items())
+    assert {job.name: job.tests for job in found if job.file} == {
+        "a.py (core)": ("a.py::one",),
+        "a.py": ("a.py::two", "a.py::three"),
+    }
+    assert [job.target.rpartition("=")[2] for job in found if "PARTS" in job.target] == list(PARTS)
+
+
+def test_the_recorded_seconds_are_of_jobs_that_exist():
+    known = {*map(str, tracked()), *(job.name for job in jobs.list_jobs([]))}
+    assert {name.removesuffix(" (core)") for name in json.loads(jobs.SECONDS.read_text())} <= known
+
+
+def during(earlier, error):
+    error.__context__ = earlier
+    return error
+
+
+@pytest.mark.parametrize(
+    ("error", "late"),
+    [
+        (DeadlinePassed(), True),
+        (subprocess.TimeoutExpired("borealis", 1), True),
+        (during(DeadlinePassed(), TimeoutError()), True),
+        (ExceptionGroup("", [TimeoutError()]), True),
+        (AssertionError("a commit is lost"), False),
+        (during(TimeoutError(), AssertionError("a commit is lost")), False),
+        (during(during(AssertionError("a commit is lost"), OSError()), TimeoutError()), False),
+        (ExceptionGroup("", [TimeoutError(), AssertionError("two writers")]), False),
+    ],
+)
+def test_only_a_deadline_is_late(error, late):
+    assert is_late(error) is late
+
+
+@pytest.fixture
+def play(tmp_path, monkeypatch):
+    """Run a job for each body of a test in a real pytest. Return the run, and the number of tries of each job."""
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    command = [sys.executable, "-m", "pytest", "-p", "tools.ci.recording", "-c", "/dev/null", f"--rootdir={tmp_path}"]
+    monkeypatch.setattr(run, "render_command", lambda some: [*command, *(str(tmp_path / job.file) for job in some)])
+    (tmp_path / "e2e").mkdir()
+
+    def play(*bodies, folder="", **limits):
+        files = [f"{folder}test_{number}.py" for number in range(len(bodies))]
+        for file, body in zip(files, bodies, strict=True):
+            (tmp_path / file).write_text(PREAMBLE + TEST.format(body))
+        some, done = [Job(file=file, tests=(f"{file}::test_it",)) for file in files], run.Run(tmp_path / "logs")
+        done.execute_all(some, **limits)
+        done.retry_late()
+        done.report(some)
+        return done, [int(path.read_text()) for path in sorted(tmp_path.rglob("*.tries"))]
+
+    return play
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("folder", ["", "e2e/"])
+def test_a_run_continues_after_failures_and_only_a_deadline_gets_a_second_try(play, folder, capsys):
+    done, tries = play("assert not first", "pytest.skip('no')", LATE_ONCE, "raise TimeoutError", "pass", folder=folder)
+    assert tries == [1, 1, 2, 2, 1]
+    assert sorted(job.file for job in done.failed) == [f"{folder}test_{number}.py" for number in (0, 1, 3)]
+    printed = capsys.readouterr().out
+    assert f"FLAKY: {folder}test_2.py" in printed
+    assert "TimeoutError: the evidence" in printed
+    assert printed.endswith("jobs: 2 passed, 3 failed\n")
+
+
+@pytest.mark.slow
+def test_three_late_jobs_fail_the_run(play):
+    assert len(play(*[LATE_ONCE] * 3)[0].failed) == 3
+
+
+@pytest.mark.slow
+def test_a_later_run_repeats_only_what_has_not_passed(play):
+    bodies = ("pass", "if first: os._exit(0)")
+    assert [job.file for job in play(*bodies)[0].failed] == ["test_1.py"]
+    done, tries = play(*bodies)
+    assert (done.failed, tries) == ({}, [1, 2])
+
+
+def test_a_job_that_would_end_too_late_is_left_out_and_named(play, capsys):
+    assert play("pass", end=time.monotonic() + 1.5 * jobs.UNMEASURED_S, pace=2)[1] == []
+    assert "  test_0.py\n" in capsys.readouterr().out

@@ -1,0 +1,94 @@
+"""Divides all tests into jobs: a target of make, the core tests of a file, or the other tests of a file."""
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Final
+
+from tools.ci import ROOT
+from tools.ci.recording import Outcome
+
+SECONDS: Final = ROOT / "tools/ci/seconds.json"
+UNMEASURED_S: Final = 60
+WHOLE_CLUSTER: Final = "local/tests/cluster/test_whole_cluster.py"
+CORE_TARGETS: Final = ("test", "soak MINUTES=1")
+POOL_TARGETS: Final = (
+    "sim FIRST_SEED=300 SEEDS=200",
+    "soak MINUTES=1 TRAVEL=1",
+    "soak MINUTES=1 OPERATIONS=1",
+    "soak MINUTES=1 OPERATIONS=1 REGIONS=2",
+    "soak MINUTES=1 ENGINE=mysql",
+    "soak MINUTES=1 ENGINE=mysql TRAVEL=1",
+    "installcheck",
+    *(
+        f"installcheck ENGINE=mysql PARTS={part}"
+        for part in ("clients", "go", "sqlalchemy", "django", "sqlalchemy-more", "django-more")
+    ),
+    *(f"test-files FILES={WHOLE_CLUSTER} PG_MAJOR={major}" for major in (15, 16, 17, 18)),
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Job:
+    """What CI runs or leaves out as a whole. It has either a target or a file, whose tests share servers."""
+
+    target: str = ""  # arguments of make
+    file: str = ""
+    core: bool = False
+    tests: tuple[str, ...] = ()  # of the file
+
+    @property
+    def name(self) -> str:
+        return f"make {self.target}" if self.target else f"{self.file} (core)" if self.core else self.file
+
+    @property
+    def on_kind(self) -> bool:
+        return self.file.startswith("e2e/")
+
+    @property
+    def alone(self) -> bool:
+        """Whether it needs the whole machine. Of the others, two run at a time."""
+        return bool(self.target) or self.on_kind
+
+    @property
+    def seconds(self) -> float:
+        """How long it took on the machine that recorded `SECONDS`."""
+        return _read_seconds().get(self.name, UNMEASURED_S)
+
+    @property
+    def cost(self) -> float:
+        """The seconds that it adds to a run."""
+        return self.seconds if self.alone else self.seconds / 2
+
+
+def list_jobs(collected: Iterable[Outcome]) -> list[Job]:
+    """Return the jobs of all targets, and of the tests that `make test` leaves out."""
+    files: dict[tuple[str, bool], list[str]] = {}
+    for outcome in collected:
+        files.setdefault((outcome.file, outcome.core), []).append(outcome.test)
+    targets = [Job(target=target, core=target in CORE_TARGETS) for target in (*CORE_TARGETS, *POOL_TARGETS)]
+    return targets + [Job(file=file, core=core, tests=tuple(tests)) for (file, core), tests in files.items()]
+
+
+def render_command(jobs: Sequence[Job]) -> list[str]:
+    """Return the command for one job, or for several that share a kind cluster."""
+    first, make = jobs[0], ["make", "--no-print-directory", "--silent", "--keep-going"]
+    if first.on_kind:
+        functions = dict.fromkeys(test.partition("[")[0] for job in jobs for test in job.tests)
+        return [*make, "e2e", f"FILES={' '.join(functions)}"]
+    if first.target:
+        return [*make, *first.target.split()]
+    return [*make, "test-files", f"FILES={first.file}", f"MARKS=long and {'' if first.core else 'not '}core"]
+
+
+def record_seconds(jobs: Iterable[Job], measured: Mapping[str, float]) -> None:
+    """Rewrite `SECONDS` with new measurements, and without the jobs that no longer exist."""
+    known = {**_read_seconds(), **measured}
+    table = {job.name: max(1, round(known[job.name])) for job in jobs if job.name in known}
+    SECONDS.write_text(json.dumps(table, indent=0, sort_keys=True) + "\n")
+
+
+@cache
+def _read_seconds() -> Mapping[str, float]:
+    return dict(json.loads(SECONDS.read_text()))

@@ -1,0 +1,58 @@
+"""Orders the jobs outside the core: first those of the areas that changed, then the others in rotation.
+
+CI keeps no state between runs, so the number of commits says how far the rotation has come.
+"""
+
+import re
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from tools.ci.jobs import Job
+
+COMMITS_PER_ROTATION: Final = 97  # a prime, so that runs at any regular interval of commits reach every job
+CHANGED_SHARE: Final = 2 / 3  # of the time; the rest is the rotation's, however much has changed
+AREAS: Final = (  # each pattern matches the paths of an area's source and the names of its jobs
+    "audit",
+    "backup|snapshot|restor",
+    "backtrack|travel|clone",
+    "encrypt|kms|key",
+    "helm/|crds/|Dockerfile|install|release|upgrade",
+    "/images/|imaging|_images|pages|materializer",
+    "import",
+    "lifecycle|rollout|stop|delet|switchover|drain|operations",
+    "login|token|tls|certificate",
+    "mysql",
+    "parameter|tuning|settings",
+    "proxy|unnoticed",
+    "region|gateway",
+    r"\.[ch]$|fastpath|preload|lender|sanitize|fuzz",
+    "/(core|proto|simulator|client)/|make sim",
+    "/stor(e|age)/|healing|damage|gray|growth",
+    "/agent/|failover|soak",
+    "/postgres/|installcheck$",
+    "^docs/|test_docs",
+    "^local/",
+    "^manage/|test_command",
+    "^operator/",
+)
+
+
+def order_pool(jobs: Sequence[Job], *, changed: Sequence[str], commits: int, seconds: float) -> list[Job]:
+    """Return all jobs in the order in which a run with this much time for them considers them."""
+    turn = len(jobs) * (commits % COMMITS_PER_ROTATION) // COMMITS_PER_ROTATION
+    rotated = [*jobs[turn:], *jobs[:turn]]
+    areas = [re.compile(area, re.IGNORECASE) for area in AREAS]
+    touched = [area for area in areas if any(map(area.search, changed))]
+    related = [job for job in rotated if job.file in changed or any(area.search(job.name) for area in touched)]
+    first = fill(sorted(related, key=lambda job: job.file not in changed), seconds * CHANGED_SHARE)
+    return first + [job for job in rotated if job not in first]
+
+
+def fill(jobs: Iterable[Job], seconds: float) -> list[Job]:
+    """Return the jobs that fit into this time, taken in order."""
+    chosen = []
+    for job in jobs:
+        if job.cost <= seconds:
+            chosen.append(job)
+            seconds -= job.cost
+    return chosen

@@ -1,0 +1,117 @@
+"""A plugin of pytest that appends the outcome of each test to the file named in BOREALIS_OUTCOMES.
+
+With that variable, a test that ran into a deadline does not fail pytest, since the caller tries it again.
+Every other failure does, and so does a skip that `ALLOWED_SKIPS` lacks.
+"""
+
+import json
+import os
+import subprocess
+from collections.abc import Generator
+from dataclasses import asdict, dataclass
+from enum import IntEnum
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+ENV_OUTCOMES: Final = "BOREALIS_OUTCOMES"
+ALLOWED_SKIPS: Final = {  # file and reason
+    ("engine/tests/postgres/sql/test_sql_rights.py", "asks for ADMIN OPTION by itself"),  # only 15 needs the test
+    ("engine/tests/storage/test_node_lender.py", "without the library"),  # the same test also runs with it
+}
+
+
+class Verdict(IntEnum):
+    """What became of a test, from the best to the worst."""
+
+    COLLECTED = 0
+    PASSED = 1
+    LATE = 2
+    FAILED = 3
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Outcome:
+    """One line of the file: a test that was collected, or one that has ended."""
+
+    test: str
+    verdict: Verdict
+    seconds: float = 0.0
+    core: bool = False
+
+    @property
+    def file(self) -> str:
+        return self.test.partition("::")[0]
+
+
+def read_outcomes(path: Path) -> list[Outcome]:
+    """Return the lines of a file; none if pytest has not written it."""
+    rows = map(json.loads, path.read_text().splitlines() if path.exists() else ())
+    return [Outcome(**row | {"verdict": Verdict(row["verdict"])}) for row in rows]
+
+
+def is_late(error: BaseException) -> bool:
+    """Return whether an error only reports a deadline. One that hides a failed assertion, as in a cleanup, does not."""
+    if isinstance(error, BaseExceptionGroup):
+        return all(map(is_late, error.exceptions))
+    earlier = error.__context__
+    while earlier is not None and not isinstance(earlier, AssertionError | BaseExceptionGroup | pytest.fail.Exception):
+        earlier = earlier.__context__
+    return isinstance(error, TimeoutError | subprocess.TimeoutExpired) and (earlier is None or is_late(earlier))
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if path := os.environ.pop(ENV_OUTCOMES, ""):  # workers of xdist and nested runs must not write there
+        config.pluginmanager.register(Recorder(Path(path)))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(call: pytest.CallInfo[None]) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if call.excinfo is not None and is_late(call.excinfo.value):
+        report.user_properties.append(("late", True))
+    return report
+
+
+class Recorder:
+    """Writes the file, and sets pytest's exit status."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._reports: dict[str, list[pytest.TestReport]] = {}
+        self._verdicts: set[Verdict] = set()
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if not report.passed:
+            self._write(Outcome(test=report.nodeid, verdict=self._judge(report)))
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        for item in session.items:
+            self._write(Outcome(test=item.nodeid, verdict=Verdict.COLLECTED, core=any(item.iter_markers("core"))))
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._reports.setdefault(report.nodeid, []).append(report)
+        if report.when not in ("setup", "call"):  # the teardown, or the crash of a worker
+            reports = self._reports.pop(report.nodeid)
+            verdict, seconds = max(map(self._judge, reports)), sum(each.duration for each in reports)
+            self._write(Outcome(test=report.nodeid, verdict=verdict, seconds=seconds))
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if Verdict.FAILED in self._verdicts:
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+        elif Verdict.LATE in self._verdicts and session.exitstatus == pytest.ExitCode.TESTS_FAILED:
+            session.exitstatus = pytest.ExitCode.OK
+
+    def _judge(self, report: pytest.TestReport | pytest.CollectReport) -> Verdict:
+        if report.skipped:
+            allowed = any(report.nodeid.startswith(file) and why in str(report.longrepr) for file, why in ALLOWED_SKIPS)
+            return Verdict.PASSED if allowed else Verdict.FAILED
+        if report.failed:
+            return Verdict.LATE if "late" in dict(getattr(report, "user_properties", ())) else Verdict.FAILED
+        return Verdict.PASSED
+
+    def _write(self, outcome: Outcome) -> None:
+        self._verdicts.add(outcome.verdict)
+        with self._path.open("a") as file:
+            file.write(json.dumps(asdict(outcome)) + "\n")

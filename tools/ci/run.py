@@ -1,0 +1,149 @@
+"""One run of jobs. It continues after a failure, and gives tests that ran into a deadline a second try.
+
+Each job that passes is written to a journal at once, from which an interrupted run continues.
+"""
+
+import json
+import math
+import os
+import re
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from itertools import groupby
+from pathlib import Path
+from typing import Final
+
+from tools.ci import ROOT
+from tools.ci.jobs import Job, render_command
+from tools.ci.recording import ENV_OUTCOMES, Outcome, Verdict, read_outcomes
+
+TOO_MANY_FLAKY: Final = 3
+HUNG_FACTOR, HUNG_EXTRA_S = 4, 1200  # a command is interrupted after this multiple of its usual time, and some more
+SHOWN_BYTES: Final = 60_000  # of the end of a log
+
+
+def say(text: str) -> None:
+    sys.stdout.write(f"{text}\n")
+    sys.stdout.flush()
+
+
+class Run:
+    """The verdicts of a run so far. Logs and the journal are in `folder`."""
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir(parents=True, exist_ok=True)
+        self._folder, self._journal = folder, folder / "passed.jsonl"
+        lines = self._journal.read_text().splitlines() if self._journal.exists() else ()
+        self.passed: dict[str, float] = dict(map(json.loads, lines))  # seconds, by the name of the job
+        self.failed: dict[Job, list[str]] = {}  # with the tests to blame, if pytest names any
+        self.flaky: dict[Job, list[str]] = {}
+        self._late: dict[Job, list[str]] = {}
+        self._lock = threading.Lock()
+
+    def collect(self, *arguments: str) -> list[Outcome]:
+        """Return the tests that pytest selects with these arguments."""
+        command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *arguments]
+        status, outcomes, log = self._call(command, "collection", HUNG_EXTRA_S)
+        if status:
+            sys.exit(f"{log.read_text()}\npytest cannot collect the tests")
+        return outcomes
+
+    def estimate_pace(self, jobs: Sequence[Job]) -> float:
+        """Return how many times their recorded seconds these jobs have taken here; at least 1."""
+        done = [job for job in jobs if job.name in self.passed]
+        return max(1.0, sum(self.passed[job.name] for job in done) / (sum(job.seconds for job in done) or 1))
+
+    def execute_all(self, jobs: Sequence[Job], *, end: float = math.inf, pace: float = 1.0) -> None:
+        """Run the scenarios on kind together, and then each other job that is expected to finish before `end`."""
+        due = [job for job in jobs if job.name not in self.passed]
+        if scenarios := [job for job in due if job.on_kind]:
+            self._execute(scenarios)
+
+        def execute_in_time(job: Job) -> None:
+            if time.monotonic() + pace * job.seconds <= end:
+                self._execute([job])
+
+        for alone, group in groupby((job for job in due if not job.on_kind), lambda job: job.alone):
+            with ThreadPoolExecutor(1 if alone else 2) as threads:
+                list(threads.map(execute_in_time, group))
+
+    def retry_late(self) -> None:
+        """Run each job again that only ran into deadlines, with nothing beside it, unless there are too many."""
+        late, self._late = self._late, {}
+        if len(late) >= TOO_MANY_FLAKY:
+            self.failed |= late
+            return
+        scenarios = [job for job in late if job.on_kind]
+        for jobs in filter(None, [scenarios, *([job] for job in late if not job.on_kind)]):
+            self._execute(jobs, suffix=", second try")
+        self.failed |= self._late
+        self.flaky |= {job: tests for job, tests in late.items() if job not in self.failed}
+
+    def report(self, jobs: Sequence[Job]) -> None:
+        """Print what was left out, what is flaky and what failed."""
+        left = [job for job in jobs if job.name not in self.passed and job not in self.failed]
+        say(f"=== left out: {len(left)} of {len(jobs)} jobs, {sum(job.cost for job in left) / 60:.0f} minutes")
+        for job in left:
+            say(f"  {job.name}")
+        for word, found in (("FLAKY", self.flaky), ("FAILED", self.failed)):
+            for job, tests in found.items():
+                say("\n  ".join([f"=== {word}: {job.name}", *tests]))
+        say(f"The logs are in {self._folder}.")
+        say(f"jobs: {len(jobs) - len(left) - len(self.failed)} passed, {len(self.failed)} failed")
+
+    def _execute(self, jobs: Sequence[Job], *, suffix: str = "") -> None:
+        title = ("scenarios on kind" if jobs[0].on_kind else jobs[0].name) + suffix
+        began, usual = time.monotonic(), sum(job.seconds for job in jobs)
+        if jobs[0].alone:
+            say(f"=== {title}: about {usual:.0f} s")
+        status, outcomes, log = self._call(render_command(jobs), title, HUNG_FACTOR * usual + HUNG_EXTRA_S)
+        seconds = time.monotonic() - began
+        ended = [each for each in outcomes if each.verdict is not Verdict.COLLECTED]
+        # Of jobs that share a command, only the one with the failed test is to blame for the exit status.
+        blameless = not status or (len(jobs) > 1 and any(each.verdict is Verdict.FAILED for each in ended))
+        text = log.read_bytes()[-SHOWN_BYTES:].decode(errors="replace").strip()
+        with self._lock:
+            for job in jobs:
+                own = [each for each in ended if job.target or each.test in job.tests]
+                self._judge(job, own, sum(each.seconds for each in own) if job.on_kind else seconds, blameless)
+            if all(job.name in self.passed for job in jobs):
+                say(f"=== {title}: ok after {seconds:.0f} s\n" + text.rpartition("\n")[2])
+            else:
+                say(f"{text}\n=== {title}: NOT OK after {seconds:.0f} s, see {log}")
+
+    def _judge(self, job: Job, outcomes: Sequence[Outcome], seconds: float, blameless: bool) -> None:
+        bad = [each.test for each in outcomes if each.verdict is not Verdict.PASSED]
+        if not blameless or len(outcomes) < len(job.tests) or any(each.verdict is Verdict.FAILED for each in outcomes):
+            self.failed[job] = bad
+        elif bad:
+            self._late[job] = bad
+        else:
+            self.passed[job.name] = seconds
+            with self._journal.open("a") as journal:
+                journal.write(json.dumps([job.name, round(seconds, 1)]) + "\n")
+
+    def _call(self, command: Sequence[str], title: str, limit: float) -> tuple[int, list[Outcome], Path]:
+        log = self._folder / (re.sub(r"\W+", "-", title).strip("-") + ".log")
+        outcomes = log.with_suffix(".jsonl")
+        outcomes.unlink(missing_ok=True)
+        # `timeout` signals the whole process group, and SIGINT lets pytest stop its clusters. With `setpriv` it does
+        # so also when this process ends.
+        guard = [
+            "setpriv",
+            "--pdeathsig=INT",
+            "timeout",
+            "--verbose",
+            "--signal=INT",
+            "--kill-after=90",
+            f"{limit:.0f}",
+        ]
+        with log.open("wb") as file:
+            environment = os.environ | {ENV_OUTCOMES: str(outcomes), "PYTHONUNBUFFERED": "1"}
+            status = subprocess.call(
+                [*guard, *command], cwd=ROOT, env=environment, stdin=subprocess.DEVNULL, stdout=file, stderr=file
+            )
+        return status, read_outcomes(outcomes), log
