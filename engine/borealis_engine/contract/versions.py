@@ -20,6 +20,7 @@ class Level(IntEnum):
     EXTENSIBLE = 2  # follows `contract.formats` in every object, and reports its `log_versions`
     SECURITY = 3  # knows encryption at rest, the login policy and the audit log
     REGIONS = 4  # obeys `VolumeConfig.regions`
+    REASON_CODES = 5  # sends codes with its messages, and keeps the master password when its region takes over
 
 
 _UNREPORTED: Final = {Level.FIRST: (3,), Level.TIME_TRAVEL: (6,)}  # log versions of the releases that report none
