@@ -53,6 +53,7 @@ def test_sql(scenario: Scenario, cluster: Kind, client: ClientPod, quickstart: D
     done = json.loads(client.python(scripts.SQLALCHEMY, quickstart.url(), quickstart.reader_url()))
     assert done["rows"] == scripts.ROWS
     assert done["reader_recovers"], "the reader endpoint led to the writer although there are readers"
+    assert client.ask(quickstart.url(), "set timezone = 'US/Eastern'", "show timezone") == "US/Eastern"
     scenario.acked = done["rows"] + _insert_by_port_forward(cluster, quickstart)
     addresses = [pod["status"]["podIP"] for pod in quickstart.pods(role="reader")]
     urls = [quickstart.url(address) for address in addresses]

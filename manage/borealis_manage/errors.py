@@ -19,7 +19,7 @@ CommandError         the operation cannot be done
 import re
 from typing import Final, Self
 
-from borealis_manage import Argument, Phrase, Spelling, render_phrase
+from borealis_manage.phrases import Argument, Phrase, Spelling, render_phrase
 
 FIELD: Final = re.compile(r"\b(?:spec|metadata|status)(?:\.[\w-]+|\[[^]]+])*")
 

@@ -1,6 +1,6 @@
 """Renders the table of the operations that may run together."""
 
-from borealis_operator.plan.storage.lifecycle.table import TABLE
+from borealis_operator.plan.lifecycle.table import TABLE
 
 from tools.markdown_blocks import render_table
 

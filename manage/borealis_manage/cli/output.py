@@ -21,9 +21,9 @@ from rich.console import Console
 from rich.table import Column, Table
 from rich.text import Text
 
-from borealis_manage import Argument, Phrase, Reference, render_phrase
 from borealis_manage.errors import CommandError, NotFound
 from borealis_manage.kube.scalars import TAG, needs_quotes
+from borealis_manage.phrases import Argument, Phrase, Reference, render_phrase
 from borealis_manage.progress import Progress
 
 out = Console(highlight=False, soft_wrap=True)

@@ -11,8 +11,8 @@ from urllib.parse import quote, urlencode
 
 import urllib3
 
-from borealis_manage import Argument
 from borealis_manage.errors import CommandError, NotInstalled, RequestFailed, Unreachable
+from borealis_manage.phrases import Argument
 
 Object = dict[str, Any]
 TIMEOUT_S = 10.0

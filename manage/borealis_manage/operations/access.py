@@ -11,11 +11,11 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, POSTGRESQL, EngineProfile
 
-from borealis_manage import Argument, see
 from borealis_manage.errors import CommandError, InvalidArgument, InvalidState, NotFound, Unavailable
 from borealis_manage.kube import tunnel
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
+from borealis_manage.phrases import Argument, see
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

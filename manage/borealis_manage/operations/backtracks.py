@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Final
 
-from borealis_manage import Argument
 from borealis_manage.errors import InvalidState, OperationFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, snapshots
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.phrases import Argument
 from borealis_manage.progress import Progress
 
 INTERRUPTED: Final = "Interrupted"  # the only reason of a failed Backtrack that may have changed the database

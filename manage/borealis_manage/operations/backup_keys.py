@@ -21,11 +21,11 @@ from borealis_engine.kms.errors import KeyRefused, KmsError, KmsUnreachable
 from borealis_engine.kms.key import KmsKey
 from borealis_engine.kms.wrapping import open_kms_key, unwrap_ring, wrap_ring
 
-from borealis_manage import Argument, see
 from borealis_manage.errors import InvalidArgument, NotFound, OperationFailed, RequestFailed
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.backups import UID
 from borealis_manage.operations.object_stores import StoreAccess, mount_keys, read_keys, read_store
+from borealis_manage.phrases import Argument, see
 from borealis_manage.progress import Progress
 
 KMS_SECRET: Final = Argument("kms-secret")

@@ -18,7 +18,6 @@ from borealis_engine.contract.backup import find_owner
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.core.point import Point
 
-from borealis_manage import Argument, see
 from borealis_manage.errors import AlreadyExists, InvalidArgument, NotFound
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, inheritance
@@ -26,6 +25,7 @@ from borealis_manage.operations.copy_keys import SAME_KEY, AskedKey, add_backup_
 from borealis_manage.operations.creation import ClusterPlan
 from borealis_manage.operations.object_stores import StoreAccess, read_keys, read_store
 from borealis_manage.operations.times import render_time
+from borealis_manage.phrases import Argument, see
 from borealis_manage.progress import Progress
 
 URL: Final = Argument("url")

@@ -6,10 +6,10 @@ from urllib.parse import quote
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, EngineProfile
 
-from borealis_manage import Action, Argument, Phrase, list_parts, see
 from borealis_manage.errors import InvalidArgument, InvalidState, NotFound, NotInstalled
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations.waiting import FOR_THE_OPERATOR, conditions_of
+from borealis_manage.phrases import Action, Argument, Phrase, list_parts, see
 
 API_VERSION = "borealis.dev/v1alpha1"
 GROUP = f"/apis/{API_VERSION}"

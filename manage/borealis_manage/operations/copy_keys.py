@@ -6,9 +6,9 @@ from typing import Any, Final
 
 from borealis_engine.contract.encryption import SECRET_SCHEME, VAULT_SCHEME
 
-from borealis_manage import Argument
 from borealis_manage.errors import InvalidArgument
 from borealis_manage.kube.client import Object
+from borealis_manage.phrases import Argument
 
 SCHEMES: Final = (SECRET_SCHEME, VAULT_SCHEME)  # a key without either is in AWS KMS
 

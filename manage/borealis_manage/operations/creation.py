@@ -12,12 +12,12 @@ from typing import Any, Final
 
 from borealis_engine.contract.reasons import StatusReason, read_reason
 
-from borealis_manage import Action, see
 from borealis_manage.errors import AlreadyExists, InvalidArgument, Refused, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, inheritance, snapshots
 from borealis_manage.operations.copy_keys import SAME_KEY, AskedKey, change_key
 from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
+from borealis_manage.phrases import Action, see
 from borealis_manage.progress import Progress
 
 DEFAULT_READERS: Final = 1  # of spec.readers, as the CRD has it

@@ -11,12 +11,12 @@ from typing import Final
 
 from borealis_engine.contract.operations import Operation
 
-from borealis_manage import Action, Argument, Parts
 from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, lifecycle, snapshots
 from borealis_manage.operations.problems import HOLDS
 from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
+from borealis_manage.phrases import Action, Argument, Parts
 from borealis_manage.progress import Progress
 
 PROTECTION: Final = "spec.deletionProtection"

@@ -16,11 +16,11 @@ from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.kms.errors import KmsError
 from borealis_engine.kms.wrapping import open_kms_key, unwrap_ring
 
-from borealis_manage import Action, Argument, see
 from borealis_manage.errors import InvalidArgument, InvalidState, NotFound, OperationFailed
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations import clusters
 from borealis_manage.operations.object_stores import StoreAccess, mount_keys, read_keys, read_store
+from borealis_manage.phrases import Action, Argument, see
 
 URL, UID = Argument("url"), Argument("uid")
 FIELDS: Final = {LogName.AUDIT: "spec.audit", LogName.SERVER: "spec.serverLogExport"}

@@ -4,11 +4,11 @@ from functools import partial
 
 from borealis_engine.contract.operations import Operation
 
-from borealis_manage import Action, Argument, see
 from borealis_manage.errors import InvalidState, NotFound, NotInstalled, OperationFailed, Superseded
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, lifecycle
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.phrases import Action, Argument, see
 from borealis_manage.progress import Progress
 
 

@@ -14,7 +14,6 @@ from urllib.parse import unquote, urlsplit
 from borealis_engine.contract.engines import MYSQL, POSTGRESQL
 from borealis_engine.contract.extensions import ALLOWED, PRELOADED, SCHEMA
 
-from borealis_manage import Argument
 from borealis_manage.errors import CommandError, InvalidArgument
 from borealis_manage.importing.importer import Importer, ServerAway
 from borealis_manage.importing.mysql import survey as mysql_survey
@@ -30,6 +29,7 @@ from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.mysql_uri import MysqlUri, is_mysql, parse_mysql_uri
 from borealis_manage.operations import access, clusters, creation
 from borealis_manage.operations.waiting import POLL_S
+from borealis_manage.phrases import Argument
 from borealis_manage.progress import Progress
 
 Source: TypeAlias = Database | MysqlServer | DumpFile

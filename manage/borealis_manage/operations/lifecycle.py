@@ -6,10 +6,10 @@ from typing import Any, Final
 
 from borealis_engine.contract.operations import Operation, WaitReason
 
-from borealis_manage import Reference
 from borealis_manage.errors import Refused
 from borealis_manage.operations import clusters
 from borealis_manage.operations.waiting import Pending
+from borealis_manage.phrases import Reference
 
 NOT_BEGUN: Final = "waiting"  # the step of an operation that has had no effect yet
 REFUSALS: Final = (WaitReason.REFUSED, WaitReason.PEER_STOPPING, WaitReason.PEER_DELETING)

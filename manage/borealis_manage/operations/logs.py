@@ -14,10 +14,10 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from borealis_manage import Argument, list_parts
 from borealis_manage.errors import CommandError, NotFound, OperationFailed, RequestFailed, Unreachable
 from borealis_manage.kube.client import TIMEOUT_S, ApiClient, Object
 from borealis_manage.operations import clusters, pods
+from borealis_manage.phrases import Argument, list_parts
 
 GROUPS: Final = ("writer", "readers", "instances", "storage", "materializer", "proxy", "gateway", "operator", "all")
 LOCAL_OPERATOR: Final = "/local/operator/log"  # in local mode the operator has no pod

@@ -15,10 +15,10 @@ from borealis_engine.backup.store.errors import StoreFailed
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.proto.backup import ObjectMalformed
 
-from borealis_manage import Argument
 from borealis_manage.errors import NotFound, StoreUnreadable
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access
+from borealis_manage.phrases import Argument
 
 T = TypeVar("T")
 SECRET: Final = Argument("secret")

@@ -6,11 +6,11 @@ from http import HTTPStatus
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
 
-from borealis_manage import Action, see
 from borealis_manage.errors import InvalidArgument, NotFound, OperationFailed, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.phrases import Action, see
 from borealis_manage.progress import Progress
 
 

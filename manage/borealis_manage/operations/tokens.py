@@ -8,10 +8,10 @@ from typing import Any, Final
 from borealis_engine.contract import logins
 from borealis_engine.contract.logins import IdentityKind, RoleMapping
 
-from borealis_manage import Argument
 from borealis_manage.errors import InvalidArgument, InvalidState, NotFound, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access, clusters
+from borealis_manage.phrases import Argument
 
 MADE_HERE: Final = (IdentityKind.SERVICE_ACCOUNT, IdentityKind.ACCESS_KEY, IdentityKind.AWS)  # the preferred one first
 

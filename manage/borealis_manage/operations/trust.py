@@ -16,7 +16,6 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, EngineProfile
 
-from borealis_manage import Argument, see
 from borealis_manage.errors import (
     InvalidArgument,
     InvalidState,
@@ -26,6 +25,7 @@ from borealis_manage.errors import (
 )
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.access import Login, endpoint_name, find_address, find_login, read_master, read_secret
+from borealis_manage.phrases import Argument, see
 
 SSL_REQUEST: Final = struct.pack("!II", 8, 80877103)
 CLIENT_SSL: Final = 0x800  # a capability in the greeting of a MySQL server

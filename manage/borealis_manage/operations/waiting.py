@@ -10,9 +10,9 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar
 
-from borealis_manage import Phrase, list_parts
 from borealis_manage.errors import NotInstalled, RequestFailed, Superseded, TimedOut, Unreachable
 from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.phrases import Phrase, list_parts
 from borealis_manage.progress import Progress
 
 POLL_S: Final = 0.2  # between two looks, at most

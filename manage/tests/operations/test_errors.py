@@ -1,10 +1,10 @@
 """Errors of operations are data, which each front end puts into its own words."""
 
 import pytest
-from borealis_manage import Action, Argument
 from borealis_manage.cli import output
 from borealis_manage.errors import InvalidArgument, InvalidState, RequestFailed
 from borealis_manage.operations import clusters
+from borealis_manage.phrases import Action, Argument
 
 
 def test_an_error_has_code_reason_field_and_remedy():

@@ -20,7 +20,7 @@ from borealis_operator.plan.cluster.backtracks import orphan_backtrack_steps
 from borealis_operator.plan.cluster.snapshots import due_snapshots, orphan_steps
 from borealis_operator.plan.cluster.stored_snapshots import restorable_steps
 from borealis_operator.plan.instances.orphan import orphan_instance_steps
-from borealis_operator.plan.storage.lifecycle.deletion import service_ended
+from borealis_operator.plan.lifecycle.deletion import service_ended
 
 log = logging.getLogger(__name__)
 

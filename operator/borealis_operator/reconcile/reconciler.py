@@ -36,7 +36,7 @@ from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
 from borealis_operator.plan.cluster.shutdown import plan_shutdown, report_shutdown
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.switchover import Switchover
-from borealis_operator.plan.storage.lifecycle.deletion import (
+from borealis_operator.plan.lifecycle.deletion import (
     awaits_last_commits,
     removal_begun,
 )

@@ -21,7 +21,7 @@ from borealis_operator.observe.port import Agents
 from borealis_operator.observe.surroundings import SurroundingsCache
 from borealis_operator.plan.actions import Action, Patch
 from borealis_operator.plan.cluster.removal import keeps_dependents, plan_removal, render_removal_status, report_removal
-from borealis_operator.plan.storage.lifecycle.deletion import (
+from borealis_operator.plan.lifecycle.deletion import (
     awaits_last_commits,
     delete_snapshots,
     holding_clones,

@@ -9,13 +9,13 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from borealis_manage import Argument
 from borealis_manage.errors import InvalidArgument, TimedOut
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters
 from borealis_manage.operations.regions import members, standing
 from borealis_manage.operations.regions.members import ADDRESS, Member
 from borealis_manage.operations.waiting import DONE, Verdict, Wait
+from borealis_manage.phrases import Argument
 from borealis_manage.progress import Progress
 
 TRIAL_S: Final = 30.0  # a secondary that tries a wrong address receives no WAL for this long

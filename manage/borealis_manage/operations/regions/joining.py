@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from borealis_engine.contract.regions import MAX_SECONDARIES, REGION, GatewayStatus, RelayState, is_address
 
-from borealis_manage import Action, Argument, list_parts
 from borealis_manage.errors import (
     AlreadyExists,
     InvalidArgument,
@@ -27,6 +26,7 @@ from borealis_manage.operations.creation import ClusterPlan
 from borealis_manage.operations.regions import addresses, members, passwords, standing
 from borealis_manage.operations.regions.members import Member
 from borealis_manage.operations.waiting import DONE, Verdict, Wait, conditions_of
+from borealis_manage.phrases import Action, Argument, list_parts
 from borealis_manage.progress import Progress
 
 OF_THE_DATABASE: Final = ("engine", "engineVersion", "masterUsername", "databaseName")  # the same in all regions

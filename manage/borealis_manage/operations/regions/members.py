@@ -6,11 +6,11 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
-from borealis_manage import Action, Reference, see
 from borealis_manage.errors import InvalidArgument, InvalidState, NotInstalled, RequestFailed, Superseded
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
 from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
+from borealis_manage.phrases import Action, Reference, see
 from borealis_manage.progress import Progress
 
 ADDRESS: Final = "borealis.dev/gateway-address"  # annotation: where the user says that other regions reach the gateway

@@ -3,11 +3,11 @@
 import base64
 from typing import Final
 
-from borealis_manage import Action
 from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access, clusters
 from borealis_manage.operations.regions.members import Member
+from borealis_manage.phrases import Action
 
 MERGE: Final = "application/merge-patch+json"
 MARK: Final = "borealis.dev/copy-of"  # annotation of a Secret that this module has made, and may change

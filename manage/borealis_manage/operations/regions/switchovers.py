@@ -10,13 +10,13 @@ from typing import Final
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.regions import RelayState
 
-from borealis_manage import Action, Argument, list_parts, see
 from borealis_manage.errors import CommandError, InvalidArgument, InvalidState, OperationFailed, Superseded
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, lifecycle
 from borealis_manage.operations.regions import members, passwords
 from borealis_manage.operations.regions.members import Member
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
+from borealis_manage.phrases import Action, Argument, list_parts, see
 from borealis_manage.progress import Progress
 
 OF_EACH_REGION: Final = ("parameters", "extensions", "audit", "iam", "enableIAMDatabaseAuthentication")

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from borealis_manage import Action, Argument
 from borealis_manage.errors import InvalidArgument, InvalidState
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters
 from borealis_manage.operations.regions import members
 from borealis_manage.operations.regions.members import Member
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Verdict, Wait
+from borealis_manage.phrases import Action, Argument
 from borealis_manage.progress import Progress
 
 

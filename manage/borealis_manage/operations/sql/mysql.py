@@ -11,12 +11,12 @@ import pymysql
 from pymysql.constants import CLIENT, FIELD_TYPE
 from pymysql.cursors import Cursor
 
-from borealis_manage import see
 from borealis_manage.errors import OperationFailed, Unavailable
 from borealis_manage.mysql_uri import MysqlUri, describe_error, parse_mysql_uri
 from borealis_manage.operations.access import Login
 from borealis_manage.operations.sql.session import Answer, ValueKind
 from borealis_manage.operations.trust import Trust
+from borealis_manage.phrases import see
 
 CONNECT_S: Final = 20.0
 SERVERS: Final = 32  # connections that a cancel tries; the reader endpoint spreads them over up to 15 readers

@@ -8,10 +8,10 @@ from typing import Any, Final
 import psycopg
 from psycopg.pq.abc import PGresult
 
-from borealis_manage import see
 from borealis_manage.errors import NotInstalled, OperationFailed, Unavailable
 from borealis_manage.operations.access import Login
 from borealis_manage.operations.sql.session import Answer, ValueKind
+from borealis_manage.phrases import see
 from borealis_manage.programs import PSQL
 
 # The lexical structure of PostgreSQL. A quote that does not end takes the rest; a comment's end is sought apart.

@@ -8,10 +8,10 @@ from borealis_operator.plan.access.assessment import AccessAssessment, assess_ac
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment, assess_instances
 from borealis_operator.plan.instances.quota import cluster_class_faults
+from borealis_operator.plan.lifecycle.agenda import admit
+from borealis_operator.plan.lifecycle.requests import list_requests
 from borealis_operator.plan.storage.assessment import StorageAssessment, assess_storage
 from borealis_operator.plan.storage.key_ring import find_key_faults
-from borealis_operator.plan.storage.lifecycle.agenda import admit
-from borealis_operator.plan.storage.lifecycle.requests import list_requests
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -22,7 +22,7 @@ from borealis_operator.plan.cluster.snapshots import AVAILABLE
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import condition, stamp_conditions
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.storage.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.storage.pins import pin_name
 from borealis_operator.plan.storage.window import find_earliest
 from borealis_operator.render.objects import rfc3339

@@ -16,8 +16,8 @@ from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, 
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE
+from borealis_operator.plan.lifecycle.deletion import HOLDS
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
-from borealis_operator.plan.storage.lifecycle.deletion import HOLDS
 
 GOOD: Final[Mapping[str, str]] = {
     "PodsRunning": "True",

@@ -12,7 +12,6 @@ from typing import Final
 from borealis_operator.api.errors import OperatorError, StateBroken
 from borealis_operator.api.names import DELETING
 from borealis_operator.plan.access.endpoints import endpoint_steps
-from borealis_operator.plan.access.gateway_service import gateway_service_steps
 from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps, database_steps, further_service_steps
 from borealis_operator.plan.actions import Action, Announce, AskPromotion, Patch
@@ -21,25 +20,26 @@ from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.encryption import key_secret_steps
 from borealis_operator.plan.cluster.last_failover import last_failover_steps
-from borealis_operator.plan.cluster.maintenance.pending import request_steps
-from borealis_operator.plan.cluster.maintenance.upgrade import withdrawal_steps
 from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, begin_failover, failover_events
 from borealis_operator.plan.cluster.snapshot_schedule import schedule_steps
 from borealis_operator.plan.cluster.snapshots import log_start_steps
 from borealis_operator.plan.cluster.status import render_status, status_steps
-from borealis_operator.plan.cluster.storage_rollout import storage_rollout_steps
 from borealis_operator.plan.cluster.stored_snapshots import stored_snapshot_steps
 from borealis_operator.plan.cluster.turns import turn_steps
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.failover import Promote
-from borealis_operator.plan.instances.gateway import gateway_steps
 from borealis_operator.plan.instances.materializer import materializer_steps
 from borealis_operator.plan.instances.report import instance_events, instance_statuses
 from borealis_operator.plan.instances.settings import push_settings
 from borealis_operator.plan.instances.steps import instance_steps
 from borealis_operator.plan.instances.switchover import Postponement
-from borealis_operator.plan.storage.lifecycle.stop import start_steps
+from borealis_operator.plan.lifecycle.stop import start_steps
+from borealis_operator.plan.regions.gateway import gateway_steps
+from borealis_operator.plan.regions.gateway_service import gateway_service_steps
+from borealis_operator.plan.rollout.pending import request_steps
+from borealis_operator.plan.rollout.storage import storage_rollout_steps
+from borealis_operator.plan.rollout.upgrade import withdrawal_steps
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.report import storage_events
 from borealis_operator.plan.storage.steps import storage_steps

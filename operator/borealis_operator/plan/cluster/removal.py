@@ -17,7 +17,7 @@ from borealis_operator.api.labels import find_foreign_disks
 from borealis_operator.api.names import DELETING, GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
-from borealis_operator.plan.storage.lifecycle.deletion import REMOVING, removal_begun
+from borealis_operator.plan.lifecycle.deletion import REMOVING, removal_begun
 from borealis_operator.render.objects import rfc3339
 
 PATIENCE_S: Final = 5.0  # since the deletion, for a pod on a node that is not ready

@@ -14,7 +14,6 @@ from borealis_operator.api.errors import OperatorError
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.api.names import DELETING, GATEWAY, INSTANCE, MATERIALIZER, PROXY, STOPPED, STOPPING, STORAGE
 from borealis_operator.plan.access.endpoints import endpoint_steps
-from borealis_operator.plan.access.gateway_service import gateway_service_steps
 from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps
 from borealis_operator.plan.access.tls.report import CERTIFICATES_READY
@@ -22,7 +21,6 @@ from borealis_operator.plan.actions import Action, Announce, Delete, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.budgets import budget_steps
-from borealis_operator.plan.cluster.departure import departure_conditions
 from borealis_operator.plan.cluster.encryption import key_secret_steps
 from borealis_operator.plan.cluster.final_backup import ask_materializers, explain_backup_wait, judge_final_backup
 from borealis_operator.plan.cluster.pass_plan import BUSY_S, SETTLED_S, URGENT_S, PassPlan
@@ -34,16 +32,18 @@ from borealis_operator.plan.conditions import Condition, condition, stamp_condit
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.backup import EARLIEST, LATEST, READY
-from borealis_operator.plan.instances.gateway import gateway_steps
 from borealis_operator.plan.instances.materializer import materializer_steps
 from borealis_operator.plan.instances.report import WRITER_AVAILABLE
 from borealis_operator.plan.instances.status import WAITING
+from borealis_operator.plan.lifecycle.agenda import OperationRequest
+from borealis_operator.plan.lifecycle.deletion import CLONES, INCOMPLETE, SHOWN, WAITS
+from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy, wants_backup
+from borealis_operator.plan.lifecycle.requests import BACKING_UP, REPLICATING
+from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
+from borealis_operator.plan.regions.departure import departure_conditions
+from borealis_operator.plan.regions.gateway import gateway_steps
+from borealis_operator.plan.regions.gateway_service import gateway_service_steps
 from borealis_operator.plan.storage.configuration_plan import copy_steps
-from borealis_operator.plan.storage.lifecycle.agenda import OperationRequest
-from borealis_operator.plan.storage.lifecycle.deletion import CLONES, INCOMPLETE, SHOWN, WAITS
-from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy, wants_backup
-from borealis_operator.plan.storage.lifecycle.requests import BACKING_UP, REPLICATING
-from borealis_operator.plan.storage.lifecycle.stop import STOP, has_stop_begun, is_backed_up
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.steps import storage_steps
 from borealis_operator.render.objects import rfc3339

@@ -26,18 +26,8 @@ from borealis_operator.plan.cluster.encryption import (
     render_encryption_status,
 )
 from borealis_operator.plan.cluster.evidence import require_evidence
-from borealis_operator.plan.cluster.maintenance.pending import render_pending
-from borealis_operator.plan.cluster.maintenance.upgrade import find_proven_image, upgrade_conditions
 from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, decide_phase, decide_secondary_phase, name_outage
-from borealis_operator.plan.cluster.regions import (
-    REPLICATION,
-    ROLE,
-    region_conditions,
-    render_global,
-    render_replication,
-)
 from borealis_operator.plan.cluster.running import pods_condition
-from borealis_operator.plan.cluster.storage_rollout import STORAGE_UP_TO_DATE, storage_rollout_condition
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING, tasks_condition
 from borealis_operator.plan.compatibility import COMPATIBLE, compatibility_condition
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
@@ -55,10 +45,20 @@ from borealis_operator.plan.instances.copies import COPIES_EQUAL, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORTED, log_conditions
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
 from borealis_operator.plan.instances.switchover import SWITCHOVER_READY
+from borealis_operator.plan.lifecycle.deletion import clone_conditions, deletion_conditions, holding_snapshots
+from borealis_operator.plan.lifecycle.report import render_operation
+from borealis_operator.plan.lifecycle.stop import STOP, delay_conditions
+from borealis_operator.plan.regions.report import (
+    REPLICATION,
+    ROLE,
+    region_conditions,
+    render_global,
+    render_replication,
+)
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
-from borealis_operator.plan.storage.lifecycle.deletion import clone_conditions, deletion_conditions, holding_snapshots
-from borealis_operator.plan.storage.lifecycle.report import render_operation
-from borealis_operator.plan.storage.lifecycle.stop import STOP, delay_conditions
+from borealis_operator.plan.rollout.pending import render_pending
+from borealis_operator.plan.rollout.storage import STORAGE_UP_TO_DATE, storage_rollout_condition
+from borealis_operator.plan.rollout.upgrade import find_proven_image, upgrade_conditions
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
 from borealis_operator.plan.storage.report import render_storage_nodes, storage_conditions

@@ -12,7 +12,7 @@ from borealis_operator.plan.actions import SetTurns
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.phase import FAILING_OVER, name_outage
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.storage.lifecycle.readers import is_sound_reader
+from borealis_operator.plan.lifecycle.readers import is_sound_reader
 
 
 def turn_steps(a: Assessment) -> Iterator[SetTurns]:

@@ -12,10 +12,10 @@ from borealis_operator.plan.instances.failover import Hold, Promote, decide_succ
 from borealis_operator.plan.instances.instance_set import InstanceSet, leaving_pods, plan_instances
 from borealis_operator.plan.instances.logins import LoginPlan, plan_logins
 from borealis_operator.plan.instances.quota import Entitlement, entitle_instances
-from borealis_operator.plan.instances.rollout import Rollout, plan_rollout
 from borealis_operator.plan.instances.settings import render_settings
 from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
 from borealis_operator.plan.restarts import await_volume
+from borealis_operator.plan.rollout.instances import Rollout, plan_rollout
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.eviction import allow_storage_evictions
 

@@ -13,7 +13,7 @@ from borealis_engine.contract.status import BacktrackStage, Role
 
 from borealis_operator.api.failover import IN_PROGRESS, read_last_failover
 from borealis_operator.plan.facts import Asked, Facts, Pod
-from borealis_operator.plan.storage.lifecycle.readers import describe_missing_key, has_diverged
+from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
 ASKED_S: Final = 3.0  # time for an asked pod to show in its status that it is promoting

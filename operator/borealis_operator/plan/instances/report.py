@@ -13,10 +13,10 @@ from borealis_operator.plan.instances.autoscaling import autoscaling_conditions
 from borealis_operator.plan.instances.backup import backup_conditions, verification_conditions
 from borealis_operator.plan.instances.copies import copy_conditions
 from borealis_operator.plan.instances.logins import login_conditions
-from borealis_operator.plan.instances.rollout import rollout_condition, rollout_events
 from borealis_operator.plan.instances.settings import parameters_condition
 from borealis_operator.plan.instances.status import render_instance_status
 from borealis_operator.plan.instances.switchover import Postponement
+from borealis_operator.plan.rollout.instances import rollout_condition, rollout_events
 
 WRITER_AVAILABLE: Final = "WriterAvailable"
 PAGES_AVAILABLE: Final = "PagesAvailable"

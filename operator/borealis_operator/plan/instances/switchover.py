@@ -19,8 +19,8 @@ from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Blocked, Facts, Pod
 from borealis_operator.plan.instances.failover import Hold, decide_promotion
-from borealis_operator.plan.storage.lifecycle.agenda import Agenda
-from borealis_operator.plan.storage.lifecycle.readers import is_sound_reader
+from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.readers import is_sound_reader
 
 SWITCHOVER_READY: Final = "SwitchoverReady"
 NEAR_S: Final = 0.25  # lag of a reader that has caught up; its agent looks at replay every 0.2 s

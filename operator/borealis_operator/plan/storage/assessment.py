@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from borealis_engine.contract.volume import MemberId
 
 from borealis_operator.plan.facts import Facts, Waited
+from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.storage.configuration_plan import ConfigurationPlan, plan_configuration
-from borealis_operator.plan.storage.lifecycle.agenda import Agenda
 from borealis_operator.plan.storage.member_health import MemberHealth, judge_member
 from borealis_operator.plan.storage.membership import decide_membership
 from borealis_operator.plan.storage.pages import KeptPages, judge_pages

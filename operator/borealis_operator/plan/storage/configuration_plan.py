@@ -13,15 +13,15 @@ from borealis_operator.api.fields import Manifest, section
 from borealis_operator.api.names import ANNOTATION_VOLUME, VOLUME_KEY, volume_name
 from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Patch, Replace
 from borealis_operator.plan.facts import Facts, Volume
+from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.regions.place import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
 from borealis_operator.plan.storage.key_ring import choose_key_ring
-from borealis_operator.plan.storage.lifecycle.agenda import Agenda
 from borealis_operator.plan.storage.loans import wanted_loans, wanted_origin_backup, wanted_origins
 from borealis_operator.plan.storage.member_health import MemberHealth
 from borealis_operator.plan.storage.membership import plan_change
 from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_claim
 from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
-from borealis_operator.plan.storage.regions import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.space import Space
 from borealis_operator.plan.storage.window import undo_pins, window_pins

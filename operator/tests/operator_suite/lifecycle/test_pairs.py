@@ -5,8 +5,8 @@ from itertools import combinations, product
 import pytest
 from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.regions import GlobalConfig, UnfitReason, read_unfit_reason
-from borealis_operator.plan.storage.lifecycle.agenda import OperationRequest, Wait, admit
-from borealis_operator.plan.storage.lifecycle.table import TABLE, Verdict
+from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait, admit
+from borealis_operator.plan.lifecycle.table import TABLE, Verdict
 
 from ..stage import told
 from .fleet import Fleet, Region, declare_fleet, make_fleet

@@ -2,8 +2,8 @@
 
 import pytest
 from borealis_engine.contract.regions import RelayState
-from borealis_operator.plan.cluster.departure import NOTICE_S
-from borealis_operator.plan.instances.gateway import SILENT_S
+from borealis_operator.plan.regions.departure import NOTICE_S
+from borealis_operator.plan.regions.gateway import SILENT_S
 from borealis_operator.render.objects import rfc3339
 
 from ..cluster.test_final_backup import handle, metadata

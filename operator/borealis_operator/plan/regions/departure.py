@@ -13,9 +13,9 @@ from borealis_engine.contract.regions import UnfitReason, read_unfit_reason
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.storage.lifecycle.agenda import Agenda
-from borealis_operator.plan.storage.lifecycle.deletion import UNREPLICATED, describe_skip
-from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.deletion import UNREPLICATED, describe_skip
+from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
 
 NOTICE_S: Final = 2.0  # for a gateway to send its report; the time of a condition is rounded down to a second
 PATIENCE_S: Final = 10.0  # for a gateway that does not take the configuration

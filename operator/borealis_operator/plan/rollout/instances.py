@@ -30,9 +30,9 @@ from borealis_operator.plan.instances.quota import Entitlement, find_wrong_field
 from borealis_operator.plan.instances.settings import restart_names
 from borealis_operator.plan.instances.sizing import Size
 from borealis_operator.plan.instances.switchover import is_restarted_by_switchover
+from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
 from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_upgrade
-from borealis_operator.plan.storage.lifecycle.agenda import Agenda
-from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy
 from borealis_operator.render.pods import request_instance_pod
 
 UP_TO_DATE: Final = "InstancesUpToDate"

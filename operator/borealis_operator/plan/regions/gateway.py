@@ -20,7 +20,7 @@ from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.materializer import defer_image, place_beside_instances, request_beside_instances
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
 from borealis_operator.plan.instances.quota import find_wrong_fields
-from borealis_operator.plan.storage.lifecycle.requests import is_unread
+from borealis_operator.plan.lifecycle.requests import is_unread
 from borealis_operator.render.gateway import render_gateway_pod
 
 SILENT_S: Final = 10.0  # a secondary's lag grows meanwhile

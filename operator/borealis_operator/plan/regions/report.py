@@ -17,11 +17,11 @@ from borealis_engine.contract.volume import VolumeConfig
 from borealis_operator.api.fields import section
 from borealis_operator.api.live import read_secret
 from borealis_operator.api.names import gateway_name
-from borealis_operator.plan.access.gateway_service import find_gateway_address
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment
-from borealis_operator.plan.instances.gateway import wants_gateway
+from borealis_operator.plan.regions.gateway import wants_gateway
+from borealis_operator.plan.regions.gateway_service import find_gateway_address
 from borealis_operator.render.objects import rfc3339
 
 ROLE: Final = "GlobalRole"

@@ -15,8 +15,8 @@ from borealis_operator.plan.cluster.running import OF_CONTAINERS, find_ailment
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
-from borealis_operator.plan.instances.rollout import find_freeze
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY, find_outdated, image_of
+from borealis_operator.plan.rollout.instances import find_freeze
 
 REFUSING_S: Final = 15.0  # a process that starts listens sooner
 PATIENCE_S: Final = 300.0  # for a pull and an attachment

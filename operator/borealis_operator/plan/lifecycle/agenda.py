@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from borealis_engine.contract.operations import Operation, WaitReason
 
-from borealis_operator.plan.storage.lifecycle.table import TABLE, Verdict
+from borealis_operator.plan.lifecycle.table import TABLE, Verdict
 
 
 @dataclass(frozen=True, slots=True)

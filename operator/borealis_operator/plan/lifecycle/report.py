@@ -6,8 +6,8 @@ from typing import Any
 from borealis_operator.api.fields import Raw, section
 from borealis_operator.api.names import STOPPED
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.storage.lifecycle.agenda import admit
-from borealis_operator.plan.storage.lifecycle.requests import list_requests
+from borealis_operator.plan.lifecycle.agenda import admit
+from borealis_operator.plan.lifecycle.requests import list_requests
 from borealis_operator.render.objects import rfc3339
 
 

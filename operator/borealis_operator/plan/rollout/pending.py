@@ -6,12 +6,12 @@ from typing import Any
 from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY
 from borealis_operator.plan.access.proxy.roster import PROXY_CHANGED, find_changed_proxies, list_lasting
 from borealis_operator.plan.actions import Announce, InOrder, Patch
-from borealis_operator.plan.cluster.storage_rollout import SPEC_CHANGED, find_changed, plan_storage_rollout
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment
-from borealis_operator.plan.instances.rollout import find_freeze
 from borealis_operator.plan.instances.settings import has_settings
 from borealis_operator.plan.restarts import find_opening, find_outdated, is_upgrade_wanted
+from borealis_operator.plan.rollout.instances import find_freeze
+from borealis_operator.plan.rollout.storage import SPEC_CHANGED, find_changed, plan_storage_rollout
 from borealis_operator.render.objects import rfc3339
 
 

@@ -14,7 +14,7 @@ from borealis_engine.contract.status import BackupStatus, InstanceStatus
 
 from borealis_operator.api.snapshot import pinned_position
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.storage.lifecycle.agenda import Wait
+from borealis_operator.plan.lifecycle.agenda import Wait
 
 
 class Removed(Enum):

@@ -16,9 +16,8 @@ from borealis_operator.api.failover import IN_PROGRESS, REQUEST, FailoverReason,
 from borealis_operator.api.names import CREATING, STOPPED
 from borealis_operator.api.pods.gateway import FIELD, GlobalSpec
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.restarts import SCHEDULED
-from borealis_operator.plan.storage.lifecycle.agenda import OperationRequest, Wait
-from borealis_operator.plan.storage.lifecycle.deletion import (
+from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait
+from borealis_operator.plan.lifecycle.deletion import (
     INCOMPLETE,
     REMOVING,
     UNREPLICATED,
@@ -26,8 +25,9 @@ from borealis_operator.plan.storage.lifecycle.deletion import (
     deletion_conditions,
     service_ended,
 )
-from borealis_operator.plan.storage.lifecycle.only_copy import Removed, find_only_copy
-from borealis_operator.plan.storage.lifecycle.stop import STOP, has_stop_begun, is_backed_up
+from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
+from borealis_operator.plan.restarts import SCHEDULED
 
 REPLICATING, BACKING_UP, TERMINATING = "replicating", "backing-up", "terminating"  # steps of a deletion or a stop
 SWITCHOVER_S: Final = 60.0  # a switchover that takes longer has become a failover, which holds nothing up

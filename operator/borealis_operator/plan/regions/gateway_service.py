@@ -10,8 +10,8 @@ from borealis_operator.api.services import Service
 from borealis_operator.plan.access.services import ensure_service
 from borealis_operator.plan.actions import Action, Delete
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.instances.gateway import wants_gateway
-from borealis_operator.plan.storage.lifecycle.requests import read_global
+from borealis_operator.plan.lifecycle.requests import read_global
+from borealis_operator.plan.regions.gateway import wants_gateway
 from borealis_operator.render.gateway import render_gateway_service
 
 

@@ -17,7 +17,7 @@ from borealis_operator.api.names import STARTING
 from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.storage.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.agenda import Agenda
 
 STOP: Final = "Stopped"
 

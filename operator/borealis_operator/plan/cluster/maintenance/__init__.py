@@ -1,1 +1,0 @@
-"""Report the restarts that wait, and upgrades that fail."""
