@@ -381,7 +381,7 @@ conditions:
       true:
         SecondaryBehind: A secondary has not confirmed the last commits of this primary. The message says how to end the wait.
         SwitchingOver: A switchover between regions is in progress.
-        NotifyingPeers: The gateway announces the deletion to the other regions, for 10 s at most.
+        NotifyingPeers: The gateway announces the deletion to the other regions, for 10 s at most, or for 60 s in a stopped secondary.
       false:
         ReplicationComplete: No other region needs this cluster.
     BackupIncomplete:

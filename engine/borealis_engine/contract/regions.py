@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import Final
 
 from borealis_engine.contract.formats import JsonValue
+from borealis_engine.contract.operations import Operation
 
 MAX_SECONDARIES: Final = 5
 GATEWAY_PROGRAM: Final = "borealis-gateway"
@@ -30,6 +31,7 @@ class UnfitReason(StrEnum):
     STORAGE_FULL = "StorageFull"
     NO_QUORUM = "NoQuorum"
     NO_SUCCESSOR = "NoSuccessor"
+    NOT_SEEDED = "NotSeeded"
     STOPPING = "Stopping"
     DELETING = "Deleting"
 
@@ -39,6 +41,7 @@ UNFIT_MESSAGES: Final[Mapping[str, str]] = {
     UnfitReason.STORAGE_FULL: "its storage nodes are full; see its condition StorageSpace",
     UnfitReason.NO_QUORUM: "fewer than 4 of its storage nodes work; see its condition StorageHealthy",
     UnfitReason.NO_SUCCESSOR: "it has no reader that serves and could become the writer; see `borealis status` there",
+    UnfitReason.NOT_SEEDED: "it has no copy of the database yet; see its condition GlobalReplication",
     UnfitReason.STOPPING: "its spec.stopped is true",
     UnfitReason.DELETING: "it is being deleted",
 }
@@ -165,6 +168,12 @@ class RegionReport(JsonValue):
     unfit: str = ""  # these three are copied from `GlobalConfig`
     unfit_reason: str = ""
     operation: str = ""
+
+    @property
+    def drains(self) -> bool:
+        """Whether it has stopped writing for its deletion. Gateways of release 0.2.0 do not pass `operation` on."""
+        is_deleted = read_unfit_reason(self) == UnfitReason.DELETING and self.operation in ("", Operation.DELETE)
+        return self.state is RelayState.HOLDING and is_deleted
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -36,7 +36,7 @@ class Borealis(RootCommand):
         "completion": LateCommand("borealis_manage.cli.completion:completion"),
         "snapshot": LateCommand("borealis_manage.cli.snapshots:app"),
         "maintenance": LateCommand("borealis_manage.cli.maintenance:app"),
-        "backup": LateCommand("borealis_manage.cli.backup:app", "List, verify and restore backups."),
+        "backup": LateCommand("borealis_manage.cli.backup:app", "List, verify, rewrap and restore backups."),
         "global": LateCommand("borealis_manage.cli.regions.commands:app", "Follow a cluster in other regions."),
         "import": LateCommand(
             "borealis_manage.cli.imports:app", "Import a database from a running PostgreSQL or MySQL, or from a dump."

@@ -95,7 +95,7 @@ def list_snapshots(
 
 def _render_row(snapshot: Object) -> tuple[str, ...]:
     status = snapshot.get("status") or {}
-    stored = status.get("backup")
+    stored = status["backup"] if status.get("backup", {}).get("url") else None
     places = "disks" if not stored else "backup" if stored.get("only") else "disks, backup"
     if stored and (said := conditions_of(snapshot).get("Stored")) and said["status"] != "True":
         places += f" ({said['reason']})"

@@ -56,7 +56,7 @@ def plan_deletion(client: ApiClient, name: str) -> DeletionPlan:
 def _needs_the_disks(snapshot: Object) -> bool:
     status = snapshot.get("status") or {}
     lasts = snapshot["spec"].get("deletionPolicy") != "Delete" and not clusters.is_deleted(snapshot)
-    return lasts and not status.get("backup") and status.get("status") != "failed"
+    return lasts and not status.get("backup", {}).get("url") and status.get("status") != "failed"
 
 
 def _never_copies(clone: Object) -> bool:

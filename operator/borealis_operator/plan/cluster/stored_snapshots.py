@@ -63,6 +63,8 @@ def _judge(facts: Facts, snapshot: Snapshot, reached: BackupStatus) -> SnapshotS
         return status if snapshot.released else status | {"backup": None}  # the cluster's deletion waits for it again
     if doubt := _doubt_key(facts, snapshot, reached):
         return _render(facts, snapshot, doubt)
+    if asked and pin in reached.copied and not (snapshot.copy_uid or snapshot.released):
+        return _render_copy_uid(facts, snapshot)
     if asked and pin in reached.snapshots:
         return _render_stored(facts, snapshot, asked, reached)
     if asked and place is None and snapshot.stored_reason != DAMAGED:
@@ -96,6 +98,14 @@ def _doubt_key(facts: Facts, snapshot: Snapshot, reached: BackupStatus) -> Condi
 
 def _is_from_before_rebuild(facts: Facts, snapshot: Snapshot) -> bool:
     return facts.volume is not None and snapshot.rebuilds < facts.volume.config.rebuilds
+
+
+def _render_copy_uid(facts: Facts, snapshot: Snapshot) -> SnapshotStatus:
+    """Return a status with the uid of the copy alone. An older CRD drops it, and no restore would find the copy."""
+    uid = name_snapshot_copy(facts.cluster.uid, backup_pin_name(snapshot))
+    place = dict.fromkeys(section(snapshot.status, "backup")) | {"uid": uid}
+    message = "it is copied, but status.backup.uid is not recorded yet; if that lasts, apply the CRDs of this release"
+    return _render(facts, snapshot, condition(STORED, False, "Copying", message)) | {"backup": place}
 
 
 def _render_stored(facts: Facts, snapshot: Snapshot, asked: Backup, reached: BackupStatus) -> SnapshotStatus:

@@ -75,7 +75,9 @@ def _judge(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
     if find_wrong_fields(facts):
         return ""
     live = facts.live("Pod", pod.name) or {}
-    if not defer_image(a, pod, request_beside_instances(facts)).is_met_by(live):
+    request = request_beside_instances(facts)
+    # A deletion may need the new image to store a Snapshot, and the storage nodes are no longer upgraded
+    if not (request if facts.cluster.deleting else defer_image(a, pod, request)).is_met_by(live):
         return "the engine's image, spec.instance or the settings of the backup have changed"
     wanted, has = _choose_scratch(facts, [pod]), read_scratch(live)
     larger = wanted.size and has.size and parse_bytes(wanted.size) > parse_bytes(has.size)

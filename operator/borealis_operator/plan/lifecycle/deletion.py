@@ -52,6 +52,9 @@ def lacks_final_backup(live: Raw) -> bool:
 def lacks_replication(live: Raw) -> bool:
     """Whether other regions may still need the gateway of a deleted DBCluster."""
     status = section(live, "status")
+    can_announce = section(status, "global").get("role") != "primary" and _holds(status, "Reconciled")
+    if not status.get("epoch") and not can_announce:  # it has no commit, and may never get a working gateway
+        return False
     done = any((c["type"], c["status"]) == (UNREPLICATED, "False") for c in status.get("conditions") or ())
     has_peers = bool(section(status, "global").get("peers")) or _holds(status, UNREPLICATED)
     return has_peers and not done and not removal_begun(status)

@@ -5,16 +5,19 @@ copy only once it has reported an end of the log that an election has fixed.
 """
 
 from enum import Enum, auto
-from typing import assert_never
+from typing import Final, assert_never
 
 from borealis_engine.contract.mandates import has_whole_log
 from borealis_engine.contract.operations import WaitReason
-from borealis_engine.contract.regions import RelayState
+from borealis_engine.contract.regions import RelayState, UnfitReason, read_unfit_reason
 from borealis_engine.contract.status import BackupStatus, InstanceStatus
 
 from borealis_operator.api.snapshot import pinned_position
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Wait
+
+# Such a secondary may have all of the log, and yet be unable to take over without its primary
+UNUSABLE: Final = (UnfitReason.NOT_SEEDED, UnfitReason.STORAGE_FULL, UnfitReason.NO_QUORUM)
 
 
 class Removed(Enum):
@@ -62,6 +65,8 @@ def _check_secondaries(facts: Facts) -> Wait | None:
         if not has_whole_log(name, known.handover, seen):
             cause = f" ({peer.trouble})" if seen and (peer := seen.find_peer(name)) and peer.trouble else ""
             return Wait(WaitReason.SECONDARY_BEHIND, f"region {name} has not confirmed the last commits{cause}")
+        if seen and (peer := seen.find_peer(name)) and read_unfit_reason(peer.report) in UNUSABLE:
+            return Wait(WaitReason.SECONDARY_BEHIND, peer.trouble or peer.unfit)
     return None
 
 

@@ -101,7 +101,7 @@ def _find_region_switchover(facts: Facts, known: GlobalConfig) -> OperationReque
     if known.granting:  # only this region's gateway can tell the new primary
         wait = Wait(WaitReason.PEER_NOT_READY, f"region {known.mandate.primary} has not confirmed that it takes over")
         return request(step="confirming", blocker=None if report else wait, awaits=wait)
-    if report and report.state is RelayState.HOLDING and report.operation != Operation.DELETE:
+    if report and report.state is RelayState.HOLDING and not report.drains:
         return request(step="receiving")
     if asked is None or not known.mandate.primary == known.region == asked.region != asked.request.primary:
         return None

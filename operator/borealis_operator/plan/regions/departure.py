@@ -19,6 +19,7 @@ from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
 
 NOTICE_S: Final = 2.0  # for a gateway to send its report; the time of a condition is rounded down to a second
 PATIENCE_S: Final = 10.0  # for a gateway that does not take the configuration
+STARTING_S: Final = 60.0  # for a stopped secondary, whose storage nodes and gateway have to start first
 
 
 def departure_conditions(facts: Facts, agenda: Agenda) -> Iterator[Condition]:
@@ -42,6 +43,8 @@ def _judge(facts: Facts, agenda: Agenda, waited_s: float) -> Condition | None:
         message = f"the deletion waits for the other region of a switchover. {remedy}"
         return condition(UNREPLICATED, True, "SwitchingOver", message)
     announced = facts.is_gateway_current and read_unfit_reason(facts.regions) == UnfitReason.DELETING
-    if facts.gateway and facts.sealed and waited_s < (NOTICE_S if announced else PATIENCE_S):
+    starts = facts.follows and facts.cluster.spec.stopped
+    limit_s = STARTING_S if starts else NOTICE_S if announced else PATIENCE_S
+    if (facts.gateway or starts) and facts.sealed and waited_s < limit_s:
         return condition(UNREPLICATED, True, "NotifyingPeers", "the gateway announces the deletion to other regions")
     return None

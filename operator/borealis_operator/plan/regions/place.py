@@ -81,13 +81,16 @@ def plan_regions(facts: Facts, config: VolumeConfig, space: Space, agenda: Agend
 def _judge_fitness(facts: Facts, known: GlobalConfig, space: Space, agenda: Agenda) -> str:
     """Return the `UnfitReason` of this region, if any. An operator that has only begun to listen keeps the last one."""
     if leaving := next((reason for kind, reason in LEAVING.items() if agenda.is_requested(kind)), None):
-        return leaving
+        needs_seed = not known.seeded and not agenda.find_running(Operation.DELETE)  # a deleted primary has to wait
+        return UnfitReason.NOT_SEEDED if needs_seed else leaving
     if known.mandate.primary == known.region:
         return ""
     if space.full:
         return UnfitReason.STORAGE_FULL
     if sum(1 for pod in facts.member_pods if pod.storage_status and pod.storage_status.state in ACKS) < WRITE_QUORUM:
         why, pods = UnfitReason.NO_QUORUM, facts.member_pods
+    elif not known.seeded:
+        return UnfitReason.NOT_SEEDED
     elif not any(map(is_sound_reader, facts.instance_pods)):
         why, pods = UnfitReason.NO_SUCCESSOR, facts.instance_pods
     else:

@@ -10,7 +10,6 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from borealis_engine.contract.names import ENV_VOLUME
-from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState
 from borealis_engine.contract.volume import VolumeConfig
 
@@ -112,8 +111,7 @@ def _keep_snapshots(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> R
 def _find_obstacle(facts: Facts, config: VolumeConfig, known: GlobalConfig, seen: GatewayStatus) -> str:
     primary = seen.find_peer(known.mandate.primary)
     report = primary.report if primary and not primary.trouble else None
-    drains = report and (report.state, report.operation) == (RelayState.HOLDING, Operation.DELETE)
-    if report is None or not (report.state is RelayState.PRIMARY or drains):
+    if report is None or not (report.state is RelayState.PRIMARY or report.drains):
         return f"region {known.mandate.primary} is heard, and writes"
     if find_only_copy(facts, Removed.LOG):
         return "a Snapshot has the commits that the primary lacks"

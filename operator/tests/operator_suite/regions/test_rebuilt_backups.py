@@ -128,3 +128,16 @@ async def test_a_rotation_is_complete_only_once_the_earlier_backups_have_it(stag
     for keeps_earlier, reason in ((False, "BackupBehind"), (True, "Available")):
         await report(stage, key_version="v1", keeps_earlier=keeps_earlier)
         assert key_condition(stage) == ("True", reason)
+
+
+async def test_a_copied_snapshot_keeps_the_disks_while_an_older_crd_drops_its_uid(saved: Stage) -> None:
+    part(saved)
+    await report(saved, trouble="the store is unreachable")
+    delete(saved)
+    backup(saved, keeps_earlier=True, snapshots=pin_of(saved), copied=pin_of(saved))
+    for _ in range(3):
+        await saved.reconciler.once(KEY)
+        snapshot(saved, DIVERGED)["status"]["backup"].pop("uid", None)
+    assert (stored(saved), "SnapshotsExist" in told(saved)) == (("False", "Copying", True), True)
+    await saved.settle()
+    assert (stored(saved), "SnapshotsExist" in told(saved)) == (("True", "Stored", True), False)
