@@ -17,6 +17,7 @@ from tools.ci.pool import fill, order_pool
 from tools.ci.run import Run, say
 
 RECENT_S: Final = 6 * 3600  # without CI_BASE, the commits of this time before the last one are the change
+KIND_START_S: Final = 240  # for the kind cluster and the top layers of the images
 KIND_BATCH_S: Final = 1200  # of scenarios on one kind cluster: an interruption of `make test-all` loses no more
 
 
@@ -55,7 +56,7 @@ def _run_until(run: Run, jobs: Sequence[Job], end: float) -> None:
     """The first jobs show how fast this machine is. Those without kind come last, and use whatever time is left."""
     run.execute_all([job for job in jobs if job.core and not job.on_kind])
     pace, scenarios = run.estimate_pace(jobs), [job for job in jobs if job.core and job.on_kind]
-    seconds = (end - time.monotonic()) / pace - sum(job.cost for job in scenarios)
+    seconds = (end - time.monotonic()) / pace - KIND_START_S - sum(job.cost for job in scenarios)
     commits = int(_git("rev-list", "--count", "HEAD"))
     pool = order_pool([job for job in jobs if not job.core], changed=_list_changes(), commits=commits, seconds=seconds)
     chosen = fill(pool, seconds)

@@ -94,7 +94,9 @@ class Recorder:
         self._reports.setdefault(report.nodeid, []).append(report)
         if report.when not in ("setup", "call"):  # the teardown, or the crash of a worker
             reports = self._reports.pop(report.nodeid)
-            verdict, seconds = max(map(self._judge, reports)), sum(each.duration for each in reports)
+            is_first = self._verdicts <= {Verdict.COLLECTED}  # its set-up is that of the whole run
+            seconds = sum(each.duration for each in reports if not (is_first and each.when == "setup"))
+            verdict = max(map(self._judge, reports))
             self._write(Outcome(test=report.nodeid, verdict=verdict, seconds=seconds))
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:

@@ -47,7 +47,8 @@ async def test_the_writer_keeps_rows_that_a_readers_query_sees(folder: Path) -> 
 
                 await eventually(held, seconds=DEADLINE_S)
                 await ours.execute("delete from t")
-                await ours.execute("vacuum t")
+                # From 16 on, a bulk load leaves empty pages. Truncating them takes a lock, whatever the feedback says.
+                await ours.execute("vacuum (truncate false) t")
                 vacuumed = await ask("select pg_current_wal_flush_lsn()")
                 await eventually(lambda: seen(vacuumed), seconds=DEADLINE_S)
                 assert await (await theirs.execute(count)).fetchone() == (1000,)
