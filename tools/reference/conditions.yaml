@@ -381,9 +381,11 @@ conditions:
       true:
         SecondaryBehind: A secondary has not confirmed the last commits of this primary. The message says how to end the wait.
         SwitchingOver: A switchover between regions is in progress.
+        CatchingUp: This secondary has a backup, and waits for the commits of the primary. It waits for 90 s at most, unless the primary is being deleted too.
         NotifyingPeers: The gateway announces the deletion to the other regions, for 10 s at most, or for 60 s in a stopped secondary.
       false:
         ReplicationComplete: No other region needs this cluster.
+        NotCaughtUp: This secondary is removed without the last commits of its primary, whose disks still have them.
     BackupIncomplete:
       means: Present only during the deletion of a cluster with a backup. While it is True, the disks stay.
       true:
@@ -524,7 +526,7 @@ events:
     ReplacementGivenUp: The new member does not take the place. The message says why.
     BacktrackFailed: A Backtrack failed. The message says why.
     SnapshotGivenUp: A scheduled Snapshot did not reach the object store, and is deleted.
-    FinalReplicationSkipped: A primary is removed although a secondary may lack the last commits.
+    FinalReplicationSkipped: A region is removed although a secondary may lack the last commits.
     FinalBackupSkipped: The cluster is removed although its backup may lack the last commits.
     GlobalSwitchoverAbandoned: The other region did not get the end of the log in time, or is being stopped or deleted, and this one writes again.
     GlobalFailover: This region takes over without waiting for the primary.

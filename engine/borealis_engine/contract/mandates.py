@@ -20,6 +20,7 @@ from borealis_engine.contract.regions import (
 
 NEAR_S: Final = 5.0  # a switchover begins only while its target lags less, for commits wait meanwhile
 HANDOVER_S: Final = 30.0  # after which the primary gives a switchover up, and writes again
+LEAVING: Final = (UnfitReason.STOPPING, UnfitReason.DELETING, UnfitReason.FINAL_BACKUP)
 EMPTY: Final = "this cluster has no copy of the database yet"
 
 
@@ -147,7 +148,7 @@ def _decide_grant(known: GlobalConfig, handover: Handover, seen: GatewayStatus |
     """Hand the mandate over once the end of the log is fixed here, and the target has all up to there."""
     peer = seen.find_peer(handover.to) if seen else None
     is_fixed = seen is not None and seen.elected_under >= handover.generation
-    if peer and peer.unfit and read_unfit_reason(peer.report) in (UnfitReason.STOPPING, UnfitReason.DELETING):
+    if peer and peer.unfit and read_unfit_reason(peer.report) in LEAVING:
         return _give_up(known, MoveKind.ABANDONED, peer.unfit)
     # An unreachable region might never write
     if peer and not peer.trouble and not peer.unfit and has_whole_log(handover.to, handover, seen):

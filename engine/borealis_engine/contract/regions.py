@@ -34,6 +34,7 @@ class UnfitReason(StrEnum):
     NOT_SEEDED = "NotSeeded"
     STOPPING = "Stopping"
     DELETING = "Deleting"
+    FINAL_BACKUP = "FinalBackup"  # it is being deleted, but still needs the primary's log
 
 
 # Do not reword these: operators and gateways of release 0.2.0 send the message without its code
@@ -44,6 +45,7 @@ UNFIT_MESSAGES: Final[Mapping[str, str]] = {
     UnfitReason.NOT_SEEDED: "it has no copy of the database yet; see its condition GlobalReplication",
     UnfitReason.STOPPING: "its spec.stopped is true",
     UnfitReason.DELETING: "it is being deleted",
+    UnfitReason.FINAL_BACKUP: "it is being deleted, and its backup needs the last commits",
 }
 
 
@@ -102,6 +104,7 @@ class GlobalConfig(JsonValue):
     unfit_reason: str = ""  # the same as an `UnfitReason`
     operation: str = ""  # `status.operation.kind` of the cluster
     granting: bool = False  # it has given the mandate away, and no other region has confirmed that yet
+    announced: float = 0.0  # when `unfit_reason` became `DELETING`, in seconds since 1970; 0 before that
     deleted_peers: tuple[str, ...] = ()  # regions whose last report announced their deletion
     rebuilds: int = 0  # how often the volume has begun anew. No running process adopts another number
     rebuilt_after: int = 0  # the highest epoch before the last rebuild

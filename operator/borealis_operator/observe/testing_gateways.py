@@ -24,6 +24,7 @@ class FakeGateway:
     relays: bool = True  # False: no further log arrives
     seeds: bool = True  # False: the copying of the first image does not end
     keeps: bool = True  # False: no Snapshot gets an image of its own
+    measures: bool = False  # True: it reports a lag once it has the primary's log, so `lastContact` follows the clock
     asking: bool = False  # that of `GatewayStatus`
     told: RegionReport | None = None  # to the other regions, last
     _rebuilds: int = 0
@@ -40,7 +41,11 @@ class FakeGateway:
         elif elected < first and self.elects:
             elected, status = config.generation, replace(status, epoch=epoch)
         state = self._relay(known)
+        source = self.reports.get(known.mandate.primary) if state is RelayState.FOLLOWING else None
+        lag_s = 0.0 if self.measures and source and source.tip.end == self.end else None
         seen = GatewayStatus(
+            lag_s=lag_s,
+            silent_s=lag_s,
             state=state,
             tip=Tip(end=self.end),
             elected_under=elected,

@@ -25,6 +25,7 @@ CLONES: Final = "ClonesExist"
 INCOMPLETE: Final = "BackupIncomplete"
 UNREPLICATED: Final = "ReplicationIncomplete"
 HOLDS: Final = (WAITS, CLONES, INCOMPLETE, UNREPLICATED)  # the disks stay while one of these conditions is True
+NOT_CAUGHT_UP: Final = "NotCaughtUp"  # a reason of `UNREPLICATED`: a secondary has stopped waiting for its primary
 REMOVING: Final = "removing"  # the last step
 SKIP_BACKUP: Final = f"{GROUP}/skip-final-backup"  # on a DBCluster, by a user: `true` deletes commits that have no copy
 SHOWN: Final = 10  # names in a message
@@ -122,6 +123,9 @@ def warn_of_incomplete_backup(live: Raw) -> Iterator[Announce]:
     if lacks_replication(live) and section(live, "status", "global").get("role") == "primary":
         message = "the cluster is removed, and its secondaries may lack the last commits"
         yield Announce(reason="FinalReplicationSkipped", message=message, warning=True)
+    for each in section(live, "status").get("conditions") or ():
+        if (each["type"], each["reason"]) == (UNREPLICATED, NOT_CAUGHT_UP):
+            yield Announce(reason="FinalReplicationSkipped", message=each["message"], warning=True)
     if lacks_final_backup(live):
         cause = "its disks are deleted already" if awaits_last_commits(live) else f"{SKIP_BACKUP} is true"
     elif _holds(section(live, "status"), INCOMPLETE):

@@ -34,6 +34,7 @@ SWITCHOVER_S: Final = 60.0  # a switchover that takes longer has become a failov
 _OF_PEER: Final[dict[str, WaitReason]] = {
     UnfitReason.STOPPING: WaitReason.PEER_STOPPING,
     UnfitReason.DELETING: WaitReason.PEER_DELETING,
+    UnfitReason.FINAL_BACKUP: WaitReason.PEER_DELETING,
 }
 
 

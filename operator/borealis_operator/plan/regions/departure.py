@@ -2,24 +2,62 @@
 
 A primary stays until each secondary has its whole log. Any region first announces its deletion, so that a later
 deletion of the primary does not wait for it.
+
+Invariant: a secondary with a backup makes that announcement only when it has the commits from before its deletion, and
+all commits of a primary that is being deleted. Its backup may be the only one.
 """
 
 from collections.abc import Iterator
 from typing import Final
 
 from borealis_engine.contract.operations import Operation
-from borealis_engine.contract.regions import UnfitReason, read_unfit_reason
+from borealis_engine.contract.regions import GlobalConfig, RegionReport, UnfitReason, read_unfit_reason
 
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Agenda
-from borealis_operator.plan.lifecycle.deletion import UNREPLICATED, describe_skip
-from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.deletion import NOT_CAUGHT_UP, UNREPLICATED, describe_skip
+from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy, wants_backup
 
 NOTICE_S: Final = 2.0  # for a gateway to send its report; the time of a condition is rounded down to a second
 PATIENCE_S: Final = 10.0  # for a gateway that does not take the configuration
 STARTING_S: Final = 60.0  # for a stopped secondary, whose storage nodes and gateway have to start first
+CATCH_UP_S: Final = 90.0  # for a secondary to receive the commits from before its deletion
+
+
+def choose_announcement(facts: Facts, known: GlobalConfig, agenda: Agenda) -> UnfitReason | None:
+    """Return what a stopped or deleted region reports; None for any other. Only `DELETING` releases a primary."""
+    if not agenda.is_requested(Operation.DELETE):
+        stopping = UnfitReason.STOPPING if known.seeded else UnfitReason.NOT_SEEDED
+        return stopping if agenda.is_requested(Operation.STOP) else None
+    if not known.seeded:
+        has_left_backup = known.rebuilds and wants_backup(facts)  # which lacks all commits since the rebuild
+        is_needed = has_left_backup or not agenda.find_running(Operation.DELETE)
+        return UnfitReason.NOT_SEEDED if is_needed else UnfitReason.DELETING
+    if known.announced or not wants_backup(facts) or known.find_peer(known.mandate.primary) is None:
+        return UnfitReason.DELETING
+    return UnfitReason.DELETING if _has_caught_up(facts, known) else UnfitReason.FINAL_BACKUP
+
+
+def _has_caught_up(facts: Facts, known: GlobalConfig) -> bool:
+    if (seen := facts.gateway_status) is None:
+        return False
+    if primary := _find_deleted_primary(facts, known):
+        return primary.drains and primary.tip.matches(seen.tip)
+    return seen.at_stake_s is not None and seen.at_stake_s + NOTICE_S <= _measure_wait(facts)
+
+
+def _find_deleted_primary(facts: Facts, known: GlobalConfig) -> RegionReport | None:
+    """Return the last report of the primary, if that announced its deletion."""
+    peer = facts.gateway_status.find_peer(known.mandate.primary) if facts.gateway_status else None
+    return peer.report if peer and read_unfit_reason(peer.report) == UnfitReason.DELETING else None
+
+
+def _measure_wait(facts: Facts) -> float:
+    """Return the seconds since the deletion stopped the instances; 0 before that."""
+    since = timestamp(facts.cluster.status.condition(UNREPLICATED).get("lastTransitionTime"))
+    return facts.now - (since or facts.now)
 
 
 def departure_conditions(facts: Facts, agenda: Agenda) -> Iterator[Condition]:
@@ -27,12 +65,19 @@ def departure_conditions(facts: Facts, agenda: Agenda) -> Iterator[Condition]:
     before = facts.cluster.status.condition(UNREPLICATED)
     if not before and not section(facts.cluster.status.raw, "global").get("peers"):
         return
-    waited_s = facts.now - (timestamp(before.get("lastTransitionTime")) or facts.now)
-    wait = None if before.get("status") == "False" else _judge(facts, agenda, waited_s)
-    yield wait or condition(UNREPLICATED, False, "ReplicationComplete", "no other region needs this cluster")
+    if wait := None if before.get("status") == "False" else _judge(facts, agenda):
+        yield wait
+    elif facts.regions and read_unfit_reason(facts.regions) == UnfitReason.FINAL_BACKUP:
+        message = (
+            f"this region did not catch up with region {facts.regions.mandate.primary}, so its backup may lack that "
+            "region's last commits. A deletion of that region waits until this one is removed from spec.global.peers"
+        )
+        yield condition(UNREPLICATED, False, NOT_CAUGHT_UP, message)
+    else:
+        yield condition(UNREPLICATED, False, "ReplicationComplete", "no other region needs this cluster")
 
 
-def _judge(facts: Facts, agenda: Agenda, waited_s: float) -> Condition | None:
+def _judge(facts: Facts, agenda: Agenda) -> Condition | None:
     remedy = (
         "Start or repair that region, or remove it from spec.global.peers if it no longer exists. "
         f"To delete now and lose the commits that it lacks: {describe_skip(facts)}"
@@ -42,9 +87,30 @@ def _judge(facts: Facts, agenda: Agenda, waited_s: float) -> Condition | None:
     if agenda.find_running(Operation.REGION_SWITCHOVER) or (facts.regions and facts.regions.granting):
         message = f"the deletion waits for the other region of a switchover. {remedy}"
         return condition(UNREPLICATED, True, "SwitchingOver", message)
-    announced = facts.is_gateway_current and read_unfit_reason(facts.regions) == UnfitReason.DELETING
+    if facts.regions and read_unfit_reason(facts.regions) == UnfitReason.FINAL_BACKUP:
+        return _judge_catch_up(facts, facts.regions)
+    return _judge_notice(facts)
+
+
+def _judge_catch_up(facts: Facts, known: GlobalConfig) -> Condition | None:
+    """The wait has a limit unless the primary is being deleted, because the primary's disks keep the commits."""
+    peer = facts.gateway_status.find_peer(known.mandate.primary) if facts.gateway_status else None
+    is_leaving = peer and (peer.silent_s or 0) < CATCH_UP_S and _find_deleted_primary(facts, known)
+    if not is_leaving and _measure_wait(facts) >= CATCH_UP_S:
+        return None
+    message = (
+        f"the deletion waits for the last commits of region {known.mandate.primary}, which the backup of this region "
+        f"needs. To delete now without them: {describe_skip(facts)}"
+    )
+    return condition(UNREPLICATED, True, "CatchingUp", message)
+
+
+def _judge_notice(facts: Facts) -> Condition | None:
+    known, waited_s = facts.regions, _measure_wait(facts)
+    is_sent = facts.is_gateway_current and known is not None and known.operation == Operation.DELETE
     starts = facts.follows and facts.cluster.spec.stopped
-    limit_s = STARTING_S if starts else NOTICE_S if announced else PATIENCE_S
-    if (facts.gateway or starts) and facts.sealed and waited_s < limit_s:
+    noticed_s = min(waited_s, facts.now - known.announced) if known else waited_s
+    is_due = noticed_s < (NOTICE_S if is_sent else PATIENCE_S) or (starts and waited_s < STARTING_S)
+    if (facts.gateway or starts) and facts.sealed and is_due:
         return condition(UNREPLICATED, True, "NotifyingPeers", "the gateway announces the deletion to other regions")
     return None

@@ -31,6 +31,7 @@ from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.lifecycle.readers import is_sound_reader
 from borealis_operator.plan.lifecycle.requests import REPLICATING, is_unread, read_global
+from borealis_operator.plan.regions.departure import choose_announcement
 from borealis_operator.plan.regions.rebuild import plan_rebuild
 from borealis_operator.plan.restarts import find_outdated
 from borealis_operator.plan.storage.configuration import later_generations
@@ -39,7 +40,6 @@ from borealis_operator.plan.storage.space import ACKS, Space
 
 LOG_SHARE: Final = 4  # log for an absent region may take a quarter of the smallest claim
 WARNINGS: Final = (MoveKind.ABANDONED, MoveKind.FAILED_OVER, MoveKind.REFUSED)
-LEAVING: Final = {Operation.DELETE: UnfitReason.DELETING, Operation.STOP: UnfitReason.STOPPING}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +70,7 @@ def plan_regions(facts: Facts, config: VolumeConfig, space: Space, agenda: Agend
         return RegionsPlan(config=None) if asked is None else _admit(facts, asked)
     reason, operation = _judge_fitness(facts, known, space, agenda), agenda.current.kind.value if agenda.current else ""
     known = replace(known, unfit=UNFIT_MESSAGES.get(reason, ""), unfit_reason=str(reason), operation=operation)
+    known = replace(known, announced=(known.announced or facts.now) if reason == UnfitReason.DELETING else 0.0)
     if asked is not None and asked.region != known.region:  # it asks for nothing, and other regions are still heard
         plan = _plan_move(facts, config, _follow_gateway(facts, agenda, known), None, agenda)
         remedy = f"remove {FIELD}, and add it again with region {known.region}"  # the CRD refuses a direct change
@@ -80,9 +81,8 @@ def plan_regions(facts: Facts, config: VolumeConfig, space: Space, agenda: Agend
 
 def _judge_fitness(facts: Facts, known: GlobalConfig, space: Space, agenda: Agenda) -> str:
     """Return the `UnfitReason` of this region, if any. An operator that has only begun to listen keeps the last one."""
-    if leaving := next((reason for kind, reason in LEAVING.items() if agenda.is_requested(kind)), None):
-        needs_seed = not known.seeded and not agenda.find_running(Operation.DELETE)  # a deleted primary has to wait
-        return UnfitReason.NOT_SEEDED if needs_seed else leaving
+    if leaving := choose_announcement(facts, known, agenda):
+        return leaving
     if known.mandate.primary == known.region:
         return ""
     if space.full:
@@ -148,7 +148,7 @@ def _follow_gateway(facts: Facts, agenda: Agenda, known: GlobalConfig) -> Global
     reports = {peer.name: peer.report for peer in seen.peers if peer.report} if seen else {}
     deleted = tuple(peer.name for peer in known.peers if _is_deleted(facts, peer, reports.get(peer.name)))
     # A stop or deletion that has found no database to back up does not check again
-    ending = agenda.find_running(*LEAVING)
+    ending = agenda.find_running(Operation.DELETE, Operation.STOP)
     confirmed = any(report.mandate.rank >= known.mandate.rank for report in reports.values())
     awaited = known.find_peer(known.mandate.primary) is not None and known.mandate.primary not in deleted
     return replace(

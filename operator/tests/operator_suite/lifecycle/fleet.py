@@ -32,6 +32,7 @@ class Region:
     stage: Stage
     log: list[int] = field(default_factory=list)  # the acknowledged commits on its volume
     backed_up: int = 0  # how many of them the store has
+    owed: int | None = None  # how many commits the primary had when this secondary was deleted
     rebuilds: int = 0
     store_works: bool = True
     backtracks_end: bool = True
@@ -106,6 +107,7 @@ class Fleet:
         self.cut = self.failed_over = False
         self.numbers = itertools.count(2)  # for terms, names and sizes
         for region in self.regions:
+            region.stage.world.gateway.measures = True
             region.stage.kube.on_write = partial(self._check_write, region)
 
     def other(self, region: Region) -> Region:
@@ -128,6 +130,8 @@ class Fleet:
             case "stop" | "start":
                 change(stage, stopped=kind == "stop")
             case "delete":
+                if not region.deleting and not region.is_primary:
+                    region.owed = len(self.other(region).log)
                 metadata(stage).setdefault("deletionTimestamp", rfc3339(stage.now))
             case "snapshot":
                 put(stage, "Snapshot", f"snap-{number}", spec={"clusterName": KEY.name})
@@ -222,8 +226,13 @@ class Fleet:
         if (verb, kind) == ("delete", CLAIM) and SKIP not in metadata(region.stage).get("annotations", {}):
             other = self.other(region)
             assert _is_backed_up(region), "a disk is deleted before the backup is complete"
-            if region.is_primary and not other.deleting and region.place and region.place.peers:
-                assert _is_prefix(region, other), "a disk is deleted while the secondary lacks commits"
+            if region.is_primary and region.place and region.place.peers:
+                assert other.deleting or _is_prefix(region, other), (
+                    "a disk is deleted while the secondary lacks commits"
+                )
+                if "backup" in spec_of(other.stage) and other.owed is not None and other.rebuilds + len(other.log):
+                    missing = set(region.log[: other.owed]) - set(other.log)
+                    assert not missing, "a disk is deleted while the deleted secondary lacks commits for its backup"
         if (verb, kind) == ("delete", "Pod") and "materializer" not in name and not region.deleting:
             assert not (region.place and region.place.handover), f"{name} is deleted during a handover"
             applying = any(each.get("status") == "applying" for each in region.statuses("Backtrack"))

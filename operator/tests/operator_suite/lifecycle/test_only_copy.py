@@ -80,6 +80,60 @@ async def test_all_regions_can_be_deleted_in_any_order(order: str) -> None:
     assert (fleet.eu.gone, fleet.us.gone) == (True, True)
 
 
+async def make_lagging_backup() -> Fleet:
+    """Return regions of which only the secondary has a backup, and lacks a commit."""
+    fleet = await make_fleet(backup=True)
+    del spec_of(fleet.eu.stage)["backup"]
+    await fleet.settle()
+    fleet.us.stage.world.gateway.relays = False
+    fleet.commit()
+    return fleet
+
+
+@pytest.mark.parametrize("order", ["secondary-first", "primary-first", "together", "stopped"])
+async def test_the_only_backup_gets_every_commit_when_both_regions_are_deleted(order: str) -> None:
+    fleet = await make_lagging_backup()
+    if order == "stopped":
+        await carry_out(fleet, "stop", fleet.us)
+    first = fleet.us if order == "secondary-first" else fleet.eu
+    fleet.request("delete", first)
+    await fleet.run(0 if order == "together" else 8)
+    fleet.commit()
+    await carry_out(fleet, "delete", fleet.other(first))
+    assert (fleet.eu.waits, judged(fleet.us.stage, "ReplicationIncomplete")[1]) == (
+        {"delete": "SecondaryBehind"},
+        "CatchingUp",
+    )
+    await fleet.finish()
+    assert (fleet.eu.gone, fleet.us.gone, fleet.us.backed_up) == (True, True, len(fleet.eu.log))
+
+
+async def test_a_deleted_secondary_catches_up_and_then_releases_its_primary() -> None:
+    fleet = await make_lagging_backup()
+    fleet.request("delete", fleet.us)
+    await fleet.run(30)
+    await fleet.finish()
+    assert (fleet.us.gone, fleet.us.backed_up, "FinalReplicationSkipped" in fleet.us.stage.events()) == (True, 1, False)
+    await carry_out(fleet, "delete", fleet.eu)
+    assert fleet.eu.gone
+
+
+@pytest.mark.parametrize("cause", ["lag", "cut", "rebuild"])
+async def test_a_secondary_that_cannot_catch_up_leaves_the_commits_on_the_primary(cause: str) -> None:
+    fleet = await make_lagging_backup()
+    fleet.cut = cause == "cut"
+    if cause == "rebuild":
+        fleet.us.stage.world.gateway.seeds = False
+        await carry_out(fleet, "rebuild", fleet.us)
+    await carry_out(fleet, "delete", fleet.us)
+    assert (fleet.us.gone, "FinalReplicationSkipped" in fleet.us.stage.events()) == (True, cause != "rebuild")
+    await carry_out(fleet, "delete", fleet.eu)
+    assert fleet.eu.waits == {"delete": "SecondaryBehind"}
+    ask(fleet.eu.stage, peers=[])
+    await fleet.finish()
+    assert fleet.eu.gone
+
+
 def diverge_readers(region: Region, tables: tuple[str, ...]) -> None:
     statuses = region.stage.world.statuses
     readers = [uid for uid, it in statuses.items() if getattr(it, "role", None) is Role.READER]
