@@ -31,7 +31,7 @@ async def measure(driver: WriterDriver, *, clients: int, size: int, seconds: flo
 async def run(arguments: argparse.Namespace) -> None:
     """Start the nodes, warm up, measure and print."""
     with tempfile.TemporaryDirectory(dir=arguments.directory) as folder:
-        async with StorageNodes(Path(folder)) as nodes, WriterDriver(nodes) as driver:
+        async with StorageNodes(Path(folder), slow=None) as nodes, WriterDriver(nodes) as driver:
             await driver.wait_elected()
             await measure(driver, clients=4, size=arguments.bytes, seconds=1.0)
             for clients in (1, 16):

@@ -64,7 +64,7 @@ async def _lose_and_restore(folder: Path) -> Disaster:
     for name in ("store", "old", "new"):
         (folder / name).mkdir()
     backup = BackupPlace(url=f"file://{folder}/store", cluster="old", master_username="app", retention_days=1)
-    async with _writer(StorageNodes(folder / "old", cluster="old")) as writer:
+    async with _writer(StorageNodes(folder / "old", cluster="old", slow=None)) as writer:
         ages = await _commit_and_die(writer, backup.to_json())
     async with _writer(RestoredNodes(folder / "new", backup, "latest")) as writer:
         there = {row[0] for row in await ask(writer, SPEC, "select i from t")}

@@ -74,7 +74,7 @@ def measure(directory: Path, *, commits: int) -> dict[str, float]:
 
 async def _commit(directory: Path, commits: int) -> list[float]:
     """Start a volume and a writer and commit one row after another; return the latencies in seconds."""
-    async with StorageNodes(directory) as nodes:
+    async with StorageNodes(directory, slow=None) as nodes:
         agent = Agent(nodes, directory, 0)
         await agent.start()
         try:

@@ -41,8 +41,8 @@ class SanitizedEngine:
             variables = {"CC": "gcc", "CPPFLAGS": f"{FLAGS} {tracing}", "PYTHON": sys.executable}
             subprocess.run([build], env=os.environ | variables, check=True)
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """Run Python with the copy. All its child processes have the sanitizers too."""
+    def run(self, *words: str, **more: str) -> subprocess.CompletedProcess[str]:
+        """Run Python with the copy, and `more` in its environment. All its child processes have the sanitizers too."""
         report = f"log_path={self._reports}/report"
         variables = {
             "PYTHONPATH": str(self.package.parent),
@@ -51,6 +51,7 @@ class SanitizedEngine:
             "UBSAN_OPTIONS": report,
             "PG_BIN": str(find_programs("postgresql-17")),  # Debian's build hangs at its start with ASan preloaded
             "BOREALIS_DEADLINE_SCALE": "3",
+            **more,
         }
         environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")} | variables
         command = [sys.executable, *words]

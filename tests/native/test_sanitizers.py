@@ -7,6 +7,7 @@ import pytest
 from borealis_engine.postgres.testing import place
 
 from tests.native.sanitized import SanitizedEngine
+from tools.ci.recording import ENV_OUTCOMES, Verdict, read_outcomes
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 MISSED_SHARE = 0.1  # of the functions of a library; some run only in a race, or with another version of the server
@@ -69,14 +70,17 @@ def test_the_sanitizers_find_nothing(sanitized: SanitizedEngine, library: str, r
         "--tb=short",
         "-p",
         "no:cacheprovider",
-        f"--basetemp={tmp_path}",
+        f"--basetemp={tmp_path}/inner",
         "-k",
         "not valgrind and not sanitizers",
     )
-    done = sanitized.run("-m", "pytest", *options, *(f"engine/tests/{name}" for name in TESTS[library]))
+    files, outcomes = (f"engine/tests/{name}" for name in TESTS[library]), tmp_path / "outcomes.jsonl"
+    done = sanitized.run("-m", "pytest", *options, *files, **{ENV_OUTCOMES: str(outcomes)})  # so a skip fails it
     reports = sanitized.take_reports()
     assert not reports, reports
     assert done.returncode == 0, done.stdout + done.stderr
+    if any(each.verdict is Verdict.LATE for each in read_outcomes(outcomes)):
+        raise TimeoutError(done.stdout)
     functions = list(sanitized.list_functions(library))
     missed = [f"{file}:{name}" for file, name, called in functions if not called]
     print(f"{len(missed)} of {len(functions)} functions did not run:", *missed)  # noqa: T201

@@ -13,6 +13,7 @@ import os
 import runpy
 import signal
 import sys
+import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, Self
@@ -20,6 +21,7 @@ from unittest import mock
 
 # A variable with JSON: other values for constants of the engine, such as {"backup.maker.AGAIN_S": 0.5}
 ENV_CONSTANTS: Final = "BOREALIS_TEST_CONSTANTS"
+ENV_SYNC_DELAY: Final = "BOREALIS_TEST_SYNC_DELAY"  # seconds that each fdatasync of Python takes longer
 FREEZE_S: Final = 10.0
 _POLL_S: Final = 0.01
 _PR_SET_PDEATHSIG: Final = 1
@@ -99,8 +101,20 @@ def _run(main: str, words: tuple[str, ...], environment: dict[str, str], output:
     os.environ.update(environment)
     for name, value in json.loads(environment.get(ENV_CONSTANTS, "{}")).items():
         mock.patch(f"borealis_engine.{name}", value).start()
+    if delay := environment.get(ENV_SYNC_DELAY):
+        _delay_syncs(float(delay))
     sys.argv = [main, *words]
     _function(main)()
+
+
+def _delay_syncs(seconds: float) -> None:
+    sync = os.fdatasync
+
+    def sync_late(descriptor: int) -> None:
+        time.sleep(seconds)
+        sync(descriptor)
+
+    mock.patch("os.fdatasync", sync_late).start()
 
 
 def _function(main: str) -> Callable[[], Any]:

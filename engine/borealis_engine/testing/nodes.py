@@ -28,10 +28,11 @@ from borealis_engine.host.testing import allocate_subnet
 from borealis_engine.kms.secret_key import CURRENT, SecretKey
 from borealis_engine.kms.wrapping import wrap_ring
 from borealis_engine.testing.authority import make_certificates
-from borealis_engine.testing.forked import Program
+from borealis_engine.testing.forked import ENV_SYNC_DELAY, Program
 from borealis_engine.transport.tls import Tls, load_tls
 
 START_DEADLINE_S = 30.0
+SLOW_MEMBER, SYNC_DELAY_S = 5, 0.01
 _POLL_S = 0.05
 
 
@@ -109,12 +110,22 @@ class LoopbackCluster:
 
 
 class StorageNodes(LoopbackCluster):
-    """A sealed volume of storage nodes; an async context manager that starts all and kills all."""
+    """A sealed volume of storage nodes; an async context manager that starts all and kills all.
+
+    One member has a slow disk, so a test that expects six members where a quorum is enough fails early.
+    """
 
     def __init__(
-        self, directory: Path, *, count: int = 6, lease_s: float = names.DEFAULT_LEASE_S, cluster: str = "test"
+        self,
+        directory: Path,
+        *,
+        count: int = 6,
+        lease_s: float = names.DEFAULT_LEASE_S,
+        cluster: str = "test",
+        slow: int | None = SLOW_MEMBER,
     ) -> None:
         super().__init__(directory, lease_s=lease_s, cluster=cluster)
+        self._slow = slow
         self.config = VolumeConfig(
             cluster_uid=self.cluster_uid,
             generation=Generation(1),
@@ -293,6 +304,8 @@ class StorageNodes(LoopbackCluster):
         )
         environment[names.ENV_MEMBER_ID] = member.id
         environment[names.ENV_FORMAT] = "true" if format_disk else "false"
+        if number == self._slow:
+            environment[ENV_SYNC_DELAY] = str(SYNC_DELAY_S)
         main = "borealis_engine.main.storage:main"
         self.processes[number] = await Program.start(main, environment=environment, output=self._log_path(number))
 

@@ -19,11 +19,11 @@ from borealis_local.sessions import DRIVER_ERRORS, Row, ask_mysql
 CONNECT_S: Final = 5
 
 
-class DeadlinePassed(Exception):
+class NoAnswer(Exception):
     """The server did not answer within the deadline; the connection was cut without a cancel request."""
 
 
-FAILURES: Final = (*DRIVER_ERRORS, OSError, DeadlinePassed)
+FAILURES: Final = (*DRIVER_ERRORS, OSError, NoAnswer)
 PASSING: Final = (psycopg.OperationalError, pymysql.OperationalError)  # a failover may cause them
 
 
@@ -61,7 +61,7 @@ class PostgresConnection:
         self.doubt = self.doubt or diagnostic.severity_nonlocalized == "WARNING"
 
     async def execute(self, statement: str, values: tuple[object, ...]) -> list[Row]:
-        """Run a statement and return its rows; DeadlinePassed if it takes too long."""
+        """Run a statement and return its rows; NoAnswer if it takes too long."""
         self.doubt = False
         task = asyncio.ensure_future(self._connection.execute(statement.encode(), values))
         done, _ = await asyncio.wait({task}, timeout=self._deadline)
@@ -71,7 +71,7 @@ class PostgresConnection:
             await asyncio.wait({task})
             if not task.cancelled():
                 task.exception()
-            raise DeadlinePassed(f"no answer within {self._deadline:g} s")
+            raise NoAnswer(f"no answer within {self._deadline:g} s")
         cursor = task.result()
         return await cursor.fetchall() if cursor.description else []
 

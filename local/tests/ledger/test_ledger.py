@@ -11,7 +11,7 @@ from borealis_local.ledger import clients
 from borealis_local.ledger.audit import audit
 from borealis_local.ledger.book import Attempt, BookWriter, Outcome, is_acked_after, read_book, summarise
 from borealis_local.ledger.clients import outcome_of
-from borealis_local.ledger.drivers import DeadlinePassed
+from borealis_local.ledger.drivers import NoAnswer
 
 
 def attempt(id: int, outcome: Outcome = Outcome.ACKED, *, end: float = 0.0) -> Attempt:
@@ -70,7 +70,7 @@ def test_books_of_two_runs_are_refused(tmp_path: Path) -> None:
         (psycopg.errors.UniqueViolation(), Outcome.REFUSED),
         (psycopg.errors.AdminShutdown(), Outcome.UNKNOWN),
         (psycopg.OperationalError("server closed the connection"), Outcome.UNKNOWN),
-        (DeadlinePassed(), Outcome.UNKNOWN),
+        (NoAnswer(), Outcome.UNKNOWN),
         (pymysql.OperationalError(1290, "--super-read-only", sqlstate="HY000"), Outcome.REFUSED),
         (pymysql.OperationalError(1213, "Deadlock found", sqlstate="40001"), Outcome.REFUSED),
         (pymysql.OperationalError(1180, "Got error during COMMIT", sqlstate="HY000"), Outcome.UNKNOWN),
