@@ -19,7 +19,7 @@ CommandError         the operation cannot be done
 import re
 from typing import Final, Self
 
-from borealis_manage.phrases import Argument, Phrase, Spelling, render_phrase
+from borealis_manage.phrases import Argument, Phrase, Spelling, list_parts, render_phrase
 
 FIELD: Final = re.compile(r"\b(?:spec|metadata|status)(?:\.[\w-]+|\[[^]]+])*")
 
@@ -37,8 +37,18 @@ class CommandError(Exception):
 
     @property
     def code(self) -> str:
-        """The kind of error, such as `InvalidState`."""
-        return type(self).__name__
+        """The kind of error, such as `InvalidState`. A subclass in another module has that of its base."""
+        return next(each.__name__ for each in type(self).__mro__ if each.__module__ == __name__)
+
+    def add_context(self, context: str) -> Self:
+        """Say before the problem where it arose, and return the error."""
+        self.problem = (f"{context}: ", *list_parts(self.problem))
+        return self
+
+    def add_remedy(self, remedy: Phrase) -> Self:
+        """Append a remedy to the one that the error has, if any, and return the error."""
+        self.remedy = (*list_parts(self.remedy), "; or ", *list_parts(remedy)) if self.remedy else remedy
+        return self
 
     def add_detail(self, detail: Phrase) -> Self:
         """Append a line, and return the error."""

@@ -18,7 +18,16 @@ from borealis_manage.cli.options import (
     on_kubernetes,
 )
 from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import NOT_STARTED, BeginOptions, CutoverOptions, Importer, ImportOutline, Phase
+from borealis_manage.importing.importer import (
+    FROM,
+    INSIDE,
+    TO,
+    BeginOptions,
+    CutoverOptions,
+    Importer,
+    ImportOutline,
+    Phase,
+)
 from borealis_manage.importing.mysql.dump_file import DumpFile
 from borealis_manage.importing.mysql.servers import ENV_PASSWORD, MysqlServer
 from borealis_manage.importing.postgres.importer import clean_source
@@ -26,10 +35,11 @@ from borealis_manage.importing.postgres.servers import Database, parse_uri
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.mysql_uri import is_mysql, parse_mysql_uri
 from borealis_manage.operations import imports
+from borealis_manage.phrases import Argument
 
 ENV_FROM, ENV_TO, ENV_INSIDE = "BOREALIS_IMPORT_FROM", "BOREALIS_IMPORT_TO", "BOREALIS_IMPORT_FROM_INSIDE"
 NEXT: Final = {
-    Phase.SCHEMA: NOT_STARTED,
+    Phase.SCHEMA: "the import has not started yet: run `borealis import` again",
     Phase.STARTED: "next: run `borealis import` again, which waits for the rows and rehearses the cut-over",
     Phase.REHEARSED: "next: stop all that writes to the source, and run `borealis import cutover`",
     Phase.COPIED: "the cut-over is not complete: run `borealis import cutover` again",
@@ -96,7 +106,7 @@ def begin(
             raise CommandError(f"write the options after `{invocation.invoked_subcommand}`")
         return
     origin = _source(source)
-    _require_no_password(inside, "--from-inside", ENV_INSIDE)
+    _require_no_password(inside, INSIDE, ENV_INSIDE)
     if follow and not wait:
         raise CommandError("--follow waits for the rows: leave --no-wait out")
     if client := _connect("importing into", cluster, target):
@@ -230,7 +240,7 @@ def _job(
     """Yield the import that the options name, and show its progress."""
     with output.progress("connecting", aside=aside) as shown:
         origin = _source(source)
-        _require_no_password(to, "--to", ENV_TO)
+        _require_no_password(to, TO, ENV_TO)
         if not client and not to:
             raise CommandError("name the target with --cluster or --to")
         with imports.open_import(origin, to, client, cluster, shown, inside=inside) as job:
@@ -248,21 +258,21 @@ def _source(text: str) -> imports.Source:
         return DumpFile(path=Path(text))
     if text.startswith("mariadb://"):
         raise CommandError("begin --from with mysql://, also for MariaDB")
-    _require_no_password(text, "--from", ENV_FROM)
+    _require_no_password(text, FROM, ENV_FROM)
     if is_mysql(text):
         return MysqlServer(label="source", uri=parse_mysql_uri(text))
-    return Database(label="source", parameters=parse_uri(text, "--from"))
+    return Database(label="source", parameters=parse_uri(text, FROM))
 
 
-def _require_no_password(uri: str, option: str, variable: str) -> None:
+def _require_no_password(uri: str, argument: Argument, variable: str) -> None:
     if is_mysql(uri):
         has_one, other_place = bool(re.match(r"\w+://[^/:@]*:.*@", uri)), ENV_PASSWORD
     else:
-        has_one, other_place = "password" in parse_uri(uri, option), "~/.pgpass"
+        has_one, other_place = "password" in parse_uri(uri, argument), "~/.pgpass"
     if has_one and uri != os.environ.get(variable):
         raise CommandError(
-            f"{option} has a password, which other users of this machine can see: put the URI into the variable "
-            f"{variable}, or the password into {other_place}"
+            f"--{argument.name} has a password, which other users of this machine can see: put the URI into the "
+            f"variable {variable}, or the password into {other_place}"
         )
 
 

@@ -5,20 +5,23 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, Protocol
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import CommandError, InvalidArgument, InvalidState, NotInstalled, Unavailable
+from borealis_manage.phrases import Action, Argument
 
 SCHEMA: Final = "borealis_import"  # has the record of the import, in the target
 APPLICATION: Final = "borealis import"
 AWAY_S: Final = 120.0  # how long a server may be away during a wait, as in a failover
 CLOSE_S: Final = 15.0  # a target that catches up within this time follows closely
 NAMED: Final = 10  # items of a list that a message names
-RESTART: Final = "run `borealis import abort`, and import into a new cluster"
+FROM, TO, INSIDE = Argument("from"), Argument("to"), Argument("from-inside")
+DUMP, LEAVE_OUT, TIMEOUT = Argument("dump"), Argument("leave-out"), Argument("timeout")
+IMPORT, ACCEPT = Action("import"), Action("import", argument=Argument("accept-differences"))
+SEE_HELP: Final = ("see ", Action("import", argument=Argument("help")))
+RESTART: Final = ("run ", Action("import abort"), ", and import into a new cluster")
 STOP_WRITES: Final = "stop all that writes to the source, and run the cut-over again"
-BUSY: Final = "another `borealis import` is at work on the target: wait for it, or end it"
-NOT_STARTED: Final = "the import has not started yet: run `borealis import` again"
 
 
-class ServerAway(CommandError):
+class ServerAway(Unavailable):
     """A server accepts no connection, or has ended it."""
 
 
@@ -109,22 +112,62 @@ def name_some(items: Sequence[str]) -> str:
     return ", ".join(items[:NAMED]) + (f" and {len(items) - NAMED} more" if len(items) > NAMED else "")
 
 
+def explain_busy() -> CommandError:
+    """Return the error for an import whose lock another command holds."""
+    return InvalidState(
+        ("another ", IMPORT, " is at work on the target"), remedy="wait for it, or end it", reason="Busy"
+    )
+
+
+def explain_not_started() -> CommandError:
+    """Return the error for an import that has not copied the schema yet."""
+    return InvalidState("the import has not started yet", remedy=("run ", IMPORT, " again"), reason="NotStarted")
+
+
+def explain_no_connection(label: str, cause: str) -> ServerAway:
+    """Return the error for the "source" or the "target" that accepts no connection."""
+    return ServerAway(f"cannot connect to the {label} ({cause})", remedy="check its address, user and password")
+
+
+def explain_newer_record(cause: Exception) -> CommandError:
+    """Return the error for a record that a later release has written."""
+    return NotInstalled(f"cannot read the record of the import ({cause})", remedy="use the release that began it")
+
+
+def explain_late_argument(argument: Argument, value: str = "") -> CommandError:
+    """Return the error for an argument that an import takes only when it begins."""
+    given = Argument(argument.name, value and repr(value))
+    return InvalidArgument(
+        ("this import began without ", given), field=argument, remedy=("do not give it, or ", *RESTART)
+    )
+
+
 def require_no_writers(writers: Sequence[str]) -> None:
     """Raise CommandError if the source has sessions that may write."""
     if writers:
-        raise CommandError(
-            f"the source has sessions that may write ({name_some(writers)}): {STOP_WRITES}; "
-            "add --ignore-sessions if they only read"
+        raise InvalidState(
+            f"the source has sessions that may write ({name_some(writers)})",
+            remedy=(f"{STOP_WRITES}; add ", Argument("ignore-sessions"), " if they only read"),
+            reason="SourceInUse",
         )
 
 
 def require_same_source(recorded: str, found: str) -> None:
     """Raise CommandError if the import began with another source."""
     if found != recorded:
-        raise CommandError(f"the target imports {recorded}, but --from leads to {found}: correct --from")
+        raise InvalidArgument(
+            (f"the target imports {recorded}, but ", FROM, f" leads to {found}"),
+            field=FROM,
+            remedy=("correct ", FROM),
+            reason="OtherSource",
+        )
 
 
 def require_abortable(phase: Phase) -> None:
     """Raise CommandError if the cut-over has passed its comparison."""
     if phase in (Phase.VERIFIED, Phase.DONE):
-        raise CommandError("the target is complete, so nothing can be aborted: `borealis import cutover` cleans up")
+        raise InvalidState(
+            "the target is complete, so nothing can be aborted",
+            remedy=(Action("import cutover"), " cleans up"),
+            reason="Complete",
+        )

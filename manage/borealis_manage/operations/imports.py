@@ -15,7 +15,7 @@ from borealis_engine.contract.engines import MYSQL, POSTGRESQL
 from borealis_engine.contract.extensions import ALLOWED, PRELOADED, SCHEMA
 
 from borealis_manage.errors import CommandError, InvalidArgument
-from borealis_manage.importing.importer import Importer, ServerAway
+from borealis_manage.importing.importer import FROM, INSIDE, TO, Importer, ServerAway
 from borealis_manage.importing.mysql import survey as mysql_survey
 from borealis_manage.importing.mysql.dump_file import DumpFile
 from borealis_manage.importing.mysql.importer import FileImporter, ServerImporter
@@ -35,7 +35,6 @@ from borealis_manage.progress import Progress
 Source: TypeAlias = Database | MysqlServer | DumpFile
 DATABASE_NAME: Final = re.compile(r"(?!pg_|postgres$|template[01]$)[a-z_][a-z0-9_]*")  # as spec.databaseName
 OTHER_NAME: Final = "app"
-FROM, INSIDE, TO = Argument("from"), Argument("from-inside"), Argument("to")
 READY_S, SETTLE_S = 600.0, 15.0
 LOG_LINES: Final = 500
 GIB: Final = 1 << 30
@@ -100,7 +99,7 @@ def open_import(
             remedy=("name another ", Argument("cluster")),
         )
     if isinstance(source, Database):
-        given, replaced = parse_uri(to, "--to"), parse_uri(inside, "--from-inside")
+        given, replaced = parse_uri(to, TO), parse_uri(inside, INSIDE)
         with _reach(client, cluster, direct="host" in given or "hostaddr" in given) as login:
             job = Import(source=source, target=_complete_postgres(given, login), show=show)
             if client and cluster:

@@ -10,6 +10,7 @@ import pytest
 from borealis_manage.cli.imports import ENV_FROM, ENV_TO
 from borealis_manage.cli.main import app
 from borealis_manage.errors import CommandError
+from borealis_manage.importing.importer import FROM
 from borealis_manage.importing.postgres import cutover, survey
 from borealis_manage.importing.postgres.job import Import
 from borealis_manage.importing.postgres.servers import Database, parse_uri
@@ -65,7 +66,7 @@ class Pair:
             if text.startswith(step):
                 ask(on or self.source, statement)
 
-        old, new = (Database(label="", parameters=parse_uri(uri, "")) for uri in (self.source, self.target))
+        old, new = (Database(label="", parameters=parse_uri(uri, FROM)) for uri in (self.source, self.target))
         cutover.cut_over(Import(source=old, target=new, show=show), verify=verify, ignore_sessions=True, seconds=60)
 
 
@@ -113,7 +114,7 @@ def test_a_cutover_ends_only_with_equal_databases_and_can_be_repeated(pair: Pair
     with pytest.raises(CommandError, match=r"(?s)psql has failed.*t_id_seq.*run the cut-over again"):
         pair.cut_over_while("restoring", "alter sequence t_id_seq rename to away", on=pair.target)  # after u's rows
     ask(pair.target, "alter sequence away rename to t_id_seq")
-    with pytest.raises(CommandError, match=r"changed since .*: public.u\."):
+    with pytest.raises(CommandError, match=r"changed since .*: public.u: make"):
         pair.cut_over_while("restoring", "update u set n = 3")
     ask(pair.target, "update u set n = 3")
     pair.cut_over_while("comparing what", "insert into t values (50)")

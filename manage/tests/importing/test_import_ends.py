@@ -227,7 +227,7 @@ def test_the_cutover_compares_schema_rights_and_roles(pair):
     ask(pair.source, "create role newcomer in role analyst; alter role clerk nologin")
     for command in (["status"], [], ["cutover", "--ignore-sessions", "--no-verify"]):
         said = pair.run(*command, status=1)
-        assert re.findall("are not the same: (.*). Make", said)[0].split(", ") == [
+        assert re.findall("are not the same: (.*): make them", said)[0].split(", ") == [
             "GRANT SELECT ON table public.t TO lead is only on the source",
             "column public.t.n differs",
             "index public.extra is only in the cluster",

@@ -11,7 +11,7 @@ from typing import Final
 
 from pymysql.constants import COMMAND
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import InvalidState, OperationFailed
 from borealis_manage.importing.importer import RESTART
 from borealis_manage.importing.mysql import values
 from borealis_manage.importing.mysql.record import BinlogPosition
@@ -86,7 +86,11 @@ class BinlogParser:
             self._checksums = bool(event[-5])
         elif self._checksums:
             if zlib.crc32(event[:-4]) != int.from_bytes(event[-4:], "little"):
-                raise CommandError(f"the source's {self._file} is damaged after byte {self._end}: {RESTART}")
+                raise OperationFailed(
+                    f"the source's {self._file} is damaged after byte {self._end}",
+                    remedy=RESTART,
+                    reason="CannotFollow",
+                )
             event = event[:-4]
         if end:  # events that the source makes up for the connection have none
             self._end += (end - self._end) % _LARGEST_START
@@ -105,7 +109,7 @@ class BinlogParser:
             yield from self._parse_rows(reader, kind)
         elif kind not in _WITHOUT_CHANGES:
             what = "a session with binlog_transaction_compression" if kind == COMPRESSED else f"an event of type {kind}"
-            raise CommandError(f"the import cannot follow {what}: {RESTART}")
+            raise OperationFailed(f"the import cannot follow {what}", remedy=RESTART, reason="CannotFollow")
 
     def _close(self, *, committed: bool) -> Iterator[Boundary]:
         self._in_transaction = False
@@ -135,7 +139,11 @@ class BinlogParser:
             return
         kinds, _ = reader.take(reader.packed()), reader.packed()
         if len(kinds) != len(table.columns):
-            raise CommandError(f"{table.name} has {len(kinds)} columns in the binlog: give it the same in the cluster")
+            raise InvalidState(
+                f"{table.name} has {len(kinds)} columns in the binlog",
+                remedy="give it the same in the cluster",
+                reason="SchemaChanged",
+            )
         self._maps[number] = table, [(kind, reader.take(values.METADATA.get(kind, 0))) for kind in kinds]
 
     def _parse_rows(self, reader: EventReader, kind: int) -> Iterator[RowChanges]:
@@ -148,9 +156,13 @@ class BinlogParser:
         every, size = (1 << reader.packed()) - 1, (len(types) + 7) // 8
         present = [reader.little(size) & every for _ in range(2 if _ROWS[kind] == UPDATE else 1)]
         if kind == PARTIAL_UPDATE or any(columns != every for columns in present):
-            raise CommandError(
-                f"a session has logged only parts of rows of {table.name}. Set binlog_row_image to 'FULL' and "
-                f"binlog_row_value_options to '' for all sessions; then {RESTART}"
+            raise OperationFailed(
+                f"a session has logged only parts of rows of {table.name}",
+                remedy=(
+                    "set binlog_row_image to 'FULL' and binlog_row_value_options to '' for all sessions; then ",
+                    *RESTART,
+                ),
+                reason="CannotFollow",
             )
         rows = list[Row]()
         while reader.at < len(reader.data):

@@ -6,13 +6,13 @@ Invariant: the target has no trigger while rows arrive, and no event runs there 
 from collections.abc import Iterator
 from dataclasses import replace
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import CommandError, InvalidState
 from borealis_manage.importing.importer import (
-    NOT_STARTED,
     STOP_WRITES,
     CutoverOptions,
     Phase,
     ServerAway,
+    explain_not_started,
     require_no_writers,
 )
 from borealis_manage.importing.mysql import definitions, replay, rows, steps, survey
@@ -35,7 +35,8 @@ def rehearse(sitting: Sitting) -> Phase:
     except ServerAway:
         raise
     except CommandError as error:
-        raise CommandError(f"the cut-over would fail: {error}") from error
+        error.add_context("the cut-over would fail")
+        raise
     finally:
         if not sitting.target.is_lost():
             definitions.drop_all(sitting.target, sitting.plan.databases, ACTIVE)
@@ -52,7 +53,7 @@ def cut_over(sitting: Sitting, options: CutoverOptions) -> list[str]:
     Until the comparison has passed, a repeated cut-over copies again. So the source may have been in use meanwhile.
     """
     if sitting.phase is Phase.SCHEMA:
-        raise CommandError(NOT_STARTED)
+        raise explain_not_started()
     notes = list[str]()
     if sitting.phase < Phase.VERIFIED:
         _complete_rows(sitting, options)
@@ -92,7 +93,7 @@ def _complete_rows(sitting: Sitting, options: CutoverOptions) -> None:
     if verify:
         rows.require_equal(sitting, _find_tables(sitting))
     if require_quiet() and verify:
-        raise CommandError(f"the source still changes: {STOP_WRITES}")
+        raise InvalidState("the source still changes", remedy=STOP_WRITES, reason="SourceInUse")
 
 
 def _find_tables(sitting: Sitting) -> list[TargetTable]:

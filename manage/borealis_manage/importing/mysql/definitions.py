@@ -6,8 +6,8 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import name_some
+from borealis_manage.errors import CommandError, InvalidState, OperationFailed
+from borealis_manage.importing.importer import FROM, name_some
 from borealis_manage.importing.mysql import accounts, dialect
 from borealis_manage.importing.mysql.servers import (
     ROW_MODE,
@@ -18,6 +18,7 @@ from borealis_manage.importing.mysql.servers import (
     quote_name,
     quote_text,
 )
+from borealis_manage.phrases import Argument, list_parts
 
 PASSIVE: Final = ("TABLE", "FUNCTION", "PROCEDURE", "VIEW")  # in an order in which they can be created
 ACTIVE: Final = ("TRIGGER", "EVENT")  # these change rows by themselves, so they wait for the cut-over
@@ -87,10 +88,15 @@ def read_definitions(
             try:
                 (row,) = source.ask(f"show create {kind} {quote_name(database, name)}")
             except StatementRefused as error:
-                raise CommandError(explain_refusal(title, error)) from error
+                raise explain_refusal(title, error) from error
             shown = {key: value for key, value in zip(_SHOWN[kind], row[1:], strict=False) if key}
             if not (text := shown.pop("text")):
-                raise CommandError(f"the user in --from cannot read {title}: grant it SELECT on *.*")
+                raise InvalidState(
+                    ("the user in ", FROM, f" cannot read {title}"),
+                    field=FROM,
+                    remedy="grant it SELECT on *.*",
+                    reason="SourceUnfit",
+                )
             yield Definition(kind=kind, database=database, name=name, text=text, settings=shown)
 
 
@@ -106,15 +112,25 @@ def create_all(target: ImportSession, definitions: Iterable[Definition], *, lega
             except StatementRefused as error:
                 refused.append((each, error))
         if len(refused) == len(waiting):
-            raise CommandError("\n".join(explain_refusal(each.title, error) for each, error in refused[:5]))
+            raise _explain_refusals(refused)
         waiting = [each for each, _ in refused]
     target.run(SETTINGS)
     return sorted(notes)
 
 
-def explain_refusal(title: str, error: StatementRefused) -> str:
-    """Return the message for an object that a server refuses."""
-    return f"cannot import {title}: {error}. Change it in the source, or add --leave-out '{title}'"
+def explain_refusal(title: str, error: StatementRefused) -> CommandError:
+    """Return the error for an object that a server refuses."""
+    remedy = error.remedy or ("change it in the source, or add ", Argument("leave-out", f"'{title}'"))
+    return OperationFailed(
+        f"cannot import {title}: {error.problem}", field=error.field, remedy=remedy, reason=error.reason
+    )
+
+
+def _explain_refusals(refused: Sequence[tuple[Definition, StatementRefused]]) -> CommandError:
+    first, *others = (explain_refusal(each.title, error) for each, error in refused[:5])
+    for other in others:
+        first.add_detail((*list_parts(other.problem), ": ", *list_parts(other.remedy)))
+    return first
 
 
 def _translate(old: Definition, definers: Container[tuple[str, str]], notes: set[str], *, legacy: bool) -> Definition:
@@ -152,4 +168,6 @@ def drop_all(target: ImportSession, databases: Sequence[str], kinds: Iterable[st
 def require_empty(target: ImportSession, databases: Sequence[str]) -> None:
     """Raise CommandError if one of the target's databases has an object."""
     if found := [".".join(each) for kind in _LISTS for each in list_objects(target, databases, kind)]:
-        raise CommandError(f"the target is not empty ({name_some(found)}): import into a new cluster")
+        raise InvalidState(
+            f"the target is not empty ({name_some(found)})", remedy="import into a new cluster", reason="NotEmpty"
+        )

@@ -20,8 +20,8 @@ from typing import Final
 from borealis_engine.contract.engines import MYSQL
 
 from borealis_manage import sql_files
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import SCHEMA, Phase
+from borealis_manage.errors import CommandError, InvalidArgument
+from borealis_manage.importing.importer import FROM, SCHEMA, TO, Phase
 from borealis_manage.importing.mysql import accounts, definitions, dialect
 from borealis_manage.importing.mysql.definitions import ACTIVE, PASSIVE, Definition
 from borealis_manage.importing.mysql.dialect import NAME
@@ -37,6 +37,7 @@ from borealis_manage.importing.mysql.servers import (
 )
 from borealis_manage.importing.mysql.statements import StatementSplitter
 from borealis_manage.importing.mysql.survey import SYSTEM_DATABASES
+from borealis_manage.phrases import Argument
 from borealis_manage.progress import Progress
 
 COMMIT_BYTES: Final = 4 << 20
@@ -83,11 +84,16 @@ class DumpFile:
             with self.path.open("rb") as raw:
                 unpacked = gzip.GzipFile(fileobj=raw) if raw.peek(2).startswith(sql_files.GZIP) else raw
                 if what := sql_files.explain_form(unpacked.peek(sql_files.HEAD_BYTES), MYSQL):
-                    raise CommandError(f"{self.path} {what}")
+                    raise InvalidArgument(f"{self.path} {what}", field=FROM, reason="NotSql")
                 size = max(1, self.path.stat().st_size)
                 yield unpacked, lambda: raw.tell() / size
         except (OSError, EOFError, zlib.error) as error:
-            raise CommandError(f"cannot read {self.path}: {error}. Give --from a whole dump, or a URI") from error
+            raise InvalidArgument(
+                f"cannot read {self.path} ({error})",
+                field=FROM,
+                remedy=("give ", FROM, " a whole dump, or a URI"),
+                reason="Unreadable",
+            ) from error
 
     def identify(self) -> str:
         """Return a name of the file that does not depend on its folder."""
@@ -116,7 +122,7 @@ def load(file: DumpFile, target: ImportSession, database: str, leave_out: list[s
             try:
                 loader.take_statement(statement, legacy=statements.is_legacy)
             except StatementRefused as error:
-                raise CommandError(f"line {statements.line} of {file.path.name}: {loader.explain(error)}") from error
+                raise loader.explain(error).add_context(f"line {statements.line} of {file.path.name}") from error
             if time.monotonic() - shown > SHOW_S:
                 show(f"loading {file.path.name}: {part():.0%}, at {loader.title or 'the settings'}")
                 shown = time.monotonic()
@@ -159,14 +165,21 @@ class DumpLoader:
             self._enter()
             self._target.run(statement)
 
-    def explain(self, error: StatementRefused) -> str:
-        """Return the message for an error of the last statement."""
-        return definitions.explain_refusal(self.title, error) if self.title else f"{error}. Correct or remove it"
+    def explain(self, error: StatementRefused) -> CommandError:
+        """Return the error for a refusal of the last statement."""
+        return (
+            definitions.explain_refusal(self.title, error) if self.title else error.add_remedy("correct or remove it")
+        )
 
     def finish(self) -> MysqlPlan:
         """Commit, create the events, and return the plan with its notes."""
         if not self._touched:
-            raise CommandError("the file has no table and no other object: give --from a dump of MySQL or MariaDB")
+            raise InvalidArgument(
+                "the file has no table and no other object",
+                field=FROM,
+                remedy=("give ", FROM, " a dump of MySQL or MariaDB"),
+                reason="NotSql",
+            )
         self._target.run(f"commit; set autocommit = 1; {SETTINGS}")
         for table in definitions.list_objects(self._target, self._plan.databases, "TABLE"):
             self._target.run(f"analyze table {quote_name(*table)}")
@@ -195,7 +208,9 @@ class DumpLoader:
 
     def _enter(self, database: str = "") -> None:
         if not (database := database or self._database):
-            raise CommandError("the file names no database: add --to mysql:///NAME")
+            raise InvalidArgument(
+                "the file names no database", field=TO, remedy=("add ", Argument("to", "mysql:///NAME"))
+            )
         if database != self._entered:
             self._claim(database)
             self._target.run(f"create database if not exists {quote_name(database)}; use {quote_name(database)}")

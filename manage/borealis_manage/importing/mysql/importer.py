@@ -6,9 +6,10 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, TypeVar
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import InvalidState, OperationFailed
 from borealis_manage.importing.importer import (
     CLOSE_S,
+    IMPORT,
     BeginOptions,
     CutoverOptions,
     ImportOutline,
@@ -109,7 +110,11 @@ class ServerImporter(RecordedImporter):
             if (bookmark := sitting.record.read_bookmark()) is None or bookmark.copier:
                 return "the first copy of the rows is not complete"
             if bookmark.stopped:
-                raise CommandError(replay.explain_stop(bookmark.stopped))
+                raise OperationFailed(
+                    f"{replay.STOPPED}: {bookmark.stopped}",
+                    remedy=(IMPORT, " tries again, and says what to do"),
+                    reason="ReplicationStopped",
+                )
             backlog = survey.measure_backlog(sitting.source, bookmark.position)
             return f"all tables are copied; {replay.describe_backlog(backlog)}"
 
@@ -171,5 +176,9 @@ class FileImporter(RecordedImporter):
 
     def cut_over(self, options: CutoverOptions) -> list[str]:
         if self.read_outline().phase is not Phase.DONE:
-            raise CommandError("a file needs no cut-over, and this one is not loaded: run `borealis import` again")
+            raise InvalidState(
+                "a file needs no cut-over, and this one is not loaded",
+                remedy=("run ", IMPORT, " again"),
+                reason="NotStarted",
+            )
         return []

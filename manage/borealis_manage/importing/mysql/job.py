@@ -6,8 +6,17 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import AWAY_S, BUSY, SCHEMA, Phase, ServerAway, require_same_source
+from borealis_manage.errors import InvalidState, NotFound
+from borealis_manage.importing.importer import (
+    AWAY_S,
+    FROM,
+    SCHEMA,
+    SEE_HELP,
+    Phase,
+    ServerAway,
+    explain_busy,
+    require_same_source,
+)
 from borealis_manage.importing.mysql.record import ImportRecord, MysqlPlan
 from borealis_manage.importing.mysql.servers import ImportSession, MysqlServer, quote_text
 from borealis_manage.progress import Progress
@@ -54,7 +63,7 @@ def exclusive(server: MysqlServer, scope: str, *, wait: bool = False) -> Iterato
         name = f"concat('{SCHEMA}_', sha1({quote_text(scope)}))"
         if target.column(f"select get_lock({name}, {-1 if wait else LOCK_S})") != ["1"]:
             (holder,) = target.column(f"select is_used_lock({name})")
-            raise CommandError(f"{BUSY}. If its machine is gone, run CALL mysql.rds_kill({holder}) in the cluster")
+            raise explain_busy().add_detail(f"If its machine is gone, run CALL mysql.rds_kill({holder}) in the cluster")
         target.run("/*!80400 set restrict_fk_on_non_standard_key = 0 */")
         yield target
 
@@ -73,14 +82,18 @@ def sit(job: MysqlJob, *, locked: bool = True, wait: bool = False) -> Iterator[S
 def require_begun(record: ImportRecord) -> tuple[Phase, MysqlPlan]:
     """Return the target's record; CommandError if it has none."""
     if (found := record.read()) is None:
-        raise CommandError("no import of what --from names has begun in the target: see `borealis import --help`")
+        raise NotFound(("no import of what ", FROM, " names has begun in the target"), field=FROM, remedy=SEE_HELP)
     return found
 
 
 def require_resumable(phase: Phase, plan: MysqlPlan, source: str) -> None:
     """Raise CommandError if the import was aborted, or began with another source."""
     if phase is Phase.ABORTED:
-        raise CommandError(f"this import was aborted: import into a new cluster, or drop its databases and {SCHEMA}")
+        raise InvalidState(
+            "this import was aborted",
+            remedy=f"import into a new cluster, or drop its databases and {SCHEMA}",
+            reason="Aborted",
+        )
     require_same_source(plan.source, source)
 
 

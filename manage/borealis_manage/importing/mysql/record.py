@@ -10,8 +10,7 @@ from typing import Final
 
 from borealis_engine.contract.formats import Extensible, FormatTooNew, parse_value, render_value
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import SCHEMA, Phase
+from borealis_manage.importing.importer import SCHEMA, Phase, explain_newer_record
 from borealis_manage.importing.mysql.servers import ImportSession, quote_text
 
 TABLE: Final = f"{SCHEMA}.imports"
@@ -79,7 +78,7 @@ class ImportRecord:
         try:
             return Phase[rows[0][0]], parse_value(MysqlPlan, json.loads(rows[0][1]))
         except (FormatTooNew, KeyError) as error:
-            raise CommandError(f"cannot read the record of the import, as of a later release: {error}") from error
+            raise explain_newer_record(error) from error
 
     def create(self, plan: MysqlPlan) -> None:
         """Make the tables of the record, and record phase SCHEMA."""

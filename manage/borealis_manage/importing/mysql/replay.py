@@ -11,8 +11,8 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import RESTART, ServerAway
+from borealis_manage.errors import CommandError, InvalidState, OperationFailed, TimedOut
+from borealis_manage.importing.importer import ACCEPT, DUMP, IMPORT, RESTART, TIMEOUT, ServerAway
 from borealis_manage.importing.mysql import binlog, definitions, survey
 from borealis_manage.importing.mysql.binlog import Boundary, LoggedStatement, RowChanges
 from borealis_manage.importing.mysql.dialect import NAME
@@ -20,13 +20,14 @@ from borealis_manage.importing.mysql.job import Sitting
 from borealis_manage.importing.mysql.record import BinlogPosition
 from borealis_manage.importing.mysql.servers import StatementRefused, encode, quote_name, unquote_name
 from borealis_manage.importing.mysql.tables import read_tables
+from borealis_manage.phrases import render_phrase
 
 SEND_BYTES: Final = 256 << 10  # of statements in one round trip
 COMMIT_BYTES: Final = 4 << 20  # small transactions of the source share one of the target
 SPLIT_BYTES: Final = 64 << 20  # a larger one is applied in parts, because a cluster limits the size of a transaction
 SHOW_S: Final = 2.0
 MIB: Final = 1 << 20
-PURGED: Final = f"the source no longer has the binlog that the import needs: keep it longer there; then {RESTART}"
+STOPPED: Final = "the replication has stopped"
 _COMMENTS: Final = re.compile(r"/\*!\d*|/\*.*?\*/|\*/|^\s*(?:-- |#)[^\n]*", re.DOTALL | re.MULTILINE)
 # These change no row and no definition of a replicated table
 _HARMLESS: Final = re.compile(
@@ -46,10 +47,10 @@ def catch_up(sitting: Sitting, seconds: float = math.inf, *, skip_statement: boo
     if not sitting.plan.replicated:
         return 0
     if (bookmark := sitting.record.read_bookmark()) is None or bookmark.copier:
-        raise CommandError("the rows are not copied yet: run `borealis import` again")
+        raise InvalidState("the rows are not copied yet", remedy=("run ", IMPORT, " again"), reason="NotStarted")
     goal = survey.read_end(sitting.source)
     if (backlog := survey.measure_backlog(sitting.source, bookmark.position)) is None:
-        raise CommandError(PURGED)
+        raise _explain_purged()
     if not backlog:
         return 0
     # An interrupted rehearsal or cut-over leaves triggers, and the binlog already has the rows that they would write
@@ -63,16 +64,22 @@ def catch_up(sitting: Sitting, seconds: float = math.inf, *, skip_statement: boo
         raise
     except CommandError as error:
         sitting.target.run("rollback")
-        sitting.record.write_stop(str(error))
-        raise CommandError(explain_stop(str(error))) from error
+        sitting.record.write_stop(render_phrase(error.problem, str))
+        error.add_context(STOPPED)
+        raise
     if replay.position < goal:
-        raise CommandError("the target has not caught up: run `borealis import` first, or raise --timeout")
+        raise TimedOut(
+            "the target has not caught up", field=TIMEOUT, remedy=("run ", IMPORT, " first, or raise ", TIMEOUT)
+        )
     return replay.changes
 
 
-def explain_stop(reason: str) -> str:
-    """Return the message for a replay that has failed."""
-    return f"the replication has stopped: {reason}"
+def _explain_purged() -> CommandError:
+    return OperationFailed(
+        "the source no longer has the binlog that the import needs",
+        remedy=("keep it longer there; then ", *RESTART),
+        reason="CannotFollow",
+    )
 
 
 def concerns(statement: LoggedStatement, tables: Collection[str]) -> bool:
@@ -125,12 +132,18 @@ class Replay:
                     self._apply_statement(event)
             else:
                 if self._changed:
-                    raise ServerAway("the source has ended its binlog inside a transaction: run the command again")
+                    raise ServerAway(
+                        "the source has ended its binlog inside a transaction", remedy="run the command again"
+                    )
         self._commit()
 
     def _pass(self, boundary: Boundary) -> None:
         if self._changed and not boundary.committed:
-            raise CommandError(f"an XA transaction has changed a replicated table: {RESTART}, with --dump")
+            raise OperationFailed(
+                "an XA transaction has changed a replicated table",
+                remedy=(*RESTART, ", with ", DUMP),
+                reason="CannotFollow",
+            )
         if boundary.position > self.position:
             self.position, self._changed = boundary.position, False
             if self._open_bytes > COMMIT_BYTES:
@@ -166,9 +179,10 @@ class Replay:
         elif concerns(statement, self._tables) and self.position != self._skip_at:
             if not self._changed:
                 self._commit()
-            raise CommandError(
-                f"the source has run this in database '{statement.database}': {statement.text[:2000]}\nRun it in the "
-                f"cluster too, and then `borealis import --accept-differences`, which passes over it. Or {RESTART}"
+            raise InvalidState(
+                f"the source has run this in database '{statement.database}': {statement.text[:2000]}",
+                remedy=("run it in the cluster too, and then ", ACCEPT, ", which passes over it. Or ", *RESTART),
+                reason="SchemaChanged",
             )
 
     def _queue(self, statement: bytes, table: str = "") -> None:
@@ -184,14 +198,18 @@ class Replay:
         unsent, self._unsent, self._unsent_bytes = self._unsent, [], 0
         if not unsent:
             return
-        remedy = f"Undo what was written to the cluster, and run `borealis import` again; or {RESTART}"
+        remedy = ("undo what was written to the cluster, and run ", IMPORT, " again; or ", *RESTART)
         try:
             counts = self._sitting.target.run(b";".join(statement for statement, _ in unsent))
         except StatementRefused as error:
-            raise CommandError(f"{error}. {remedy}") from error
+            raise OperationFailed(error.problem, remedy=error.remedy or remedy, reason="RowsDiffer") from error
         for (_, table), count in zip(unsent, counts, strict=True):
             if table and not count:
-                raise CommandError(f"the cluster lacks a row of {table} that the source has changed. {remedy}")
+                raise OperationFailed(
+                    f"the cluster lacks a row of {table} that the source has changed",
+                    remedy=remedy,
+                    reason="RowsDiffer",
+                )
 
     def _commit(self) -> None:
         self._send()
@@ -207,5 +225,5 @@ class Replay:
 def describe_backlog(backlog: int | None) -> str:
     """Return the result of `survey.measure_backlog` in words; CommandError if the binlog is gone."""
     if backlog is None:
-        raise CommandError(PURGED)
+        raise _explain_purged()
     return f"{backlog / MIB:,.1f} MiB of binlog behind"

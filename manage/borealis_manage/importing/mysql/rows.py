@@ -12,8 +12,8 @@ from contextlib import ExitStack, closing
 from functools import partial
 from typing import Final
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import BUSY, RESTART, STOP_WRITES, ServerAway, name_some
+from borealis_manage.errors import InvalidState, OperationFailed, TimedOut, Unavailable
+from borealis_manage.importing.importer import FROM, RESTART, STOP_WRITES, ServerAway, explain_busy, name_some
 from borealis_manage.importing.mysql import steps, survey
 from borealis_manage.importing.mysql.job import MysqlJob, Sitting, patiently, sit
 from borealis_manage.importing.mysql.record import BinlogPosition
@@ -61,9 +61,14 @@ def _pin_snapshot(sitting: Sitting, snapshot: ImportSession) -> BinlogPosition:
             return position
         sitting.job.show("waiting for a moment in which the source's tables can be locked")
         time.sleep(LOCK_PAUSE_S)
-    raise CommandError(
-        "long statements or transactions keep the source's tables from being locked for a moment: run this again at "
-        "a quieter time. If the user in --from has RELOAD, open transactions do not matter"
+    raise TimedOut(
+        "long statements or transactions keep the source's tables from being locked for a moment",
+        remedy=(
+            "run this again at a quieter time. If the user in ",
+            FROM,
+            " has RELOAD, open transactions do not matter",
+        ),
+        reason="SourceInUse",
     )
 
 
@@ -81,15 +86,22 @@ def _lock(source: ImportSession, tables: Sequence[str]) -> bool:
                 raise
         else:
             return True
-    raise CommandError("the user in --from may not lock the source's tables: grant it RELOAD, or LOCK TABLES")
+    raise InvalidState(
+        ("the user in ", FROM, " may not lock the source's tables"),
+        field=FROM,
+        remedy="grant it RELOAD, or LOCK TABLES",
+        reason="SourceUnfit",
+    )
 
 
 def _copy_remaining(job: MysqlJob, snapshot: ImportSession, copier: str, done: set[str]) -> None:
     with sit(job) as sitting:
         if (bookmark := sitting.record.read_bookmark()) is None or bookmark.copier != copier:
-            raise CommandError(BUSY)
+            raise explain_busy()
         if snapshot.is_lost():
-            raise CommandError("the source has ended the session of the copy: run this again, which copies anew")
+            raise Unavailable(
+                "the source has ended the session of the copy", remedy="run this again, which repeats the copy"
+            )
         tables, names = read_tables(sitting.target, sitting.plan.databases), sitting.plan.replicated
         for number, name in enumerate(names, 1):
             if name not in done:
@@ -124,7 +136,11 @@ def _copy_table(sitting: Sitting, snapshot: ImportSession, table: TargetTable, p
                 deque(found, maxlen=0)
                 raise
     except StatementRefused as error:
-        raise CommandError(f"cannot copy {table.name}: {error}. Correct that, and run this again") from error
+        raise OperationFailed(
+            f"cannot copy {table.name}: {error.problem}",
+            remedy=error.remedy or "correct that, and run this again",
+            reason=error.reason,
+        ) from error
 
 
 def _gather(rows: Iterator[bytes]) -> Iterator[list[bytes]]:
@@ -156,4 +172,8 @@ def require_equal(sitting: Sitting, tables: Sequence[TargetTable]) -> None:
     finally:
         thread.shutdown()
     if differing:
-        raise CommandError(f"differs from the source: {name_some(differing)}: {STOP_WRITES}. If it stays so, {RESTART}")
+        raise OperationFailed(
+            f"differs from the source: {name_some(differing)}",
+            remedy=(f"{STOP_WRITES}. If it stays so, ", *RESTART),
+            reason="RowsDiffer",
+        )

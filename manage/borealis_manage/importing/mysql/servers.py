@@ -15,8 +15,8 @@ import pymysql
 from pymysql.constants import CLIENT
 from pymysql.cursors import SSCursor
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import APPLICATION, SCHEMA, ServerAway
+from borealis_manage.errors import OperationFailed
+from borealis_manage.importing.importer import APPLICATION, SCHEMA, ServerAway, explain_no_connection
 from borealis_manage.mysql_uri import MysqlUri
 
 ENV_PASSWORD: Final = "MYSQL_PWD"
@@ -37,11 +37,13 @@ _AWAY: Final = frozenset({1053, 1290, 1927, 2003, 2006, 2013, 4031})
 _TOO_LARGE: Final = 1153
 
 
-class StatementRefused(CommandError):
+class StatementRefused(OperationFailed):
     """A server has answered a statement with an error."""
 
-    def __init__(self, label: str, code: int, reason: str) -> None:
-        super().__init__(f"the {label} says: {reason} (error {code})")
+    def __init__(self, label: str, code: int, reason: str, *, field: str = "", remedy: str = "") -> None:
+        super().__init__(
+            f"the {label} says: {reason} (error {code})", field=field, remedy=remedy, reason="StatementRefused"
+        )
         self.number, self.answer = code, reason
 
 
@@ -69,8 +71,14 @@ class ImportSession:
         """Run statements in one round trip, and return the number of rows that each has found."""
         data = encode(statements) if isinstance(statements, str) else statements
         if len(data) + 1 >= self._largest:  # the server would end the connection, as if it were away
-            reason = f"a statement of {len(data)} bytes is too long: raise max_allowed_packet in spec.parameters"
-            raise StatementRefused(self._label, _TOO_LARGE, reason)
+            reason = f"a statement of {len(data)} bytes is too long"
+            raise StatementRefused(
+                self._label,
+                _TOO_LARGE,
+                reason,
+                field="spec.parameters",
+                remedy="raise max_allowed_packet in spec.parameters",
+            )
         with self._mapping_errors(), self._connection.cursor() as cursor:
             counts = [cursor.execute(data)]
             while cursor.nextset():
@@ -135,7 +143,7 @@ class ImportSession:
         except pymysql.MySQLError as error:
             code, reason = _explain(error)
             if code in _AWAY or not self._connection.open:
-                raise ServerAway(f"the {self._label} is away ({reason}): run the command again") from None
+                raise ServerAway(f"the {self._label} is away ({reason})", remedy="run the command again") from None
             raise StatementRefused(self._label, code, reason) from None
 
 
@@ -161,7 +169,7 @@ class MysqlServer:
                 seconds=CONNECT_S, use_unicode=False, conv={}, client_flag=flags, program_name=APPLICATION
             )
         except pymysql.MySQLError as error:
-            raise ServerAway(f"cannot connect to the {self.label}: {_explain(error)[1]}") from None
+            raise explain_no_connection(self.label, _explain(error)[1]) from None
         with closing(ImportSession(self.label, connection)) as session:
             session.run(f"{SETTINGS}; do get_lock({OWN_SESSION.format('connection_id()')}, 0)")
             yield session

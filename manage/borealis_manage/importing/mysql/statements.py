@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import InvalidArgument
 from borealis_manage.importing.mysql.dialect import QUOTED
 
 BLOCK: Final = 1 << 20
@@ -47,7 +47,11 @@ class StatementSplitter:
                 yield statement
             self.line, at = self.line + found[0].count(b"\n"), found.end()
         if start < len(data) or self._unfinished:
-            raise CommandError(f"the file is cut off at line {self.line}: make the dump again, or copy all of it")
+            raise InvalidArgument(
+                f"the file is cut off at line {self.line}",
+                remedy="make the dump again, or copy all of it",
+                reason="CutOff",
+            )
 
     def _note(self, comments: bytes) -> None:
         self.line += comments.count(b"\n")

@@ -7,8 +7,18 @@ import secrets
 from collections.abc import Iterator
 from dataclasses import replace
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import RESTART, SCHEMA, BeginOptions, Phase, name_some
+from borealis_manage.errors import InvalidState, NotFound
+from borealis_manage.importing.importer import (
+    ACCEPT,
+    DUMP,
+    LEAVE_OUT,
+    RESTART,
+    SCHEMA,
+    BeginOptions,
+    Phase,
+    explain_late_argument,
+    name_some,
+)
 from borealis_manage.importing.mysql import definitions, dialect, replay, survey
 from borealis_manage.importing.mysql.accounts import AccountCopy
 from borealis_manage.importing.mysql.definitions import ACTIVE, PASSIVE, read_definitions
@@ -50,7 +60,11 @@ def _require_titles(source: ImportSession, databases: list[str], titles: list[st
     kinds = [kind for kind in PASSIVE + ACTIVE if any(title.startswith(kind) for title in titles)]
     known = {f"{kind} {'.'.join(each)}" for kind in kinds for each in definitions.list_objects(source, databases, kind)}
     if unknown := [title for title in titles if title not in known]:
-        raise CommandError(f"--leave-out {unknown[0]!r} names no object of the source: write it as 'VIEW shop.totals'")
+        raise NotFound(
+            (LEAVE_OUT, f" {unknown[0]!r} names no object of the source"),
+            field=LEAVE_OUT,
+            remedy="write it as 'VIEW shop.totals'",
+        )
 
 
 def _copy_schema(source: ImportSession, target: ImportSession, plan: MysqlPlan, *, by_dump: bool) -> MysqlPlan:
@@ -90,11 +104,11 @@ def _plan_replication(source: ImportSession, target: ImportSession, plan: MysqlP
 def _amend(sitting: Sitting, options: BeginOptions) -> None:
     plan = sitting.plan
     if options.by_dump and plan.replicated:
-        raise CommandError(f"this import began without --dump: leave it out, or {RESTART}")
+        raise explain_late_argument(DUMP)
     added = [title for title in options.leave_out if title not in plan.leave_out]
     _require_titles(sitting.source, plan.databases, added)
     if made := [title for title in added if title in plan.digests]:
-        raise CommandError(f"this import began without --leave-out {made[0]!r}: do not give it, or {RESTART}")
+        raise explain_late_argument(LEAVE_OUT, made[0])
     notes = [f"not imported: {title}" for title in added]
     plan = replace(plan, leave_out=plan.leave_out + added, notes=plan.notes + notes)
     if options.accept_differences:
@@ -119,7 +133,11 @@ def _require_present(target: ImportSession, plan: MysqlPlan) -> None:
         for each in definitions.list_objects(target, plan.databases, kind)
     )
     if missing := sorted(plan.digests.keys() - set(found)):
-        raise CommandError(f"the cluster lacks {name_some(missing)}: create that there, or add --leave-out")
+        raise InvalidState(
+            f"the cluster lacks {name_some(missing)}",
+            remedy=("create that there, or add ", LEAVE_OUT),
+            reason="SchemaChanged",
+        )
 
 
 def require_same_schema(sitting: Sitting) -> None:
@@ -129,9 +147,14 @@ def require_same_schema(sitting: Sitting) -> None:
     if not sitting.job.source.database:
         added = set(survey.choose_databases(sitting.source, "")) - set(sitting.plan.databases)
         if added:
-            raise CommandError(f"the source has new databases ({name_some(sorted(added))}): drop them, or {RESTART}")
+            raise InvalidState(
+                f"the source has new databases ({name_some(sorted(added))})",
+                remedy=("drop them, or ", *RESTART),
+                reason="SchemaChanged",
+            )
     if changed:
-        raise CommandError(
-            f"the source's schema has changed ({name_some(changed)}): undo that; or change the cluster alike, and run "
-            f"`borealis import --accept-differences`; or {RESTART}"
+        raise InvalidState(
+            f"the source's schema has changed ({name_some(changed)})",
+            remedy=("undo that; or change the cluster alike, and run ", ACCEPT, "; or ", *RESTART),
+            reason="SchemaChanged",
         )

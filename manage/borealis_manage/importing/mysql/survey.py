@@ -5,8 +5,8 @@ from typing import Final
 
 from borealis_engine.contract.engines import MYSQL
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import SCHEMA, name_some
+from borealis_manage.errors import InvalidArgument, InvalidState, NotFound
+from borealis_manage.importing.importer import DUMP, FROM, SCHEMA, name_some
 from borealis_manage.importing.mysql import accounts, dialect
 from borealis_manage.importing.mysql.record import BinlogPosition
 from borealis_manage.importing.mysql.servers import OWN_SESSION, ImportSession, quote_name, quote_text
@@ -34,20 +34,33 @@ def choose_databases(source: ImportSession, named: str) -> list[str]:
     """Return the database that the user has named, or all of the source's. CommandError if there is none."""
     found = [name for name in source.column("show databases") if name not in SYSTEM_DATABASES]
     if named and named not in found:
-        raise CommandError(
-            f"--from names no database that can be imported; its user sees: {name_some(found) or 'none'}"
+        raise NotFound(
+            (FROM, " names no database that can be imported"),
+            field=FROM,
+            remedy=f"its user sees: {name_some(found) or 'none'}",
         )
     if not found:
-        raise CommandError("the user in --from sees no database that can be imported: grant it SELECT on *.*")
+        raise NotFound(
+            ("the user in ", FROM, " sees no database that can be imported"),
+            field=FROM,
+            remedy="grant it SELECT on *.*",
+        )
     return [named] if named else found
 
 
 def check_source(source: ImportSession, databases: Sequence[str], *, by_dump: bool) -> None:
     """Raise CommandError with all that must change before the source can be imported in that way."""
     if source.version < (5, 7):
-        raise CommandError("the source is older than MySQL 5.7: save it with mysqldump, and give --from the file")
+        raise InvalidArgument(
+            "the source is older than MySQL 5.7",
+            field=FROM,
+            remedy=("save it with mysqldump, and give ", FROM, " the file"),
+            reason="SourceUnfit",
+        )
     if not by_dump and (source.is_mariadb or source.version[0] != 8):
-        raise CommandError("only MySQL 8 can be followed while it serves: add --dump")
+        raise InvalidArgument(
+            "only MySQL 8 can be followed while it serves", field=DUMP, remedy=("add ", DUMP), reason="SourceUnfit"
+        )
     changes = list(_find_missing_rights(source, databases, TO_READ if by_dump else TO_READ | TO_FOLLOW))
     if not by_dump:
         settings = read_settings(source)
@@ -61,8 +74,12 @@ def check_source(source: ImportSession, databases: Sequence[str], *, by_dump: bo
         if unlogged := [name for name in databases if name in ignored or (only and name not in only)]:
             changes.append(f"remove binlog-do-db and binlog-ignore-db, which leave out {name_some(unlogged)}")
     if changes:
-        otherwise = "" if by_dump else "\nSessions keep their old settings until they connect again. Or use --dump"
-        raise CommandError("\n  ".join(["the source cannot be imported yet. There:", *changes]) + otherwise)
+        otherwise = ("\nSessions keep their old settings until they connect again. Or use ", DUMP)
+        raise InvalidState(
+            "the source cannot be imported yet",
+            remedy=("\n  ".join(["change this there:", *changes]), *(() if by_dump else otherwise)),
+            reason="SourceUnfit",
+        )
     if not by_dump:
         _require_closed(source, databases)
 
@@ -86,8 +103,10 @@ def _require_closed(source: ImportSession, databases: Sequence[str]) -> None:
     if found := source.column(f"""
         select distinct concat(constraint_schema, '.', table_name) from information_schema.referential_constraints
         where constraint_schema in ({listed}) and unique_constraint_schema not in ({listed})"""):
-        raise CommandError(
-            f"foreign keys of {name_some(found)} lead to another database: import all, by a --from without a database"
+        raise InvalidArgument(
+            f"foreign keys of {name_some(found)} lead to another database",
+            field=FROM,
+            remedy=("import all, by a ", FROM, " without a database"),
         )
 
 
@@ -104,7 +123,7 @@ def read_end(source: ImportSession) -> BinlogPosition:
 
 def _read_status(source: ImportSession) -> tuple[str, ...]:
     if not (rows := source.ask("show binary log status" if source.version >= (8, 2) else "show master status")):
-        raise CommandError("the source writes no binlog: set log_bin to 'ON' there")
+        raise InvalidState("the source writes no binlog", remedy="set log_bin to 'ON' there", reason="SourceUnfit")
     return rows[0]
 
 

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import OperationFailed
 from borealis_manage.importing.mysql.json_values import PLAIN_DOUBLES
 
 FLOAT, DOUBLE, DATE, YEAR, VARCHAR, BIT, TIMESTAMP, DATETIME, TIME = 4, 5, 10, 13, 15, 16, 17, 18, 19
@@ -67,7 +67,11 @@ def read_value(reader: EventReader, kind: int, meta: bytes, *, unsigned: bool, b
         value = reader.take(reader.little(2 if size > 255 else 1))
         return value.ljust(size, b"\0") if binary else value
     if kind not in _TEXTS:
-        raise CommandError(f"the binlog has a column of the old type {kind}: rebuild the table with ALTER TABLE FORCE")
+        raise OperationFailed(
+            f"the binlog has a column of the old type {kind}",
+            remedy="rebuild the table with ALTER TABLE FORCE",
+            reason="CannotFollow",
+        )
     return _TEXTS[kind](reader, meta).encode(errors="surrogateescape")
 
 

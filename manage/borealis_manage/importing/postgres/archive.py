@@ -14,7 +14,7 @@ from typing import IO, Final, TypeAlias
 
 from borealis_engine.contract.names import ENV_PG_BIN
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import NotInstalled, OperationFailed
 from borealis_manage.importing.importer import SCHEMA
 from borealis_manage.importing.postgres.entries import ArchiveEntry, parse_entries
 from borealis_manage.importing.postgres.servers import SETTINGS, Database, render
@@ -52,9 +52,9 @@ def find_programs(oldest: int, newest: int) -> ClientPrograms:
             if version and oldest <= int(version[0]) <= newest:
                 found.append(ClientPrograms(directory=folder, major=int(version[0])))
     if not found:
-        raise CommandError(
-            f"pg_dump, pg_restore and psql of version {' or '.join(map(str, range(oldest, newest + 1)))} are needed: "
-            f"install postgresql-client-{newest}, or set {ENV_PG_BIN} to their directory"
+        raise NotInstalled(
+            f"pg_dump, pg_restore and psql of version {' or '.join(map(str, range(oldest, newest + 1)))} are needed",
+            remedy=f"install postgresql-client-{newest}, or set {ENV_PG_BIN} to their directory",
         )
     return max(found, key=lambda each: each.major)
 
@@ -104,7 +104,7 @@ class Archive:
                     if part:
                         self._write(part, psql.stdin)
         if psql.returncode:
-            raise CommandError(f"psql has failed: {_explain(errors.read_text(errors='replace'), psql.returncode)}")
+            raise OperationFailed(f"psql has failed: {_explain(errors.read_text(errors='replace'), psql.returncode)}")
 
     def _write(self, part: Part, script: IO[bytes]) -> None:
         if isinstance(part, str):
@@ -115,7 +115,7 @@ class Archive:
                 shutil.copyfileobj(read.stdout, script)
                 complaint = read.communicate()[1]
             if read.returncode:
-                raise CommandError(f"pg_restore has failed: {complaint.decode(errors='replace').strip()}")
+                raise OperationFailed(f"pg_restore has failed: {complaint.decode(errors='replace').strip()}")
 
     def _prepare_reading(self, entries: Sequence[ArchiveEntry]) -> list[str]:
         """Return the command that prints the statements of some entries. It is valid until the next call."""
@@ -146,5 +146,5 @@ def _run(command: Sequence[str | Path], env: Mapping[str, str] | None = None) ->
         command, env=env, stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", errors="replace", check=False
     )
     if done.returncode:
-        raise CommandError(f"{Path(command[0]).name} has failed: {done.stderr.strip()}")
+        raise OperationFailed(f"{Path(command[0]).name} has failed: {done.stderr.strip()}")
     return done.stdout

@@ -8,7 +8,7 @@ reads the clock, or calls a function that may read other tables, can refuse a ro
 from collections.abc import Iterator
 from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import InvalidState
 from borealis_manage.importing.postgres.servers import Session, attempt, column
 from borealis_manage.importing.postgres.survey import FUNCTIONS, RELATIONS
 
@@ -67,7 +67,7 @@ def require_no_orphans(source: Session, keys: set[int]) -> None:
     """Raise CommandError if rows of the source violate one of its foreign keys, as after disabled triggers."""
     for name, query in source.execute(_ORPHANS, (list(keys),)).fetchall():
         if source.execute(query).rowcount:
-            raise CommandError(f"rows of the source violate its foreign key {name}")
+            raise InvalidState(f"rows of the source violate its foreign key {name}", reason="SourceUnfit")
 
 
 def render_dropping_checks(source: Session) -> str:

@@ -7,13 +7,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import CommandError, InvalidState, OperationFailed
 from borealis_manage.importing.importer import (
-    NOT_STARTED,
+    IMPORT,
+    LEAVE_OUT,
     RESTART,
     STOP_WRITES,
     Phase,
     ServerAway,
+    explain_not_started,
     name_some,
     require_no_writers,
 )
@@ -24,8 +26,9 @@ from borealis_manage.importing.postgres.job import Import, exclusive, require_re
 from borealis_manage.importing.postgres.progress import catch_up
 from borealis_manage.importing.postgres.record import ImportPlan, forget_phase, render_phase
 from borealis_manage.importing.postgres.servers import Session, attempt, column
+from borealis_manage.phrases import Argument
 
-CORRECT: Final = "Correct rows on the source, or give `borealis import` a --leave-out (docs/guides/import.md)"
+CORRECT: Final = ("correct rows on the source, or give ", IMPORT, " a ", LEAVE_OUT, " (docs/guides/import.md)")
 _UNANALYZED: Final = f"""
     select name from {survey.RELATIONS} where relkind in ('r', 'p', 'm') and pg_stat_get_autoanalyze_count(oid) = 0
 """
@@ -49,7 +52,8 @@ def rehearse(job: Import) -> Phase:
         except ServerAway:
             raise
         except CommandError as error:
-            raise CommandError(f"the cut-over would fail: {error}\n{CORRECT}, and run this again") from error
+            error.add_context("the cut-over would fail").add_remedy((*CORRECT, ", and run this again"))
+            raise
         target.execute(render_phase(Phase.REHEARSED, plan))
     return Phase.REHEARSED
 
@@ -87,7 +91,7 @@ def cut_over(
     with job.source.session() as source, exclusive(job) as target:
         phase, plan = require_record(source, target)
         if phase is Phase.SCHEMA:
-            raise CommandError(NOT_STARTED)
+            raise explain_not_started()
 
         def require_quiet(*, complete: bool) -> None:
             if not ignore_sessions:
@@ -162,32 +166,46 @@ def _copy_rest(
         if verify:
             _require_replicated(job, source, target, plan)
             if changed := digests.find_differences(before, digests.digest_rest(source, rest)):
-                raise CommandError(f"the source still changes ({name_some(changed)}): {STOP_WRITES}")
+                raise InvalidState(
+                    f"the source still changes ({name_some(changed)})", remedy=STOP_WRITES, reason="SourceInUse"
+                )
         job.show("restoring them, with triggers, constraints and materialized views")
         parts = _arrange_rest(source, target, plan, archive, entries)
         try:
             archive.restore(job.target, schema.arrange(archive, large_objects))
             archive.restore(job.target, ["begin;", render_phase(Phase.COPIED, plan), *parts, "commit;"])
         except CommandError as error:
-            raise CommandError(
-                f"{error}\nThe applications can go on with the source. {CORRECT}, and run the cut-over again"
-            ) from error
+            error.add_remedy((*CORRECT, ", and run the cut-over again")).add_detail(
+                "The applications can go on with the source"
+            )
+            raise
 
 
 def _require_replicated(job: Import, source: Session, target: Session, plan: ImportPlan) -> None:
     for number, table in enumerate(plan.replicated, 1):
         job.show(f"comparing {table} ({number}/{len(plan.replicated)})")
         if not digests.is_table_equal(source, target, table):
-            raise CommandError(f"{table} differs from the source: {STOP_WRITES}. If it differs again, {RESTART}")
+            raise OperationFailed(
+                f"{table} differs from the source",
+                remedy=(f"{STOP_WRITES}. If it differs again, ", *RESTART),
+                reason="RowsDiffer",
+            )
 
 
 def _require_restored(source: Session, target: Session, rest: list[str]) -> None:
     with digests.without_row_security(target, rest):
         restored = digests.digest_rest(target, rest)
     if changed := digests.find_differences(restored, digests.digest_rest(source, rest)):
-        raise CommandError(
-            f"changed since the cut-over copied them: {name_some(changed)}. "
-            f"Make them equal and run the cut-over again, or {RESTART}. --accept-differences gives the changes up"
+        raise OperationFailed(
+            f"changed since the cut-over copied them: {name_some(changed)}",
+            remedy=(
+                "make them equal and run the cut-over again, or ",
+                *RESTART,
+                ". ",
+                Argument("accept-differences"),
+                " gives the changes up",
+            ),
+            reason="RowsDiffer",
         )
 
 

@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import InvalidArgument, NotFound
+from borealis_manage.importing.importer import LEAVE_OUT
 
 PG_PROC, PG_CLASS, PG_CONSTRAINT = 1255, 1259, 2606  # OIDs of the catalogs
 _LINE: Final = re.compile(r"^(\d+); (\d+) (\d+) (.*)(?:\n;\tdepends on:(.*))?", re.MULTILINE)
@@ -72,8 +73,10 @@ def plan_stages(
     """Return the entries of each stage in the archive's order. CommandError if a table would be left out."""
     for title in leave_out:
         if not any(f"{entry.title} ".startswith(f"{title} ") for entry in entries):
-            raise CommandError(
-                f"--leave-out {title!r} names no object: see `pg_dump -Fc --schema-only | pg_restore --list`"
+            raise NotFound(
+                (LEAVE_OUT, f" {title!r} names no object"),
+                field=LEAVE_OUT,
+                remedy="see `pg_dump -Fc --schema-only | pg_restore --list`",
             )
     never = (*_SUPERUSERS, EXTENSION_COMMENT, *(f"{title} " for title in leave_out))
     late = _LATE if replicating else _LATE + _INDEXES
@@ -90,7 +93,11 @@ def plan_stages(
     for entry in entries:
         stages[entry.number] = max([choose(entry), *(stages.get(need, Stage.SCHEMA) for need in entry.needs)])
         if stages[entry.number] is Stage.NEVER and entry.catalog == PG_CLASS and entry.title.startswith("TABLE "):
-            raise CommandError(f"--leave-out would lose {entry.title}: change or drop that table on the source first")
+            raise InvalidArgument(
+                (LEAVE_OUT, f" would lose {entry.title}"),
+                field=LEAVE_OUT,
+                remedy="change or drop that table on the source first",
+            )
     return {stage: [entry for entry in entries if stages[entry.number] is stage] for stage in Stage}
 
 

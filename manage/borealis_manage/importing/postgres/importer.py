@@ -2,12 +2,13 @@
 
 from collections.abc import Mapping
 
-from borealis_manage.errors import CommandError
+from borealis_manage.errors import NotFound
 from borealis_manage.importing.importer import BeginOptions, CutoverOptions, ImportOutline, Phase
 from borealis_manage.importing.postgres import cutover, progress, schema, steps, subscription
 from borealis_manage.importing.postgres.job import Import, require_record
 from borealis_manage.importing.postgres.record import ImportPlan, read_time
 from borealis_manage.importing.postgres.servers import Database
+from borealis_manage.phrases import Argument
 
 
 class PostgresImporter:
@@ -87,5 +88,9 @@ def clean_source(source: Database, slot: str) -> None:
     with source.session() as session:
         known = subscription.find_imports(session)
         if slot not in known:
-            raise CommandError(f"--slot names no import of this database; it has: {', '.join(known) or 'none'}")
+            raise NotFound(
+                (Argument("slot"), " names no import of this database"),
+                field=Argument("slot"),
+                remedy=f"it has: {', '.join(known) or 'none'}",
+            )
         subscription.unpublish(session, slot)

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 import psycopg
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import BUSY, SCHEMA, Phase, require_same_source
+from borealis_manage.errors import InvalidState, NotFound
+from borealis_manage.importing.importer import SCHEMA, SEE_HELP, Phase, explain_busy, require_same_source
 from borealis_manage.importing.postgres import survey
 from borealis_manage.importing.postgres.record import ImportPlan, read_record
 from borealis_manage.importing.postgres.servers import Database, Session
@@ -29,14 +29,14 @@ def require_record(source: Session, target: Session) -> tuple[Phase, ImportPlan]
     phase, plan = require_begun(target)
     require_source(source, plan)
     if phase is Phase.ABORTED:
-        raise CommandError("this import was aborted: import into a new cluster or database")
+        raise InvalidState("this import was aborted", remedy="import into a new cluster or database", reason="Aborted")
     return phase, plan
 
 
 def require_begun(target: Session) -> tuple[Phase, ImportPlan]:
     """Return the target's record; CommandError if it has none."""
     if (found := read_record(target)) is None:
-        raise CommandError(f"no import into database {target.info.dbname} has begun: see `borealis import --help`")
+        raise NotFound(f"no import into database {target.info.dbname} has begun", remedy=SEE_HELP)
     return found
 
 
@@ -52,5 +52,5 @@ def exclusive(job: Import) -> Iterator[Session]:
         try:
             target.execute("select pg_advisory_lock(hashtext(%s))", (SCHEMA,))
         except psycopg.errors.LockNotAvailable:
-            raise CommandError(BUSY) from None
+            raise explain_busy() from None
         yield target

@@ -9,8 +9,8 @@ import math
 import time
 from typing import Final
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import AWAY_S, CLOSE_S, ServerAway
+from borealis_manage.errors import CommandError, OperationFailed, TimedOut, Unavailable
+from borealis_manage.importing.importer import AWAY_S, CLOSE_S, IMPORT, INSIDE, TIMEOUT, ServerAway
 from borealis_manage.importing.postgres import failures, subscription
 from borealis_manage.importing.postgres.job import Import
 from borealis_manage.importing.postgres.record import ImportPlan
@@ -72,20 +72,29 @@ class Watch:
         if state.stall is subscription.NOT_CONNECTED and lasted > PROBE_S and not self._probed:
             self._probed = True
             if reason := subscription.probe(target, self._plan.name):
-                raise CommandError(
-                    f"the writer cannot reach the source ({reason}), and goes on trying. If address or password have "
-                    "changed, run `borealis import` with the new ones, and with --from-inside if pods need it"
+                raise Unavailable(
+                    f"the writer cannot reach the source ({reason}), and goes on trying",
+                    remedy=(
+                        "if address or password have changed, run ",
+                        IMPORT,
+                        " with the new ones, and with ",
+                        INSIDE,
+                        " if pods need it",
+                    ),
+                    reason="SourceUnreachable",
                 )
         if lasted > state.stall.limit_s:
-            raise CommandError(f"{state.stall.what}: {state.stall.remedy}")
+            raise OperationFailed(state.stall.what, remedy=state.stall.remedy, reason="ReplicationStopped")
 
     def _alter(self, target: Session, change: str) -> None:
         target.execute(render("alter subscription {} ", self._plan.name) + change)
 
     def _explain(self, source: Session, target: Session) -> CommandError:
-        return CommandError(
-            f"the replication has stopped at an error: {failures.find_failure(self._job, source, target, self._plan)}\n"
-            "Correct that (docs/guides/import.md), and run `borealis import` again. The source keeps log meanwhile"
+        failure = failures.find_failure(self._job, source, target, self._plan)
+        return OperationFailed(
+            f"the replication has stopped at an error: {failure}",
+            remedy=("correct that (docs/guides/import.md), and run ", IMPORT, " again. The source keeps log meanwhile"),
+            reason="ReplicationStopped",
         )
 
 
@@ -109,7 +118,9 @@ def catch_up(job: Import, plan: ImportPlan, seconds: float = math.inf) -> None:
             summary = f"waiting: {error}"
         job.show(summary)
         if (waited := time.monotonic() - began) > seconds:
-            raise CommandError(f"the target has not caught up ({summary}): try later, or raise --timeout")
+            raise TimedOut(
+                f"the target has not caught up ({summary})", field=TIMEOUT, remedy=("try later, or raise ", TIMEOUT)
+            )
         time.sleep(min(POLL_S + waited / 20, SLOWEST_POLL_S))
 
 

@@ -10,8 +10,7 @@ from typing import Final
 from borealis_engine.contract.formats import Extensible, FormatTooNew, parse_value, render_value
 from psycopg import sql
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import SCHEMA, Phase
+from borealis_manage.importing.importer import SCHEMA, Phase, explain_newer_record
 from borealis_manage.importing.postgres.servers import Session, column
 
 CREATE: Final = f"""
@@ -62,7 +61,7 @@ def read_record(target: Session) -> tuple[Phase, ImportPlan] | None:
     try:
         return max(plans), parse_value(ImportPlan, plans[max(plans)])
     except FormatTooNew as error:
-        raise CommandError(f"cannot read the record of the import: {error}") from error
+        raise explain_newer_record(error) from error
 
 
 def read_time(target: Session, phase: Phase) -> str:

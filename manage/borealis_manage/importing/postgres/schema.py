@@ -7,8 +7,8 @@ from typing import Final
 
 from psycopg import sql
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import RESTART, name_some
+from borealis_manage.errors import InvalidState
+from borealis_manage.importing.importer import ACCEPT, RESTART, name_some
 from borealis_manage.importing.postgres import catalog, constraints, roles
 from borealis_manage.importing.postgres.archive import Archive, Part, dump, find_programs
 from borealis_manage.importing.postgres.entries import PG_CLASS, PG_CONSTRAINT, ArchiveEntry, Stage, plan_stages
@@ -88,9 +88,10 @@ def require_same(
     """
     found = _find_differences(job, source, target, plan, complete=complete)
     if not accepting and (changed := _describe_new(found, plan)):
-        raise CommandError(
-            f"schema, rights or roles are not the same: {changed}. Make them equal, and run this again. "
-            "`borealis import --accept-differences` accepts them as they are"
+        raise InvalidState(
+            f"schema, rights or roles are not the same: {changed}",
+            remedy=("make them equal, and run this again. ", ACCEPT, " accepts them as they are"),
+            reason="SchemaChanged",
         )
 
 
@@ -112,7 +113,11 @@ def _find_differences(
     found = catalog.find_differences(old, new, late=late - {(0, 0)}, never=never - {(0, 0)}, complete=complete)
     if not unchanged:
         what = f" ({changed})" if (changed := _describe_new(found, plan)) else ""
-        raise CommandError(f"the source's schema has changed since the import began{what}: undo that, or {RESTART}")
+        raise InvalidState(
+            f"the source's schema has changed since the import began{what}",
+            remedy=("undo that, or ", *RESTART),
+            reason="SchemaChanged",
+        )
     return found
 
 

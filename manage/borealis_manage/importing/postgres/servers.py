@@ -10,8 +10,9 @@ import psycopg
 from psycopg import sql
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import APPLICATION, ServerAway
+from borealis_manage.errors import InvalidArgument, OperationFailed
+from borealis_manage.importing.importer import APPLICATION, ServerAway, explain_no_connection
+from borealis_manage.phrases import Argument
 
 Session: TypeAlias = psycopg.Connection[tuple[Any, ...]]
 _DEFAULTS: Final = {"application_name": APPLICATION, "connect_timeout": "10", "keepalives_idle": "20"}
@@ -51,20 +52,30 @@ class Database:
         try:
             opened = psycopg.connect(make_conninfo("", **{**_DEFAULTS, **self.parameters}), autocommit=True)
         except psycopg.Error as error:
-            raise ServerAway(f"cannot connect to the {self.label}: {explain(error)}") from None
+            raise explain_no_connection(self.label, explain(error)) from None
         with opened:
             try:
                 opened.execute(SETTINGS)
                 yield opened
             except psycopg.Error as error:
                 if opened.broken or error.sqlstate is None or error.sqlstate.startswith("57P"):
-                    raise ServerAway(f"a connection was lost ({explain(error)}): run the command again") from None
-                raise CommandError(f"PostgreSQL says: {explain(error)}; repair that, and run this again") from None
+                    raise ServerAway(
+                        f"a connection was lost ({explain(error)})", remedy="run the command again"
+                    ) from None
+                raise OperationFailed(
+                    f"PostgreSQL says: {explain(error)}",
+                    remedy="repair that, and run this again",
+                    reason="StatementRefused",
+                ) from None
 
 
-def parse_uri(text: str, option: str) -> dict[str, str]:
+def parse_uri(text: str, argument: Argument) -> dict[str, str]:
     """Return the parameters of a URI or connection string. The CommandError for a wrong one does not quote it."""
-    wrong = CommandError(f"{option} is malformed: write postgresql://USER@HOST:PORT/DATABASE, and percent-encode signs")
+    wrong = InvalidArgument(
+        (argument, " is malformed"),
+        field=argument,
+        remedy="write postgresql://USER@HOST:PORT/DATABASE, and percent-encode signs",
+    )
     try:
         found = {key: str(value) for key, value in conninfo_to_dict(text).items()}
     except psycopg.Error:

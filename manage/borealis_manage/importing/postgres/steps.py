@@ -9,8 +9,15 @@ import secrets
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import RESTART, SCHEMA, Phase, require_abortable
+from borealis_manage.errors import CommandError, InvalidArgument
+from borealis_manage.importing.importer import (
+    DUMP,
+    LEAVE_OUT,
+    SCHEMA,
+    Phase,
+    explain_late_argument,
+    require_abortable,
+)
 from borealis_manage.importing.postgres import constraints, roles, scaffold, schema, subscription, survey
 from borealis_manage.importing.postgres.archive import Archive, Part, dump, find_programs
 from borealis_manage.importing.postgres.entries import EXTENSION_COMMENT, ArchiveEntry, Stage
@@ -29,6 +36,7 @@ from borealis_manage.importing.postgres.record import (
     update_plan,
 )
 from borealis_manage.importing.postgres.servers import Session, column, major_of, render
+from borealis_manage.phrases import Argument
 
 
 def check_source(source: Session, *, by_dump: bool) -> list[str]:
@@ -49,7 +57,7 @@ def begin(
             _copy_schema(job, source, target, by_dump=by_dump, leave_out=leave_out)
         phase, plan = require_record(source, target)
         if by_dump and plan.replicated:
-            raise CommandError(f"this import began without --dump: leave it out, or {RESTART}")
+            raise explain_late_argument(DUMP)
         if added := sorted(set(leave_out) - set(plan.leave_out)):
             plan = _leave_out_more(job, source, target, plan, added, phase)
         if phase < Phase.VERIFIED and (plan.accepted is None or accept_differences):
@@ -70,7 +78,11 @@ def begin(
 def _copy_schema(job: Import, source: Session, target: Session, *, by_dump: bool, leave_out: list[str]) -> None:
     survey.require_empty(target)
     if major_of(target) < major_of(source):
-        raise CommandError(f"the target is older than the source: use spec.engineVersion {major_of(source)} or newer")
+        raise InvalidArgument(
+            "the target is older than the source",
+            field="spec.engineVersion",
+            remedy=f"use spec.engineVersion {major_of(source)} or newer",
+        )
     if replicated := check_source(source, by_dump=by_dump):
         subscription.require_subscriber(target)
     programs = find_programs(major_of(source), major_of(target))
@@ -92,10 +104,14 @@ def _copy_schema(job: Import, source: Session, target: Session, *, by_dump: bool
         try:
             archive.restore(job.target, list(_arrange_schema(source, target, plan, archive, stages[Stage.SCHEMA])))
         except CommandError as error:
-            raise CommandError(
-                f"{error}\nName an extension in spec.extensions, or do without an object, as in "
-                "--leave-out 'EXTENSION - pgaudit' (docs/guides/import.md). Then run this again"
-            ) from error
+            error.add_remedy(
+                (
+                    "name an extension in spec.extensions, or do without an object, as in ",
+                    Argument("leave-out", "'EXTENSION - pgaudit'"),
+                    " (docs/guides/import.md). Then run this again",
+                )
+            )
+            raise
 
 
 def _arrange_schema(
@@ -126,7 +142,7 @@ def _leave_out_more(
             for titles in (plan.leave_out, plan.leave_out + added)
         )
     if phase >= Phase.COPIED or before[Stage.SCHEMA] != after[Stage.SCHEMA]:
-        raise CommandError(f"this import began without --leave-out {added[0]!r}: do not give it, or {RESTART}")
+        raise explain_late_argument(LEAVE_OUT, added[0])
     notes = _describe_left_out([entry for entry in after[Stage.NEVER] if entry not in before[Stage.NEVER]])
     plan = replace(plan, leave_out=plan.leave_out + added, notes=plan.notes + notes)
     update_plan(target, plan)
@@ -165,4 +181,5 @@ def abort(job: Import) -> None:
             if plan.replicated:  # otherwise the source may be a standby
                 subscription.unpublish(source, plan.name)
     except CommandError as error:
-        raise CommandError(f"{error}\nThe source keeps log for {plan.name} until the abort succeeds") from error
+        error.add_detail(f"The source keeps log for {plan.name} until the abort succeeds")
+        raise

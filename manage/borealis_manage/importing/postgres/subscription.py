@@ -14,12 +14,14 @@ import psycopg
 from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import RESTART, SCHEMA, name_some
+from borealis_manage.errors import CommandError, InvalidState, OperationFailed, Unavailable
+from borealis_manage.importing.importer import DUMP, INSIDE, RESTART, SCHEMA, name_some
 from borealis_manage.importing.postgres.record import ImportPlan
 from borealis_manage.importing.postgres.servers import Session, column, explain, major_of, render
 from borealis_manage.importing.postgres.survey import RELATIONS
+from borealis_manage.phrases import Phrase
 
+_ADD_DUMP: Final = ("add ", DUMP, ", which copies all rows during the cut-over")
 POLL_S: Final = 0.25
 RELEASE_S: Final = 75.0  # a source notices a lost subscriber after wal_sender_timeout, by default a minute
 _NEEDS: Final = {  # one slot and sender for the changes, and two for the first copy of tables
@@ -104,7 +106,7 @@ class Stall:
     """Something that keeps the replication from getting further, and that may pass by itself."""
 
     what: str
-    remedy: str
+    remedy: Phrase
     limit_s: float  # a stall that lasts longer is an error
 
 
@@ -135,9 +137,10 @@ class ReplicationState:
 def require_publisher(source: Session, tables: list[str]) -> None:
     """Raise CommandError with all that keeps the source from publishing the tables."""
     if remedies := list(_find_remedies(source, tables)):
-        raise CommandError(
-            f"the source does not allow logical replication: {'; '.join(remedies)}. "
-            "Or add --dump, which copies all rows during the cut-over"
+        raise InvalidState(
+            "the source does not allow logical replication",
+            remedy=(f"{'; '.join(remedies)}. Or ", *_ADD_DUMP),
+            reason="SourceUnfit",
         )
 
 
@@ -151,9 +154,10 @@ def _find_remedies(source: Session, tables: list[str]) -> Iterator[str]:
 def require_subscriber(target: Session) -> None:
     """Raise CommandError unless the target's user may create a subscription."""
     if column(target, _MAY_SUBSCRIBE) != [True]:
-        raise CommandError(
-            "only the master user of a cluster with spec.engineVersion 16 or newer can subscribe: import into such a "
-            "cluster, or add --dump, which copies all rows during the cut-over"
+        raise InvalidState(
+            "only the master user of a cluster with spec.engineVersion 16 or newer can subscribe",
+            field="spec.engineVersion",
+            remedy=("import into such a cluster, or ", *_ADD_DUMP),
         )
 
 
@@ -180,9 +184,10 @@ def prepare(source: Session, target: Session, plan: ImportPlan, inside: Mapping[
             source.execute("set local lock_timeout = 0")  # it waits for open transactions, and blocks none
             source.execute("select pg_create_logical_replication_slot(%s, 'pgoutput')", (plan.name,))
     if column(source, _UNFINISHED, plan.name):
-        raise CommandError(
-            f"the source still creates the slot {plan.name} for an earlier command: "
-            "end the source's long transactions or wait for them, and run this again"
+        raise InvalidState(
+            f"the source still creates the slot {plan.name} for an earlier command",
+            remedy="end the source's long transactions or wait for them, and run this again",
+            reason="Busy",
         )
 
 
@@ -226,9 +231,14 @@ def _connect(source: Session, target: Session, statement: str, name: str, inside
                 target.execute("select set_config(%s, %s, true)", (f"borealis_import.{key}", value))
             target.execute(_SUBSCRIBE)
     except psycopg.errors.RaiseException as error:
-        raise CommandError(
-            f"the writer cannot subscribe to {parameters['host']}:{parameters['port']} ({explain(error)}): the source "
-            "must let it in by password; give --from-inside if the source has another address for pods"
+        raise Unavailable(
+            f"the writer cannot subscribe to {parameters['host']}:{parameters['port']} ({explain(error)})",
+            remedy=(
+                "the source must let it in by password; give ",
+                INSIDE,
+                " if the source has another address for pods",
+            ),
+            reason="SourceUnreachable",
         ) from None
 
 
@@ -238,9 +248,11 @@ def read_state(source: Session, target: Session, plan: ImportPlan) -> Replicatio
     copy = target.execute(_SUBSCRIPTION, (plan.name,)).fetchone()
     if slot is None or copy is None:
         what = "source has lost the slot" if slot is None else "target has lost the subscription"
-        raise CommandError(f"the {what} {plan.name}, so changes are missing: {RESTART}")
+        raise OperationFailed(f"the {what} {plan.name}, so changes are missing", remedy=RESTART, reason="CannotFollow")
     if column(source, _PUBLISHED, plan.name) != [len(plan.replicated)]:
-        raise CommandError(f"a replicated table was dropped or replaced on the source: {RESTART}")
+        raise OperationFailed(
+            "a replicated table was dropped or replaced on the source", remedy=RESTART, reason="CannotFollow"
+        )
     (active, confirmed, behind, kept), (enabled, stops_at_error, apply_errors, copy_errors, ready, size) = slot, copy
     errors = apply_errors + copy_errors
     stall = _find_stall(source, target, plan.name, enabled=enabled, connected=active)
@@ -264,7 +276,8 @@ def _find_stall(source: Session, target: Session, name: str, *, enabled: bool, c
     if not enabled:  # a worker that disables the subscription counts its error a moment later
         remedy = (
             "enable it only if you or an error in a writer's log have disabled it; "
-            f"after a backtrack or a restore changes are missing: {RESTART}"
+            "after a backtrack or a restore changes are missing: ",
+            *RESTART,
         )
         return Stall(what=f"the subscription {name} is disabled", remedy=remedy, limit_s=3)
     if not connected:
@@ -301,7 +314,9 @@ def unpublish(source: Session, name: str) -> None:
     deadline = time.monotonic() + RELEASE_S
     while slots := column(source, _SLOTS, name, name):
         if time.monotonic() > deadline:
-            raise CommandError(f"the slot {slots[0]} is still in use: stop its subscriber, and run this again")
+            raise InvalidState(
+                f"the slot {slots[0]} is still in use", remedy="stop its subscriber, and run this again", reason="Busy"
+            )
         with suppress(psycopg.errors.ObjectInUse, psycopg.errors.UndefinedObject):
             source.execute("select pg_drop_replication_slot(%s)", (slots[0],))
         time.sleep(POLL_S)

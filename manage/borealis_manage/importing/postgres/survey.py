@@ -9,8 +9,8 @@ from typing import Final
 
 import psycopg
 
-from borealis_manage.errors import CommandError
-from borealis_manage.importing.importer import APPLICATION, SCHEMA, name_some
+from borealis_manage.errors import InvalidArgument, InvalidState
+from borealis_manage.importing.importer import APPLICATION, FROM, SCHEMA, name_some
 from borealis_manage.importing.postgres.servers import Session, column, major_of
 
 OLDEST: Final = 13  # major version of a source
@@ -134,11 +134,18 @@ def find_notes(source: Session, target: Session) -> Iterator[str]:
 def require_readable(source: Session) -> None:
     """Raise CommandError unless the source is new enough and its user sees all rows."""
     if major_of(source) < OLDEST:
-        raise CommandError(f"the source is older than PostgreSQL {OLDEST}: upgrade it, or use pg_dump yourself")
+        raise InvalidArgument(
+            f"the source is older than PostgreSQL {OLDEST}",
+            field=FROM,
+            remedy="upgrade it, or use pg_dump yourself",
+            reason="SourceUnfit",
+        )
     if hidden := column(source, _UNREADABLE):
-        raise CommandError(
-            f"the user in --from cannot read all of {name_some(hidden)}: "
-            "grant it the roles that own them, and BYPASSRLS if they force row security"
+        raise InvalidState(
+            ("the user in ", FROM, f" cannot read all of {name_some(hidden)}"),
+            field=FROM,
+            remedy="grant it the roles that own them, and BYPASSRLS if they force row security",
+            reason="SourceUnfit",
         )
 
 
@@ -146,4 +153,8 @@ def require_empty(target: Session) -> None:
     """Raise CommandError if the target has tables or large objects."""
     found = column(target, f"select name from {RELATIONS} where relkind in ('r', 'p', 'm', 'f') order by name")
     if found := found + column(target, "select 'large objects' from pg_largeobject_metadata limit 1"):
-        raise CommandError(f"the target is not empty ({name_some(found)}): import into a new cluster or database")
+        raise InvalidState(
+            f"the target is not empty ({name_some(found)})",
+            remedy="import into a new cluster or database",
+            reason="NotEmpty",
+        )
