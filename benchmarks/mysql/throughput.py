@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from borealis_local.soak.processes import send
+from borealis_engine.host.signals import signal_all
 
 from benchmarks.mysql.cluster import MysqlCluster
 from benchmarks.mysql.server import Server, await_gtids, count_missing, executed
@@ -172,11 +172,11 @@ def _holding_materializer(cluster: MysqlCluster) -> Iterator[None]:
     """Stop the materializer's agent, so that its mysqld gets no log. Only the agent may stop and continue mysqld."""
     pod, agent = cluster.materializer()
     agents = [agent] if pod else []
-    send(agents, signal.SIGSTOP)
+    signal_all(signal.SIGSTOP, agents)
     try:
         yield
     finally:
-        send(agents, signal.SIGCONT)
+        signal_all(signal.SIGCONT, agents)
 
 
 def _rates(turns: Sequence[SideTurn]) -> list[float]:

@@ -5,7 +5,6 @@ import os
 import re
 import signal
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self
 
@@ -13,6 +12,7 @@ from borealis_engine.host.account import Account
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.host.log_reader import TextLog
 from borealis_engine.host.process import Launcher, ServerProcess
+from borealis_engine.host.signals import is_stopped, read_stat
 from borealis_engine.mysql.binaries import MysqlBinaries
 from borealis_engine.mysql.settings import render_options
 
@@ -71,26 +71,13 @@ class Mysqld(ServerProcess):
     @property
     def cpu_seconds(self) -> float:
         """Return for how long its threads have run; 0 if it has ended (fields 14 and 15 of stat, proc(5))."""
-        return sum(map(int, _read_stat(Path(f"/proc/{self.pid}"))[11:13])) / os.sysconf("SC_CLK_TCK")
+        return sum(map(int, read_stat(Path(f"/proc/{self.pid}"))[11:13])) / os.sysconf("SC_CLK_TCK")
 
     async def freeze(self) -> None:
         """Stop it until SIGCONT, and wait until no thread runs. Raise ServerDied if it has ended."""
         self.signal(signal.SIGSTOP)
         while self.alive:
-            if _is_stopped(self.pid):
+            if is_stopped(self.pid):
                 return
             await asyncio.sleep(LOOK_S)
         raise ServerDied(f"MySQL ended with {self.died.result()}")
-
-
-def _is_stopped(pid: int) -> bool:
-    with suppress(OSError):
-        return all(_read_stat(task)[:1] in (["T"], []) for task in Path(f"/proc/{pid}/task").iterdir())
-    return False
-
-
-def _read_stat(process: Path) -> list[str]:
-    """Return the fields behind the name of a process or a thread; none if it has ended."""
-    with suppress(OSError):
-        return (process / "stat").read_text().rpartition(")")[2].split()
-    return []

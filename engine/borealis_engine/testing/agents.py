@@ -8,8 +8,7 @@ import asyncio
 import os
 import signal
 import ssl
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -240,10 +239,3 @@ async def read_lsn(agent: Agent, spec: DatabaseSpec) -> str:
         return format_lsn(Lsn((await agent.status()).durable_lsn))
     [(lsn,)] = await ask(agent, spec, agent.dialect.flushed_lsn)
     return str(lsn)
-
-
-def signal_all(number: signal.Signals, pids: Iterable[int]) -> None:
-    """Send a signal to processes. Some may have ended since they were listed."""
-    for pid in pids:
-        with suppress(ProcessLookupError):
-            os.kill(pid, number)

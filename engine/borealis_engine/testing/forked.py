@@ -19,6 +19,8 @@ from pathlib import Path
 from typing import Any, Final, Self
 from unittest import mock
 
+from borealis_engine.host.signals import is_stopped
+
 # A variable with JSON: other values for constants of the engine, such as {"backup.maker.AGAIN_S": 0.5}
 ENV_CONSTANTS: Final = "BOREALIS_TEST_CONSTANTS"
 ENV_SYNC_DELAY: Final = "BOREALIS_TEST_SYNC_DELAY"  # seconds that each fdatasync of Python takes longer
@@ -63,7 +65,7 @@ class Program:
         """Send SIGSTOP, and wait until all threads stand still: one that is at work may go on for a moment."""
         self.send_signal(signal.SIGSTOP)
         async with asyncio.timeout(FREEZE_S):
-            while not _stands_still(self.pid):  # noqa: ASYNC110 - nobody tells
+            while not is_stopped(self.pid):  # noqa: ASYNC110 - nobody tells
                 await asyncio.sleep(_POLL_S / 2)
 
     def terminate(self) -> None:
@@ -85,11 +87,6 @@ class Program:
         self._process.join()
         assert self._process.exitcode is not None
         return self._process.exitcode
-
-
-def _stands_still(pid: int) -> bool:
-    threads = Path(f"/proc/{pid}/task").iterdir()
-    return all((thread / "stat").read_text().rpartition(")")[2].split()[0] == "T" for thread in threads)
 
 
 def _run(main: str, words: tuple[str, ...], environment: dict[str, str], output: Path) -> None:

@@ -16,8 +16,9 @@ from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, Role
 from borealis_engine.contract.volume import Lsn, Pin, format_lsn
 from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.host.signals import signal_all
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock, signal_all
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
 from borealis_engine.testing.dialect import Dialect
 from borealis_engine.testing.waiting import eventually
 

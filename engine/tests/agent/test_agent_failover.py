@@ -15,8 +15,9 @@ from borealis_engine.contract import names
 from borealis_engine.contract.regions import GlobalConfig, Mandate, PeerRegion
 from borealis_engine.contract.status import DatabaseSpec, Role, Turn
 from borealis_engine.fastpath import SWITCH
+from borealis_engine.host.signals import signal_all
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import DEADLINE_S, Agent, signal_all
+from borealis_engine.testing.agents import DEADLINE_S, Agent
 from borealis_engine.testing.dialect import Client, Dialect
 from borealis_engine.testing.waiting import eventually
 

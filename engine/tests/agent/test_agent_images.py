@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import signal
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -15,8 +16,9 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract import names
 from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.contract.volume import parse_lsn
+from borealis_engine.host.signals import freeze_all, signal_all
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import DEADLINE_S, Agent, signal_all
+from borealis_engine.testing.agents import DEADLINE_S, Agent
 from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.waiting import eventually
 
@@ -149,7 +151,7 @@ async def same_books(bank: "Bank", writer: Agent, reader: Agent) -> None:
 async def compared(maker: Agent) -> None:
     """Require that images were compared with the directory, and none differed."""
     _, text = await maker.probe("/metrics")
-    assert "borealis_instance_image_differences_total 0.0" in text
+    assert "borealis_instance_image_differences_total 0.0" in text, re.findall("an image differs.*", maker.log())
     assert "borealis_instance_images_compared_total 0.0" not in text
 
 
@@ -249,12 +251,11 @@ async def test_a_materializer_that_dies_or_freezes_at_any_step_loses_nothing(
         await begins_an_image(maker)
         await asyncio.sleep(moment)
         assert maker.process is not None
-        pids = [maker.process.pid, *maker.server_pids()]
         if how is signal.SIGKILL:
             await maker.kill()
             await maker.start(COMPARE)
         else:
-            signal_all(how, pids)
+            pids = freeze_all([maker.process.pid, *maker.server_pids()])
         await fill
         if how is signal.SIGSTOP:
             await other.start(COMPARE)

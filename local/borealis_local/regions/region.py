@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from borealis_engine.host.signals import signal_all
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations.access import find_login
 from borealis_manage.operations.clusters import cluster_path, render_object
@@ -18,7 +19,7 @@ from borealis_manage.operations.waiting import conditions_of
 
 from borealis_local import sessions
 from borealis_local.local_cluster import LocalCluster
-from borealis_local.soak.processes import find_processes, send
+from borealis_local.soak.processes import find_processes
 from borealis_local.soak.startup import KEY
 from borealis_local.state import State
 from borealis_local.statuses import CORE
@@ -126,7 +127,7 @@ class Region:
     def kill(self, pod: str) -> bool:
         """SIGKILL all processes of a pod or of OPERATOR. Return whether it had any."""
         found = find_processes(self.supervisor).get(pod, [])
-        send(found, signal.SIGKILL)
+        signal_all(signal.SIGKILL, found)
         return bool(found)
 
     @property

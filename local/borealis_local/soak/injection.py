@@ -10,13 +10,14 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any, Final, assert_never
 
+from borealis_engine.host.signals import freeze_all, signal_all
 from borealis_engine.store.blobs import FOLDER, UNFINISHED
 from borealis_manage.errors import RequestFailed
 
 from borealis_local.control.bootstrap import zone_of
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.soak.faults import Action, Fault, Moment, Target
-from borealis_local.soak.processes import find_processes, send
+from borealis_local.soak.processes import find_processes
 from borealis_local.state import State, supervisor_pid
 
 PODS: Final = "/api/v1/namespaces/default/pods"
@@ -61,7 +62,7 @@ class Injector:
         """End all faults that last; return when every node has power."""
         for timer, processes in self._frozen:
             timer.cancel()
-            send(processes, signal.SIGCONT)
+            signal_all(signal.SIGCONT, processes)
         self._frozen.clear()
         time.sleep(max(0.0, self._dark_until - time.monotonic()))
 
@@ -85,7 +86,7 @@ class Injector:
         processes = self.processes(pod)
         match fault.action:
             case Action.KILL:
-                send(processes[:1], signal.SIGKILL)
+                signal_all(signal.SIGKILL, processes[:1])
             case Action.KILL_SERVER:
                 return self._order({"postgres": {"namespace": "default", "name": name_of(pod)}})["killed"]
             case Action.FREEZE:
@@ -103,11 +104,11 @@ class Injector:
         return processes
 
     def _freeze(self, processes: list[int], seconds: float) -> None:
-        send(processes, signal.SIGSTOP)
-        timer = threading.Timer(seconds, send, (processes, signal.SIGCONT))
+        frozen = freeze_all(processes)
+        timer = threading.Timer(seconds, signal_all, (signal.SIGCONT, frozen))
         timer.daemon = True
         timer.start()
-        self._frozen.append((timer, processes))
+        self._frozen.append((timer, frozen))
 
     def _cut(self, place: Mapping[str, str], seconds: float) -> object:
         dark = self._order({**place, "seconds": seconds})["off"]

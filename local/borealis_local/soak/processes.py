@@ -1,9 +1,6 @@
 """The processes of a local cluster, by the pods that they belong to."""
 
 import os
-import signal
-from collections.abc import Iterable
-from contextlib import suppress
 from pathlib import Path
 
 from borealis_engine.contract import names
@@ -24,13 +21,6 @@ def read_variable(pid: int, name: str) -> str:
     """Return an environment variable of a process; empty if it has none, or if the process is gone."""
     pairs = (each.partition(b"=") for each in _read(pid, "environ").split(b"\0"))
     return next((os.fsdecode(value) for key, _, value in pairs if key == os.fsencode(name)), "")
-
-
-def send(processes: Iterable[int], number: signal.Signals) -> None:
-    """Send a signal to those of the processes that still run."""
-    for pid in processes:
-        with suppress(ProcessLookupError):
-            os.kill(pid, number)
 
 
 def _read(pid: int, name: str) -> bytes:

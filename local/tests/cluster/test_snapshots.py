@@ -146,7 +146,7 @@ def test_the_deleted_cluster_comes_back_from_its_backup_and_from_a_snapshot(loca
     uid = local.client().request("GET", cluster_path("default", "quickstart"))["metadata"]["uid"]
     delete(local, "quickstart")
     words = ("backup", "restore", "quickstart", "quickstart", f"--url={url}", "--database=app")
-    with pytest.raises(AssertionError, match=f"uid {uid}.*Choose one with --uid"):
+    with pytest.raises(AssertionError, match=f"uid {uid}.*choose one with --uid"):
         local.borealis(*words)
     local.borealis(*words, f"--uid={uid}")
     local.patch({"backup": {"url": url}})

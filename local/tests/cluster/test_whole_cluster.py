@@ -7,9 +7,10 @@ from datetime import UTC, datetime
 import psycopg
 import pytest
 from borealis_engine.contract.names import DEFAULT_LEASE_S
+from borealis_engine.host.signals import signal_all
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.sessions import ask
-from borealis_local.soak.processes import find_processes, send
+from borealis_local.soak.processes import find_processes
 from borealis_local.state import State
 from borealis_local.statuses import StatusReader
 from psycopg.conninfo import conninfo_to_dict
@@ -67,14 +68,14 @@ def test_the_writer_is_killed_while_the_operator_stands_still(healthy: LocalClus
     processes = find_processes(supervisor)
     operator = processes[""]  # it has no pod
     with healthy.ledger(uri=healthy.borealis("uri", "--multi-host")) as ledger:
-        send(operator, signal.SIGSTOP)
+        signal_all(signal.SIGSTOP, operator)
         try:
-            send(processes[before["writer"]], signal.SIGKILL)
+            signal_all(signal.SIGKILL, processes[before["writer"]])
             killed = time.time()
             ledger.await_commit(since=killed)
             assert healthy.status()["epoch"] == before["epoch"], "an operator was at work"
         finally:
-            send(operator, signal.SIGKILL)  # local mode starts another one
+            signal_all(signal.SIGKILL, operator)  # local mode starts another one
         healthy.until(lambda: healthy.status()["epoch"] > before["epoch"] and healthy.healthy(), "nobody adopts it")
         result = ledger.audit()  # through the writer endpoint
     assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)

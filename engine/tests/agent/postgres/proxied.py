@@ -18,8 +18,9 @@ from borealis_engine.contract.audit import AuditRules, LogExport
 from borealis_engine.contract.proxy import PauseRequest, PauseResult, ProxySettings, ProxyStatus
 from borealis_engine.contract.status import DatabaseSpec, PromotionRequest, Role
 from borealis_engine.host.process import end_all_in
+from borealis_engine.host.signals import signal_all
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import Agent, signal_all
+from borealis_engine.testing.agents import Agent
 from borealis_engine.testing.authority import SERVER
 from borealis_engine.testing.forked import Program
 from psycopg.rows import TupleRow

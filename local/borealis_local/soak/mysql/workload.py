@@ -7,6 +7,7 @@ from typing import Final
 
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS
+from borealis_engine.host.signals import signal_all
 from borealis_manage.operations import access, clusters
 
 from borealis_local.checksums import await_replay, list_differences, read_checksums
@@ -16,7 +17,6 @@ from borealis_local.soak.books import ROWS, Books
 from borealis_local.soak.injection import PODS, Injector, Pod, await_successor, name_of
 from borealis_local.soak.mysql.changes import ACCOUNTS, SETUP, TRANSFER, MysqlChanges, connect, run_script
 from borealis_local.soak.mysql.checks import find_faults
-from borealis_local.soak.processes import send
 
 COMPARE_S: Final = 5
 TRANSFER_PAUSE_S: Final = 0.005
@@ -57,7 +57,7 @@ class MysqlWorkload:
         """Kill the writer's agent, while clients wait for it to release their commits."""
         before = local.status()
         agent = Injector(local).processes(local.client().request("GET", f"{PODS}/{before['writer']}"))[0]
-        send([agent], signal.SIGKILL)
+        signal_all(signal.SIGKILL, [agent])
         await_successor(local, before["epoch"], "under load")
         return "kill", f"kill writer {before['writer']}"
 

@@ -8,11 +8,12 @@ import time
 from typing import Final
 
 from borealis_engine.contract import names
+from borealis_engine.host.signals import signal_all
 
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.soak.injection import PODS, Injector, await_successor
 from borealis_local.soak.postgres.checks import connect
-from borealis_local.soak.processes import read_variable, send
+from borealis_local.soak.processes import read_variable
 
 DURABLE_S: Final = 30.0  # seconds for the record of the switch to become durable
 _BEYOND: Final = "select coalesce(max(flush_lsn) - %s::pg_lsn, -1) from pg_stat_replication where sync_state = 'sync'"
@@ -28,6 +29,6 @@ def kill_after_switch(local: LocalCluster) -> str:
         deadline = time.monotonic() + DURABLE_S
         while (beyond := int(str(connection.execute(_BEYOND, [switch]).fetchall()[0][0]))) < 0:  # no pause: it is short
             assert time.monotonic() < deadline, "a segment switch does not become durable"
-        send([agent], signal.SIGKILL)
+        signal_all(signal.SIGKILL, [agent])
     await_successor(local, before["epoch"], "after a segment switch")
     return f"kill writer {before['writer']} with D {beyond >> 10} KiB behind the segment switch at {switch}"
