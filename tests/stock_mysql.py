@@ -30,9 +30,14 @@ AS_A_CLUSTER: Final = (
 SOURCE_ACCOUNT: Final = f"""
     create user admin identified by '{PASSWORD}'; grant all on *.* to admin with grant option;
 """
+# One statement a line: mysqld may misread a line of its init file that has several
 MASTER_ACCOUNT: Final = f"""
-    create user master identified by '{PASSWORD}'; grant {MASTER_RIGHTS} on *.* to master with grant option;
-    revoke insert, update, delete, create, drop, alter on mysql.* from master; drop user root@localhost;
+    create user master identified by '{PASSWORD}';
+    grant {MASTER_RIGHTS} on *.* to master with grant option;
+    revoke insert, update, delete, create, drop, alter on mysql.* from master;
+    create user tuner identified by '{PASSWORD}';
+    grant system_variables_admin on *.* to tuner;
+    drop user root@localhost;
 """
 SHOP: Final = r"""
     create table kinds (
@@ -113,6 +118,17 @@ def stock_servers(binaries: MysqlBinaries) -> Iterator[tuple[str, str]]:
         target = stack.enter_context(serving([*mysqld, *AS_A_CLUSTER], folder / "master", MASTER_ACCOUNT))
         await_answers(folder, source, target)
         yield source, target
+
+
+@contextmanager
+def generating_keys(target: str) -> Iterator[None]:
+    """Let the target add a primary key to each new table without one, as a cluster does by default."""
+    tuner = target.replace("master", "tuner", 1).rpartition("/")[0]
+    ask(tuner, "set global sql_generate_invisible_primary_key = on")
+    try:
+        yield
+    finally:
+        ask(tuner, "set global sql_generate_invisible_primary_key = off")
 
 
 def await_answers(folder: Path, *uris: str) -> None:

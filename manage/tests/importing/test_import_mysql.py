@@ -19,7 +19,7 @@ from borealis_manage.importing.mysql.servers import ImportSession
 from borealis_manage.mysql_uri import parse_mysql_uri
 from typer.testing import CliRunner
 
-from tests.stock_mysql import CHANGE, FILL, PASSWORD, SHOP, ask, connect, stock_servers
+from tests.stock_mysql import CHANGE, FILL, PASSWORD, SHOP, ask, connect, generating_keys, stock_servers
 
 pytestmark = [pytest.mark.mysql, pytest.mark.slow]
 DUMPS = Path(__file__).with_name("dumps")
@@ -98,6 +98,41 @@ def test_a_source_under_load_arrives_whole(pair: Pair) -> None:
         "select event_name, status, starts from information_schema.events where event_schema = database()",
     )
     assert all("is complete" in said for said in (pair.run(), pair.run("cutover"), pair.run("abort", status=1)))
+
+
+@pytest.mark.parametrize("how", [[], ["--dump"]], ids=["binlog", "dump"])
+def test_a_key_that_only_the_target_generates_is_neither_copied_nor_compared(pair: Pair, how: list[str]) -> None:
+    ask(
+        pair.source,
+        """create table coded (code int not null unique, n int); create table old (n int) engine = MyISAM;
+        create table derived (n int, twice int as (2 * n) not null unique);
+        set sql_generate_invisible_primary_key = on; create table own (n int); insert into own values (1), (2);
+        delete from own where n = 1; insert into u values (0), (1), (1); delete from u where n = 0;
+        insert into coded values (2, 0), (1, 0); insert into old values (1)""",
+    )
+    with generating_keys(pair.target):
+        said = pair.run(*how)
+    assert how or f"they have no key: `{pair.name}`.`derived`, `{pair.name}`.`u`" in said
+    ask(
+        pair.source,
+        """update u set n = 2 limit 1; insert into u values (3); delete from coded where code = 2;
+        update coded set code = 5; insert into own values (3); insert into old values (2)""",
+    )
+    pair.run("cutover")
+    pair.assert_same("table u order by n", "table coded", "table old", "select my_row_id, n from own")
+    assert ask(pair.target, "select count(my_row_id) from u") == [("3",)]
+
+
+def test_the_replay_reaches_the_statement_that_drops_a_generated_key_of_the_source(pair: Pair) -> None:
+    ask(pair.source, "set sql_generate_invisible_primary_key = on; create table own (n int)")
+    pair.run()
+    change = "alter table own drop my_row_id, add primary key (n)"
+    ask(pair.source, f"insert into own values (1); {change}; insert into own values (2)")
+    assert change in pair.run(status=1)
+    ask(pair.target, change)
+    pair.run("--accept-differences")
+    pair.run("cutover")
+    pair.assert_same("table own")
 
 
 def test_no_end_of_a_session_loses_or_doubles_a_change(pair: Pair, monkeypatch) -> None:

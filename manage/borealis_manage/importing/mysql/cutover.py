@@ -67,7 +67,7 @@ def cut_over(sitting: Sitting, options: CutoverOptions) -> list[str]:
         sitting.record.write(Phase.VERIFIED, sitting.plan)
     if sitting.phase < Phase.DONE:
         sitting.job.show("analyzing tables, and creating events")
-        for name in read_tables(sitting.target, sitting.plan.databases):
+        for name in read_tables(sitting.source, sitting.target, sitting.plan):
             sitting.target.run(f"analyze table {name}")
         present = definitions.list_objects(sitting.target, sitting.plan.databases, "EVENT")
         notes += _create(
@@ -99,7 +99,7 @@ def _complete_rows(sitting: Sitting, options: CutoverOptions) -> None:
 def _find_tables(sitting: Sitting) -> list[TargetTable]:
     """Return the tables that both servers have."""
     there = survey.find_engines(sitting.source, sitting.plan.databases)
-    return [table for name, table in read_tables(sitting.target, sitting.plan.databases).items() if name in there]
+    return [table for name, table in read_tables(sitting.source, sitting.target, sitting.plan).items() if name in there]
 
 
 def _copy_rest(sitting: Sitting) -> list[TargetTable]:

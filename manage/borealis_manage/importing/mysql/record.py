@@ -49,6 +49,8 @@ class MysqlPlan(Extensible):
     source: str  # the identity of the server or the file
     databases: list[str]  # the import has found them empty, and may empty them again
     replicated: list[str] = field(default_factory=list)  # quoted names of tables; the cut-over copies the others
+    # The tables that had a generated primary key on the source. Its binlog has that column, also after a later DROP
+    generated_keys: list[str] = field(default_factory=list)
     leave_out: list[str] = field(default_factory=list)
     digests: dict[str, str] = field(default_factory=dict)  # of the source's tables, views and routines, by title
     notes: list[str] = field(default_factory=list)

@@ -103,7 +103,7 @@ class Replay:
 
     def __init__(self, sitting: Sitting, position: BinlogPosition, *, skip_statement: bool) -> None:
         self._sitting, self._skip_at = sitting, position if skip_statement else None
-        found = read_tables(sitting.target, sitting.plan.databases)
+        found = read_tables(sitting.source, sitting.target, sitting.plan)
         self._tables = {name: found[name] for name in sitting.plan.replicated if name in found}
         self.position, self.changes = position, 0
         self._unsent = list[tuple[bytes, str]]()  # each with the table of which it must find a row, if it must

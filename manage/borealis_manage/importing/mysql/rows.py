@@ -102,7 +102,7 @@ def _copy_remaining(job: MysqlJob, snapshot: ImportSession, copier: str, done: s
             raise Unavailable(
                 "the source has ended the session of the copy", remedy="run this again, which repeats the copy"
             )
-        tables, names = read_tables(sitting.target, sitting.plan.databases), sitting.plan.replicated
+        tables, names = read_tables(sitting.source, sitting.target, sitting.plan), sitting.plan.replicated
         for number, name in enumerate(names, 1):
             if name not in done:
                 _copy_table(sitting, snapshot, tables[name], f"{number}/{len(names)}")

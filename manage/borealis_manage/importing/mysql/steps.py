@@ -25,7 +25,7 @@ from borealis_manage.importing.mysql.definitions import ACTIVE, PASSIVE, read_de
 from borealis_manage.importing.mysql.job import MysqlJob, Sitting, exclusive, identify, require_resumable, sit
 from borealis_manage.importing.mysql.record import ImportRecord, MysqlPlan
 from borealis_manage.importing.mysql.servers import ImportSession, quote_name
-from borealis_manage.importing.mysql.tables import read_tables
+from borealis_manage.importing.mysql.tables import find_generated_keys, read_tables
 
 
 def begin(job: MysqlJob, options: BeginOptions) -> None:
@@ -87,7 +87,8 @@ def _copy_schema(source: ImportSession, target: ImportSession, plan: MysqlPlan, 
 
 
 def _plan_replication(source: ImportSession, target: ImportSession, plan: MysqlPlan) -> MysqlPlan:
-    tables, engines = read_tables(target, plan.databases), survey.find_engines(source, plan.databases)
+    plan = replace(plan, generated_keys=sorted(find_generated_keys(source, plan.databases)))
+    tables, engines = read_tables(source, target, plan), survey.find_engines(source, plan.databases)
     replicated = [name for name in tables if engines.get(name) == "InnoDB"]
 
     def describe() -> Iterator[str]:

@@ -4,19 +4,22 @@ A value travels as the bytes that SELECT gives for `TableColumn.selected` withou
 decoder of the binlog yields the same, so the copy and the replay store a row alike.
 """
 
+import json
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, TypeAlias
 
 from borealis_manage.importing.mysql.json_values import build_json
+from borealis_manage.importing.mysql.record import MysqlPlan
 from borealis_manage.importing.mysql.servers import ImportSession, encode, quote_name, quote_text
 
 Row: TypeAlias = Sequence[bytes | None]
 _BY_NUMBER: Final = frozenset({"enum", "set", "bit"})
 _NUMBERS: Final = _BY_NUMBER | {"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "year"}
 _FLOATS: Final = frozenset({"float", "double"})
+GENERATED_KEY: Final = "my_row_id"  # the column that sql_generate_invisible_primary_key adds
 _PLAIN: Final = _FLOATS | {"date", "time", "datetime", "timestamp"}
 
 
@@ -115,13 +118,16 @@ class TargetTable:
         return f"select count(*), sum({digest}) from {self.name}"
 
 
-def read_tables(target: ImportSession, databases: Sequence[str]) -> dict[str, TargetTable]:
-    """Return the tables of some databases, by their quoted names."""
+def read_tables(source: ImportSession, target: ImportSession, plan: MysqlPlan) -> dict[str, TargetTable]:
+    """Return the target's tables, by their quoted names.
+
+    They lack a generated primary key that only the target has: the target fills it, and nothing else knows its values.
+    """
     rows = target.ask(f"""
         select table_schema, table_name, column_name, data_type, character_set_name, column_type like '% unsigned%',
             generation_expression <> '', column_key = 'PRI'
         from information_schema.columns join information_schema.tables using (table_schema, table_name)
-        where table_schema in ({quote_text(*databases)}) and table_type = 'BASE TABLE'
+        where table_schema in ({quote_text(*plan.databases)}) and table_type = 'BASE TABLE'
         order by 1, 2, ordinal_position""")
     columns = defaultdict[str, list[TableColumn]](list)
     for database, table, name, kind, charset, *flags in rows:
@@ -131,7 +137,32 @@ def read_tables(target: ImportSession, databases: Sequence[str]) -> dict[str, Ta
                 name=quote_name(name), kind=kind, charset=charset, unsigned=unsigned, generated=generated, in_key=in_key
             )
         )
+    if keyed := find_generated_keys(target, plan.databases).intersection(columns):
+        keys = _find_unique_keys(target, plan.databases)
+        for name in keyed.difference(plan.generated_keys, find_generated_keys(source, plan.databases)):
+            own = [each for each in columns[name] if each.name != quote_name(GENERATED_KEY)]
+            columns[name] = [replace(each, in_key=each.name in keys.get(name, ())) for each in own]
     return {name: TargetTable(name=name, columns=found) for name, found in columns.items()}
+
+
+def find_generated_keys(session: ImportSession, databases: Sequence[str]) -> set[str]:
+    """Return the tables that have a column like a generated primary key."""
+    rows = session.ask(f"""
+        select table_schema, table_name from information_schema.columns
+        where table_schema in ({quote_text(*databases)}) and column_name = '{GENERATED_KEY}'
+            and extra like '%auto_increment%' and extra like '%INVISIBLE%'""")
+    return {quote_name(*row) for row in rows}
+
+
+def _find_unique_keys(target: ImportSession, databases: Sequence[str]) -> dict[str, list[str]]:
+    """Return by table the columns of a unique key that could stand in for the primary key."""
+    rows = target.ask(f"""
+        select table_schema, table_name, json_arrayagg(column_name) from information_schema.statistics
+            left join information_schema.columns using (table_schema, table_name, column_name)
+        where table_schema in ({quote_text(*databases)}) and not non_unique and index_name <> 'PRIMARY'
+        group by table_schema, table_name, index_name
+        having not max(nullable = 'YES' or not generation_expression <=> '')""")
+    return {quote_name(database, table): [*map(quote_name, json.loads(names))] for database, table, names in rows}
 
 
 def _escape(value: bytes) -> bytes:
