@@ -2,7 +2,7 @@
 
 import codecs
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from borealis_manage.operations.sql.session import Answer, SqlSession
 from borealis_manage.operations.trust import Trust
 from borealis_manage.programs import CLIENTS, ClientProgram
 
-QUIT = ("\\q", "quit", "exit")
+QUIT = ("\\q", "quit", "exit")  # in a script, the splitter of MySQL gives the first for each
 
 
 def run(login: Login, trust: Trust | None, commands: Sequence[str], script: Path | None, form: Format | None) -> None:
@@ -30,6 +30,8 @@ def run(login: Login, trust: Trust | None, commands: Sequence[str], script: Path
             return
         last = None
         for statement in commands or read_statements(lines, session.split):
+            if statement == QUIT[0]:
+                break
             for answer in session.run(_refuse_backslash(statement, program)):
                 last = answer if answer.columns else last
                 if not form:
@@ -46,10 +48,18 @@ def read_statements(lines: Iterable[bytes], split: Callable[[str], tuple[list[st
             raise CommandError("the script is in UTF-16: save it as UTF-8")
         pending += line.decode("utf-8" if number else "utf-8-sig", errors="surrogateescape")
         if line.rstrip().endswith(b";"):  # not at each semicolon: a long INSERT would be scanned once for every row
-            statements, pending = split(pending)
-            yield from statements
-    statements, pending = split(pending)
-    yield from filter(None, [*statements, pending])
+            pending = yield from _split_all(pending, split)
+    if pending := (yield from _split_all(pending, split)):
+        yield pending
+
+
+def _split_all(script: str, split: Callable[[str], tuple[list[str], str]]) -> Generator[str, None, str]:
+    """Yield the complete statements, and return the rest. A statement may change how the next ones are read."""
+    while True:
+        statements, script = split(script)
+        yield from statements
+        if not statements or not script:
+            return script
 
 
 def _refuse_backslash(statement: str, program: ClientProgram) -> str:
@@ -71,10 +81,16 @@ def _converse(session: SqlSession, database: str, program: ClientProgram) -> Non
             line = input(f"{database}{'->' if pending else '=>'} ")
             if not pending and line.strip() in QUIT:
                 return
-            statements, pending = session.split(_refuse_backslash(f"{pending}{line}\n", program))
-            for statement in statements:
-                for answer in session.run(statement):
-                    _show(answer)
+            pending = _refuse_backslash(f"{pending}{line}\n", program)
+            while pending:
+                statements, pending = session.split(pending)
+                if not statements:
+                    break
+                for statement in statements:
+                    if statement == QUIT[0]:
+                        return
+                    for answer in session.run(statement):
+                        _show(answer)
         except EOFError:
             return
         except KeyboardInterrupt:  # the session has cancelled the statement
@@ -83,6 +99,7 @@ def _converse(session: SqlSession, database: str, program: ClientProgram) -> Non
         except CommandError as error:
             if not session.usable:
                 raise
+            pending = ""
             output.note(error)
 
 

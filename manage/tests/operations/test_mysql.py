@@ -16,11 +16,11 @@ from borealis_manage.cli import sql
 from borealis_manage.cli.logs import NOISE
 from borealis_manage.cli.sql_client import read_statements
 from borealis_manage.errors import CommandError
+from borealis_manage.mysql_script import ScriptSplitter
 from borealis_manage.mysql_uri import MysqlUri, parse_mysql_uri
 from borealis_manage.operations.access import Login
 from borealis_manage.operations.clusters import engine_of
 from borealis_manage.operations.inheritance import inherit
-from borealis_manage.operations.sql.mysql import ScriptSplitter
 from borealis_manage.operations.sql.session import Answer, ValueKind
 from borealis_manage.operations.times import parse_time
 from borealis_manage.operations.trust import Trust, offers_tls
@@ -88,7 +88,7 @@ def test_a_greeting_says_whether_a_server_offers_tls():
 )
 def test_a_statement_ends_at_its_own_semicolon(statement):
     script = f"-- first\n{statement};;\n{statement}; select"
-    assert ScriptSplitter().split(script) == ([statement, statement], "select")
+    assert list(read_statements([script.encode()], ScriptSplitter().split)) == [statement, statement, "select"]
     assert all(ScriptSplitter().split(statement[:end])[0] == [] for end in range(len(statement)))
 
 

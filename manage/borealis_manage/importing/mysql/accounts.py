@@ -5,15 +5,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.mysql_names import quote_name
+
 from borealis_manage.importing.importer import name_some
-from borealis_manage.importing.mysql.dialect import NAME, QUOTED, STRING
-from borealis_manage.importing.mysql.servers import (
-    ImportSession,
-    StatementRefused,
-    quote_name,
-    quote_text,
-    unquote_name,
-)
+from borealis_manage.importing.mysql.servers import ImportSession, StatementRefused, quote_text, unquote_name
+from borealis_manage.importing.mysql.sql_text import NAME, QUOTED, STRING
 
 ALL: Final = "ALL PRIVILEGES"
 # Accounts of a server itself, of its packages, of its provider, or of Borealis; and the anonymous one

@@ -9,13 +9,14 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.mysql_names import quote_name
 from pymysql.constants import COMMAND
 
 from borealis_manage.errors import InvalidState, OperationFailed
 from borealis_manage.importing.importer import RESTART
 from borealis_manage.importing.mysql import values
 from borealis_manage.importing.mysql.record import BinlogPosition
-from borealis_manage.importing.mysql.servers import ImportSession, decode, quote_name
+from borealis_manage.importing.mysql.servers import ImportSession, decode
 from borealis_manage.importing.mysql.tables import Row, TargetTable
 from borealis_manage.importing.mysql.values import EventReader
 

@@ -6,6 +6,8 @@ Invariant: the target has no trigger while rows arrive, and no event runs there 
 from collections.abc import Iterator
 from dataclasses import replace
 
+from borealis_engine.contract.mysql_names import quote_name
+
 from borealis_manage.errors import CommandError, InvalidState
 from borealis_manage.importing.importer import (
     STOP_WRITES,
@@ -18,7 +20,6 @@ from borealis_manage.importing.importer import (
 from borealis_manage.importing.mysql import definitions, replay, rows, steps, survey
 from borealis_manage.importing.mysql.definitions import ACTIVE, Definition, read_definitions
 from borealis_manage.importing.mysql.job import Sitting
-from borealis_manage.importing.mysql.servers import quote_name
 from borealis_manage.importing.mysql.tables import TargetTable, read_tables
 
 

@@ -6,18 +6,20 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from borealis_engine.contract.mysql_names import quote_name
+
 from borealis_manage.errors import CommandError, InvalidState, OperationFailed
 from borealis_manage.importing.importer import FROM, name_some
-from borealis_manage.importing.mysql import accounts, dialect
+from borealis_manage.importing.mysql import accounts, dialect, storage
 from borealis_manage.importing.mysql.servers import (
     ROW_MODE,
     SETTINGS,
     ImportSession,
     StatementRefused,
     encode,
-    quote_name,
     quote_text,
 )
+from borealis_manage.importing.mysql.sql_text import rewrite
 from borealis_manage.phrases import Argument, list_parts
 
 PASSIVE: Final = ("TABLE", "FUNCTION", "PROCEDURE", "VIEW")  # in an order in which they can be created
@@ -118,7 +120,7 @@ def create_all(target: ImportSession, definitions: Iterable[Definition], *, lega
     return sorted(notes)
 
 
-def explain_refusal(title: str, error: StatementRefused) -> CommandError:
+def explain_refusal(title: str, error: CommandError) -> CommandError:
     """Return the error for an object that a server refuses."""
     remedy = error.remedy or ("change it in the source, or add ", Argument("leave-out", f"'{title}'"))
     return OperationFailed(
@@ -135,12 +137,12 @@ def _explain_refusals(refused: Sequence[tuple[Definition, StatementRefused]]) ->
 
 def _translate(old: Definition, definers: Container[tuple[str, str]], notes: set[str], *, legacy: bool) -> Definition:
     if old.kind == "TABLE":
-        return replace(old, text=dialect.translate_storage(old.text, notes, legacy=legacy))
+        return replace(old, text=storage.translate_storage(old.text, notes, legacy=legacy))
     settings = old.settings | {
         "sql_mode": dialect.translate_mode(old.settings.get("sql_mode", ROW_MODE)),
         "collation_connection": dialect.translate_collations(old.settings["collation_connection"], notes),
     }
-    text = dialect.translate_definer(dialect.translate_collations(old.text, notes), definers, notes)
+    text = dialect.translate_program(old.text, definers, notes, legacy=legacy)
     return replace(old, text=text, settings=settings)
 
 
@@ -155,7 +157,7 @@ def disable(definition: Definition) -> Definition:
     """Return an event that does not run. Other objects stay as they are."""
     if definition.kind != "EVENT":
         return definition
-    return replace(definition, text=dialect.rewrite(definition.text, "PRESERVE ENABLE", lambda _: "PRESERVE DISABLE"))
+    return replace(definition, text=rewrite(definition.text, "PRESERVE ENABLE", lambda _: "PRESERVE DISABLE"))
 
 
 def drop_all(target: ImportSession, databases: Sequence[str], kinds: Iterable[str]) -> None:

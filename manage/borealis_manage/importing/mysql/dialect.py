@@ -1,72 +1,34 @@
-"""Rewrites what MySQL 5.7, MariaDB or a server with more rights has written, so that a cluster accepts it.
+"""Rewrites settings, collations and stored programs of MySQL 5.7, MariaDB or an administrator for a cluster. Pure.
 
-Nothing here touches a server. Quoted text is never changed, except for the value of sql_mode.
+Quoted text is never changed, except for the value of sql_mode and the name of a collation.
 """
 
 import re
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Container, Iterator
 from typing import Final
 
 from borealis_manage.importing.mysql.servers import unquote_name
-
-# Atomic groups, because Python before 3.11.5 gets possessive repeats of groups wrong
-STRING: Final = r"'(?>(?:[^'\\]++|\\.|'')*)'"
-QUOTED: Final = rf"""{STRING}|"(?>(?:[^"\\]++|\\.|"")*)"|`(?>(?:[^`]++|``)*)`"""
-NAME: Final = rf"(?:{QUOTED}|[\w$]+)"
-_FLAGS: Final = re.IGNORECASE | re.DOTALL
-_DEFINER: Final = re.compile(rf"\bDEFINER\s*=\s*({NAME})@({QUOTED}|[\w.%-]+)", _FLAGS)
-_ENGINES: Final = "MyISAM|Aria|MEMORY|HEAP|ARCHIVE|CSV|TokuDB|RocksDB"  # they store rows, so InnoDB can replace them
-_OPTIONS: Final = (  # of other engines, or of the source's disks and keys
-    r"\b(?:PAGE_CHECKSUM|TRANSACTIONAL)=\d|\bROW_FORMAT=(?:FIXED|PAGE)\b"
-    rf"|`(?:PAGE_COMPRESS\w+|ENCRYPT\w+)`=(?:{STRING}|\w+)|\b(?:DATA|INDEX) DIRECTORY ?= ?{STRING}"
-    rf"|\b(?:DEFAULT )?ENCRYPTION='Y'|\bTABLESPACE (?:= )?`[^`]+`(?: STORAGE DISK)?"
+from borealis_manage.importing.mysql.sql_text import (
+    FLAGS,
+    NAME,
+    QUOTED,
+    hide_comments,
+    hide_quoted,
+    rewrite,
+    split_list,
 )
+
+BARE_CHARSET: Final = rf"\b(?:CHARSET|CHARACTER\s+SET)\b\s*+=?\s*+{NAME}(?!\s*(?:COLLATE|BINARY)\b)"
+_DEFINER: Final = re.compile(rf"[^(@]*?\b(DEFINER\s*=\s*({NAME})@({QUOTED}|[\w.%-]+))", FLAGS)
+_OF_MARIADB: Final = r"\b(?:utf|ucs|latin|ascii|cp)[a-z0-9]*_(?:\w+_)?(?:uca1400|nopad)_\w+"  # collations
+_ASSIGNMENT: Final = re.compile(
+    r"\s*(?:(GLOBAL|PERSIST|PERSIST_ONLY|SESSION|LOCAL)\s+|(@@)(?:(\w+)\s*\.\s*)?)?`?(@?\w*)", FLAGS
+)
+_OF_SERVER: Final = ("GLOBAL", "PERSIST", "PERSIST_ONLY")
 _OLD_MODES: Final = frozenset(
     "NO_AUTO_CREATE_USER NO_FIELD_OPTIONS NO_KEY_OPTIONS NO_TABLE_OPTIONS DB2 MAXDB MSSQL MYSQL323 MYSQL40 ORACLE "  # noqa: SIM905
     "POSTGRESQL IGNORE_BAD_TABLE_OPTIONS EMPTY_STRING_IS_NULL SIMULTANEOUS_ASSIGNMENT TIME_ROUND_FRACTIONAL".split()
 )
-_TYPES: Final = {"uuid": "char(36)", "inet6": "varchar(45)", "inet4": "varchar(15)"}  # MariaDB's
-_COLUMN: Final = re.compile(r"^( +`(?:[^`]|``)+` )(\w+)(.*)$", re.MULTILINE)
-_CALL: Final = rf"(?!current_timestamp)\w+(?P<arguments>\((?:{QUOTED}|[^()]|\((?:{QUOTED}|[^()])*\))*\))"
-
-
-def rewrite(statement: str, pattern: str, replace: Callable[[str], str]) -> str:
-    """Return a statement in which each match outside of quotes is replaced."""
-    return re.sub(
-        rf"(?P<found>{pattern})|{QUOTED}",
-        lambda match: replace(match[0]) if match["found"] else match[0],
-        statement,
-        flags=_FLAGS,
-    )
-
-
-def translate_storage(statement: str, notes: set[str], *, legacy: bool) -> str:
-    """Return the definition of a table or a database for a cluster, and add to `notes` what that changes."""
-
-    def convert(engine: str) -> str:
-        notes.add(f"tables of the engine {engine.partition('=')[2].strip()} become InnoDB")
-        return "ENGINE=InnoDB"
-
-    statement = rewrite(statement, rf"\bENGINE ?= ?(?:{_ENGINES})\b", convert)
-    statement = rewrite(statement, _OPTIONS, lambda _: "")
-    if legacy:
-        # There utf8mb4 alone means general_ci, under which other values are equal than under MySQL 8's default
-        bare = r"\b(?:CHARSET ?= ?|CHARACTER SET )utf8mb4\b(?!\s+COLLATE)"
-        statement = rewrite(statement, bare, lambda found: f"{found} COLLATE utf8mb4_general_ci")
-        # MariaDB numbers checks in each table, and MySQL needs names that are unique in the database
-        statement = rewrite(statement, r"\bCONSTRAINT `CONSTRAINT_\d+` CHECK", lambda _: "CHECK")
-        statement = _COLUMN.sub(lambda column: _translate_column(column, notes), statement)
-    return translate_collations(statement, notes)
-
-
-def _translate_column(column: re.Match[str], notes: set[str]) -> str:
-    name, kind, rest = column.groups()
-    if kind in _TYPES:
-        notes.add(f"columns of the type {kind} become {_TYPES[kind]}")
-        kind = f"{_TYPES[kind]} CHARACTER SET ascii"
-    # MySQL takes a call, and any default of a large object, only in parentheses
-    value = rf"{_CALL}|{STRING}" if kind.endswith(("text", "blob")) else _CALL
-    return name + kind + rewrite(rest, rf"\bDEFAULT (?:{value})", lambda found: f"DEFAULT ({found[8:]})")
 
 
 def translate_collations(statement: str, notes: set[str]) -> str:
@@ -85,21 +47,55 @@ def translate_collations(statement: str, notes: set[str]) -> str:
         notes.add(f"WARNING: the collation {old} becomes {new}, which compares some text differently")
         return new
 
-    return rewrite(statement, r"\b(?:utf|ucs|latin|ascii|cp)[a-z0-9]*_(?:\w+_)?(?:uca1400|nopad)_\w+", choose)
+    def replace(text: str) -> str:
+        return re.sub(_OF_MARIADB, lambda found: choose(found[0].lower()), text, flags=FLAGS)
+
+    return rewrite(statement, rf"{_OF_MARIADB}|\b(?:COLLATE|COLLATION_\w+)\s*=?\s*(?:{QUOTED})", replace)
+
+
+def add_legacy_collation(clause: str) -> str:
+    """Return a match of BARE_CHARSET with the collation that it means in MariaDB and MySQL 5, if it is utf8mb4.
+
+    Under that collation other values are equal than under MySQL 8's default.
+    """
+    return f"{clause} COLLATE utf8mb4_general_ci" if clause.rstrip("`'\"").lower().endswith("utf8mb4") else clause
 
 
 def translate_mode(mode: str) -> str:
     """Return a value of sql_mode without the modes that MySQL 8 does not know."""
-    return ",".join(each for each in mode.split(",") if each.upper() not in _OLD_MODES)
+    return ",".join(each for each in mode.split(",") if each.strip().upper() not in _OLD_MODES)
 
 
-def translate_definer(statement: str, accounts: Container[tuple[str, str]], notes: set[str]) -> str:
-    """Return a definition whose definer is one of `accounts`, or else the master user."""
-    found = _DEFINER.search(statement)
-    if not found or (account := (unquote_name(found[1]), unquote_name(found[2]))) in accounts:
+def translate_settings(statement: str, notes: set[str]) -> str:
+    """Return a SET without what only an administrator of the server may set; an empty string if nothing is left."""
+    kept, scope = [], ""
+    for assignment in split_list(hide_comments(statement).strip()[len("SET") :]):
+        keyword, marked, prefix, name = found.groups("") if (found := _ASSIGNMENT.match(assignment)) else ("",) * 4
+        scope, name = keyword.upper() or scope, name.lower()  # a keyword holds for the following assignments too
+        if not name.startswith("@") and (prefix.upper() if marked else scope) in _OF_SERVER:
+            if name != "gtid_purged":
+                notes.add(f"not imported: the global variable {name}: see spec.parameters")
+        elif name == "sql_mode":
+            kept.append(
+                rewrite(assignment, r"""['"]\?*['"]""", lambda old: old[0] + translate_mode(old[1:-1]) + old[0])
+            )
+        elif name != "sql_log_bin":
+            kept.append(assignment)
+    return translate_collations(f"SET {','.join(kept)}", notes) if kept else ""
+
+
+def translate_program(statement: str, accounts: Container[tuple[str, str]], notes: set[str], *, legacy: bool) -> str:
+    """Return a view, routine, trigger or event whose definer is one of `accounts`, or else the master user."""
+    statement = translate_collations(statement, notes)
+    if legacy:  # parameters and variables are compared with columns. These types cannot stand in a CAST
+        statement = rewrite(statement, rf"\b(?:VARCHAR\s*\(\s*\d+\s*\)|\w*TEXT)\s*{BARE_CHARSET}", add_legacy_collation)
+    if not (found := _DEFINER.match(hide_quoted(statement))):
         return statement
-    notes.add(f"WARNING: what {'@'.join(account)} has defined runs with the rights of the master user")
-    return f"{statement[: found.start()]}DEFINER=CURRENT_USER {statement[found.end() :]}"
+    user, host = (unquote_name(statement[slice(*found.span(part))]) for part in (2, 3))
+    if (user, host.lower()) in accounts:
+        return statement
+    notes.add(f"WARNING: what {user}@{host} has defined runs with the rights of the master user")
+    return f"{statement[: found.start(1)]}DEFINER=CURRENT_USER {statement[found.end() :]}"
 
 
 def default_values(rows: str, places: Container[int]) -> str:
@@ -109,7 +105,7 @@ def default_values(rows: str, places: Container[int]) -> str:
 
 def _default_values(rows: str, places: Container[int]) -> Iterator[str]:
     depth = place = 0
-    for token in re.findall(rf"{QUOTED}|[(),]|[^(),'\"`]+", rows, _FLAGS):
+    for token in re.findall(rf"{QUOTED}|[(),]|[^(),'\"`]+", rows, FLAGS):
         depth += (token == "(") - (token == ")")
         if depth == 1 and token in ("(", ","):
             place = 0 if token == "(" else place + 1

@@ -156,7 +156,7 @@ class FileImporter(RecordedImporter):
                 if found and found[0] is not Phase.SCHEMA:  # until then, a corrected file may take its place
                     require_resumable(*found, self._file.identify())
                 else:
-                    dump_file.load(self._file, target, self._target.database, options.leave_out, self._show)
+                    dump_file.load(self._file, self._target, target, options.leave_out, self._show)
 
         with self._target.session():  # a wrong address or password fails at once
             patiently(load, self._show)

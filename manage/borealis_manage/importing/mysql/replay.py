@@ -11,14 +11,16 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
+from borealis_engine.contract.mysql_names import quote_name
+
 from borealis_manage.errors import CommandError, InvalidState, OperationFailed, TimedOut
 from borealis_manage.importing.importer import ACCEPT, DUMP, IMPORT, RESTART, TIMEOUT, ServerAway
 from borealis_manage.importing.mysql import binlog, definitions, survey
 from borealis_manage.importing.mysql.binlog import Boundary, LoggedStatement, RowChanges
-from borealis_manage.importing.mysql.dialect import NAME
 from borealis_manage.importing.mysql.job import Sitting
 from borealis_manage.importing.mysql.record import BinlogPosition
-from borealis_manage.importing.mysql.servers import StatementRefused, encode, quote_name, unquote_name
+from borealis_manage.importing.mysql.servers import StatementRefused, encode, unquote_name
+from borealis_manage.importing.mysql.sql_text import NAME, hide_comments
 from borealis_manage.importing.mysql.tables import read_tables
 from borealis_manage.phrases import render_phrase
 
@@ -28,7 +30,6 @@ SPLIT_BYTES: Final = 64 << 20  # a larger one is applied in parts, because a clu
 SHOW_S: Final = 2.0
 MIB: Final = 1 << 20
 STOPPED: Final = "the replication has stopped"
-_COMMENTS: Final = re.compile(r"/\*!\d*|/\*.*?\*/|\*/|^\s*(?:-- |#)[^\n]*", re.DOTALL | re.MULTILINE)
 # These change no row and no definition of a replicated table
 _HARMLESS: Final = re.compile(
     r"(ANALYZE|OPTIMIZE|REPAIR|FLUSH|GRANT|REVOKE|SET|XA)\b|(CREATE|DROP)\s+TEMPORARY\b|CREATE\s+TABLE\b"
@@ -84,7 +85,7 @@ def _explain_purged() -> CommandError:
 
 def concerns(statement: LoggedStatement, tables: Collection[str]) -> bool:
     """Return whether a statement may change one of some tables, judged by the names in it."""
-    text = _COMMENTS.sub(" ", statement.text).strip()
+    text = hide_comments(statement.text).strip()
     if _HARMLESS.match(text):
         return False
     names = {unquote_name(word).lower() for word in re.findall(NAME, text, re.DOTALL) if word[0] != "'"}
@@ -170,7 +171,7 @@ class Replay:
     def _apply_statement(self, statement: LoggedStatement) -> None:
         if statement.text.startswith(("SAVEPOINT ", "ROLLBACK TO ")):
             self._queue(encode(statement.text))
-        elif truncated := _TRUNCATE.match(_COMMENTS.sub(" ", statement.text).strip()):
+        elif truncated := _TRUNCATE.match(hide_comments(statement.text).strip()):
             name = quote_name(unquote_name(truncated[1] or "") or statement.database, unquote_name(truncated[2]))
             if name in self._tables:
                 self._commit()  # TRUNCATE commits by itself, and does no harm if it is repeated from here

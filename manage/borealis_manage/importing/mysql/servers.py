@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import pymysql
-from pymysql.constants import CLIENT
+from pymysql.constants import CLIENT, SERVER_STATUS
 from pymysql.cursors import SSCursor
 
 from borealis_manage.errors import OperationFailed
@@ -32,18 +32,19 @@ SETTINGS: Final = f"""
     /*!80030 , show_gipk_in_create_table_and_information_schema = 1 */
 """
 OWN_SESSION: Final = f"concat('{SCHEMA}_session_', {{}})"  # each session holds this lock, and is known by it
-# The server shuts down, is read-only as a former writer is, cannot be reached, or has ended the session
-_AWAY: Final = frozenset({1053, 1290, 1927, 2003, 2006, 2013, 4031})
+# The server shuts down, cannot be reached, or has ended the session
+_AWAY: Final = frozenset({1053, 1927, 2003, 2006, 2013, 4031})
+_BY_OPTION: Final = 1290  # a former writer is read-only; other options refuse for good
 _TOO_LARGE: Final = 1153
 
 
 class StatementRefused(OperationFailed):
     """A server has answered a statement with an error."""
 
+    REASON: Final = "StatementRefused"
+
     def __init__(self, label: str, code: int, reason: str, *, field: str = "", remedy: str = "") -> None:
-        super().__init__(
-            f"the {label} says: {reason} (error {code})", field=field, remedy=remedy, reason="StatementRefused"
-        )
+        super().__init__(f"the {label} says: {reason} (error {code})", field=field, remedy=remedy, reason=self.REASON)
         self.number, self.answer = code, reason
 
 
@@ -66,6 +67,19 @@ class ImportSession:
     def warnings(self) -> int:
         """The number of warnings of the last statement."""
         return int(self._connection._result.warning_count)
+
+    @property
+    def in_transaction(self) -> bool:
+        """Whether a transaction is open."""
+        if (result := self._connection._result) and result.field_count:  # the driver reads no status after rows
+            with self._mapping_errors():
+                self._connection.ping(reconnect=False)
+        return bool(self._connection.server_status & SERVER_STATUS.SERVER_STATUS_IN_TRANS)
+
+    @property
+    def autocommits(self) -> bool:
+        """Whether the variable autocommit is on."""
+        return bool(self._connection.get_autocommit())
 
     def run(self, statements: str | bytes) -> list[int]:
         """Run statements in one round trip, and return the number of rows that each has found."""
@@ -142,7 +156,7 @@ class ImportSession:
             yield
         except pymysql.MySQLError as error:
             code, reason = _explain(error)
-            if code in _AWAY or not self._connection.open:
+            if code in _AWAY or (code == _BY_OPTION and "read-only" in reason) or not self._connection.open:
                 raise ServerAway(f"the {self._label} is away ({reason})", remedy="run the command again") from None
             raise StatementRefused(self._label, code, reason) from None
 
@@ -160,10 +174,10 @@ class MysqlServer:
         return self.uri.database
 
     @contextmanager
-    def session(self) -> Iterator[ImportSession]:
-        """Open a session with SETTINGS, and without a default database."""
+    def session(self, *, plain: bool = False) -> Iterator[ImportSession]:
+        """Open a session without a default database. It has SETTINGS, or if it is `plain` the server's defaults."""
         uri = replace(self.uri, database="", password=self.uri.password or os.environ.get(ENV_PASSWORD, ""))
-        flags = CLIENT.MULTI_STATEMENTS | CLIENT.FOUND_ROWS
+        flags = CLIENT.MULTI_STATEMENTS | (0 if plain else CLIENT.FOUND_ROWS)
         try:
             connection = uri.connect(
                 seconds=CONNECT_S, use_unicode=False, conv={}, client_flag=flags, program_name=APPLICATION
@@ -171,7 +185,8 @@ class MysqlServer:
         except pymysql.MySQLError as error:
             raise explain_no_connection(self.label, _explain(error)[1]) from None
         with closing(ImportSession(self.label, connection)) as session:
-            session.run(f"{SETTINGS}; do get_lock({OWN_SESSION.format('connection_id()')}, 0)")
+            if not plain:
+                session.run(f"{SETTINGS}; do get_lock({OWN_SESSION.format('connection_id()')}, 0)")
             yield session
 
 
@@ -190,11 +205,6 @@ def encode(text: str) -> bytes:
 def decode(data: bytes) -> str:
     """Return bytes as text from which `encode` restores them."""
     return data.decode(errors="surrogateescape")
-
-
-def quote_name(*names: str) -> str:
-    """Return an identifier, qualified if it has several parts."""
-    return ".".join("`" + name.replace("`", "``") + "`" for name in names)
 
 
 def unquote_name(text: str) -> str:

@@ -7,6 +7,8 @@ import secrets
 from collections.abc import Iterator
 from dataclasses import replace
 
+from borealis_engine.contract.mysql_names import quote_name
+
 from borealis_manage.errors import InvalidState, NotFound
 from borealis_manage.importing.importer import (
     ACCEPT,
@@ -19,12 +21,12 @@ from borealis_manage.importing.importer import (
     explain_late_argument,
     name_some,
 )
-from borealis_manage.importing.mysql import definitions, dialect, replay, survey
+from borealis_manage.importing.mysql import definitions, replay, storage, survey
 from borealis_manage.importing.mysql.accounts import AccountCopy
 from borealis_manage.importing.mysql.definitions import ACTIVE, PASSIVE, read_definitions
 from borealis_manage.importing.mysql.job import MysqlJob, Sitting, exclusive, identify, require_resumable, sit
 from borealis_manage.importing.mysql.record import ImportRecord, MysqlPlan
-from borealis_manage.importing.mysql.servers import ImportSession, quote_name
+from borealis_manage.importing.mysql.servers import ImportSession
 from borealis_manage.importing.mysql.tables import find_generated_keys, read_tables
 
 
@@ -70,7 +72,7 @@ def _require_titles(source: ImportSession, databases: list[str], titles: list[st
 def _copy_schema(source: ImportSession, target: ImportSession, plan: MysqlPlan, *, by_dump: bool) -> MysqlPlan:
     changed = set[str]()
     for database in map(quote_name, plan.databases):
-        created = dialect.translate_storage(
+        created = storage.translate_storage(
             source.ask(f"show create database {database}")[0][1], changed, legacy=source.is_legacy
         )
         target.run(f"drop database if exists {database}; {created}")

@@ -4,12 +4,13 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from borealis_engine.contract.engines import MYSQL
+from borealis_engine.contract.mysql_names import quote_name
 
 from borealis_manage.errors import InvalidArgument, InvalidState, NotFound
 from borealis_manage.importing.importer import DUMP, FROM, SCHEMA, name_some
 from borealis_manage.importing.mysql import accounts, dialect
 from borealis_manage.importing.mysql.record import BinlogPosition
-from borealis_manage.importing.mysql.servers import OWN_SESSION, ImportSession, quote_name, quote_text
+from borealis_manage.importing.mysql.servers import OWN_SESSION, ImportSession, quote_text
 
 SYSTEM_DATABASES: Final = MYSQL.reserved_names | {SCHEMA}
 TO_READ: Final = frozenset({"SELECT", "SHOW VIEW", "TRIGGER", "EVENT"})  # without them, objects are hidden silently

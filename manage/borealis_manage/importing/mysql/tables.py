@@ -11,9 +11,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final, TypeAlias
 
+from borealis_engine.contract.mysql_names import quote_name
+
 from borealis_manage.importing.mysql.json_values import build_json
 from borealis_manage.importing.mysql.record import MysqlPlan
-from borealis_manage.importing.mysql.servers import ImportSession, encode, quote_name, quote_text
+from borealis_manage.importing.mysql.servers import ImportSession, encode, quote_text
 
 Row: TypeAlias = Sequence[bytes | None]
 _BY_NUMBER: Final = frozenset({"enum", "set", "bit"})

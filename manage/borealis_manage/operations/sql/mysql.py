@@ -1,6 +1,5 @@
-"""A session with MySQL, and the statements of its scripts."""
+"""A session with MySQL."""
 
-import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -12,6 +11,7 @@ from pymysql.constants import CLIENT, FIELD_TYPE
 from pymysql.cursors import Cursor
 
 from borealis_manage.errors import OperationFailed, Unavailable
+from borealis_manage.mysql_script import SYNTAX_VARIABLES, ScriptSplitter, Syntax, may_change_syntax
 from borealis_manage.mysql_uri import MysqlUri, describe_error, parse_mysql_uri
 from borealis_manage.operations.access import Login
 from borealis_manage.operations.sql.session import Answer, ValueKind
@@ -20,51 +20,28 @@ from borealis_manage.phrases import see
 
 CONNECT_S: Final = 20.0
 SERVERS: Final = 32  # connections that a cancel tries; the reader endpoint spreads them over up to 15 readers
-# The lexical structure of MySQL. A quote or comment that does not end takes the rest. `/*!` and `/*+` are no comments.
-_TOKEN: Final = r"""(?P<comment>(?:\#|--(?=\s|\Z))[^\n]* | /\*(?![!+]).*?\*/) | /\*.*?(?:\*/|\Z)
-    | '(?:[^'\\]|\\.)*'? | "(?:[^"\\]|\\.)*"? | `[^`]*`? | \w+ | \S"""
-_DELIMITER: Final = re.compile(r"delimiter[ \t]+(\S+)[^\n]*", re.IGNORECASE)
 _AS_JSON: Final = frozenset(
     getattr(FIELD_TYPE, name) for name in ("TINY", "SHORT", "INT24", "LONG", "LONGLONG", "FLOAT", "DOUBLE", "JSON")
 )
 
 
-class ScriptSplitter:
-    """Cuts a script into statements as the client `mysql` does, whose command DELIMITER it obeys."""
-
-    def __init__(self) -> None:
-        self._delimiter = ";"
-
-    def split(self, script: str) -> tuple[list[str], str]:
-        """Return the complete statements without their delimiters, and the rest from its first word on."""
-        statements, position = list[str](), 0
-        start: int | None = None  # of the present statement's first word
-        while found := re.compile(_TOKEN, re.VERBOSE | re.DOTALL).search(script, position):
-            position = found.end()
-            if found["comment"]:
-                continue
-            if start is None and (command := _DELIMITER.match(script, found.start())):
-                self._delimiter, position = command[1], command.end()
-            elif script.startswith(self._delimiter, found.start()):
-                statements += [] if start is None else [script[start : found.start()].rstrip()]
-                start, position = None, found.start() + len(self._delimiter)
-            elif start is None:
-                start = found.start()
-        return statements, "" if start is None else script[start:]
-
-
-class MysqlSession(ScriptSplitter):
+class MysqlSession:
     """A `SqlSession` by PyMySQL. Statements run in a thread, because Ctrl-C in the driver would end the connection."""
 
     def __init__(self, uri: MysqlUri, connection: pymysql.Connection, thread: ThreadPoolExecutor) -> None:
-        super().__init__()
         self._uri, self._connection, self._thread = uri, connection, thread
         self._server, self._id = _identify(connection)
+        self._splitter = ScriptSplitter()
+        self._read_syntax()
 
     @property
     def usable(self) -> bool:
         """Whether it can run another statement."""
         return self._connection.open
+
+    def split(self, script: str) -> tuple[list[str], str]:
+        """Return what `ScriptSplitter.split` does, by the session's present character set and sql_mode."""
+        return self._splitter.split(script)
 
     def run(self, text: str) -> list[Answer]:
         """Run one or more statements; CommandError has the server's error."""
@@ -80,12 +57,21 @@ class MysqlSession(ScriptSplitter):
             raise OperationFailed(describe_error(error)) from error
 
     def _execute(self, text: str) -> list[Answer]:
+        statement = text.encode(errors="surrogateescape")
         with self._connection.cursor() as cursor:
-            cursor.execute(text.encode(errors="surrogateescape"))  # type: ignore[call-overload]
+            cursor.execute(statement)  # type: ignore[call-overload]
             answers = [_read_answer(cursor)]
             while cursor.nextset():
                 answers.append(_read_answer(cursor))
-            return answers
+        if may_change_syntax(statement):
+            self._read_syntax()
+        return answers
+
+    def _read_syntax(self) -> None:
+        with self._connection.cursor() as cursor:
+            cursor.execute("SET character_set_results = utf8mb4")  # the driver decodes all answers as UTF-8
+            cursor.execute(f"SELECT {SYNTAX_VARIABLES} LIMIT 1")
+            self._splitter.syntax = Syntax(*cursor.fetchall()[0])
 
     def _cancel(self) -> None:
         """Cancel the statement from another session. On another server, its id would be somebody else's."""

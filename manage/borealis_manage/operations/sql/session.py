@@ -58,7 +58,10 @@ class SqlSession(Protocol):
         """Whether it can run another statement."""
 
     def split(self, script: str) -> tuple[list[str], str]:
-        """Return the complete statements of a script, and the rest if that is more than comments and space."""
+        """Return complete statements from the beginning of a script, and the rest.
+
+        The rest may have more of them: split it again after these have run. At last it is empty, or begins with a word.
+        """
 
     def run(self, text: str) -> list[Answer]:
         """Run one or more statements; CommandError has the server's error. Ctrl-C cancels them."""

@@ -1,0 +1,117 @@
+"""The session in which the statements of a file run. It begins with the server's defaults, as that of `mysql` does.
+
+Invariant: the rows that stay are those that the file's own transactions commit. Where the import cannot keep to that,
+it refuses the file. The import's own record and settings are in another session.
+"""
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from borealis_engine.contract.mysql_names import quote_name
+
+from borealis_manage.errors import InvalidArgument
+from borealis_manage.importing.mysql.dump_marks import explain_cut
+from borealis_manage.importing.mysql.servers import ImportSession, quote_text
+from borealis_manage.importing.mysql.sql_text import FLAGS
+from borealis_manage.mysql_script import SYNTAX_VARIABLES, Syntax, may_change_syntax
+
+BATCH_BYTES: Final = 4 << 20  # consecutive INSERTs that would each commit share a transaction
+SPLIT_BYTES: Final = 64 << 20  # a larger transaction commits in parts, because a cluster limits the size of one
+_COMMIT: Final = "commit and no chain no release"  # whatever the file's completion_type is
+_ENDS: Final = re.compile(r"(?:BEGIN|START\s+TRANSACTION|COMMIT|(ROLLBACK)(?!\s+(?:WORK\s+)?TO\b))\b", FLAGS)
+_CHANGES_NO_ROW: Final = re.compile(r"(?:SET|SELECT|SHOW|USE|DO|SAVEPOINT|RELEASE|PREPARE|DEALLOCATE)\b", FLAGS)
+_KEPT_BY_EVENTS: Final = ("sql_mode", "time_zone", "collation_connection", "character_set_client")
+
+
+class DumpSession:
+    """Runs statements, and follows the transaction and the syntax of the file."""
+
+    def __init__(self, session: ImportSession) -> None:
+        self._session = session
+        self._batching = False  # the open transaction is the import's
+        self._open_bytes = 0  # of INSERTs since the last commit
+        self._changed_at = 0  # the line of the first change in the file's open transaction; 0 if there is none
+        self._split = False  # a part of that transaction is committed
+        self.syntax = Syntax()
+        session.run("/*!80400 set restrict_fk_on_non_standard_key = 0 */")
+        self._read_settings()
+
+    def run(self, statement: bytes, code: str, line: int) -> None:
+        """Run a statement whose beginning without comments is `code`."""
+        if (ends := _ENDS.match(code)) and ends[1] and self._split:
+            raise InvalidArgument(
+                f"this rolls back more than {SPLIT_BYTES >> 20} MiB, which the import has committed in parts",
+                remedy=f"remove the transaction, from line {self._changed_at} on",
+            )
+        self._end_batch()
+        self._session.run(statement)
+        if ends or not self._session.in_transaction:
+            self._forget_transaction()
+        elif not _CHANGES_NO_ROW.match(code):
+            self._changed_at = self._changed_at or line
+        if may_change_syntax(statement):
+            self._read_settings()
+        # Without the check, values that only a translated collation makes equal would enter a unique key
+        if b"unique_checks" in statement.lower():
+            self._session.run("set unique_checks = 1")
+
+    def insert(self, statement: bytes, line: int) -> list[str]:
+        """Run an INSERT, and return the server's warnings about its values."""
+        if self._session.autocommits and not self._session.in_transaction:
+            self._session.run("begin")
+            self._batching = True
+        self._session.run(statement)
+        warnings = self._session.ask("show warnings") if self._session.warnings else []
+        self._open_bytes += len(statement)
+        if not self._batching:
+            self._changed_at = self._changed_at or line
+        if self._batching and self._open_bytes > BATCH_BYTES:
+            self._end_batch()
+        elif self._open_bytes > SPLIT_BYTES:
+            self._session.run("commit and chain")
+            self._open_bytes, self._split = 0, True
+        # 1300 is about binary values in the statement's text, and 1287 about deprecated syntax
+        return [text for _, code, text in warnings if code not in ("1287", "1300")]
+
+    def commit(self) -> None:
+        """Commit in the place of a statement that would do so, and does not run."""
+        if self._session.in_transaction:
+            self._session.run(_COMMIT)
+        self._forget_transaction()
+
+    def use(self, database: str) -> None:
+        """Choose the default database."""
+        self._end_batch()
+        charset = self.syntax.charset
+        self._session.run("set character_set_client = utf8mb4")
+        self._session.run(f"use {quote_name(database)}; set character_set_client = '{charset}'")
+
+    def read_event_settings(self) -> dict[str, str]:
+        """Return the variables that an event keeps from the session that creates it."""
+        (row,) = self._session.ask(f"select {', '.join(f'@@{name}' for name in _KEPT_BY_EVENTS)} limit 1")
+        return dict(zip(_KEPT_BY_EVENTS, row, strict=True))
+
+    def restore(self, settings: Mapping[str, str]) -> None:
+        """Set the variables that `read_event_settings` has returned."""
+        self._session.run(f"set {', '.join(f'{name} = {quote_text(value)}' for name, value in settings.items())}")
+        self._read_settings()
+
+    def finish(self, line: int) -> None:
+        """Commit the last INSERTs. CommandError if the file leaves changes that the server would roll back."""
+        if self._changed_at:
+            raise explain_cut(line, "`COMMIT;`").add_detail(
+                f"Nothing commits the changes from line {self._changed_at} on"
+            )
+        self.commit()
+
+    def _end_batch(self) -> None:
+        if self._batching:
+            self.commit()
+
+    def _forget_transaction(self) -> None:
+        self._batching, self._open_bytes, self._changed_at, self._split = False, 0, 0, False
+
+    def _read_settings(self) -> None:
+        self._session.run("set character_set_results = utf8mb4")
+        self.syntax = Syntax(*self._session.ask(f"select {SYNTAX_VARIABLES} limit 1")[0])
