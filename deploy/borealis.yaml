@@ -320,9 +320,9 @@ spec:
                     'innodb_default_row_format', 'innodb_fast_shutdown', 'innodb_file_per_table',
                     'innodb_flush_log_at_trx_commit', 'innodb_flush_method', 'innodb_force_recovery',
                     'innodb_page_size', 'innodb_read_only', 'innodb_strict_mode', 'innodb_use_native_aio',
-                    'log_replica_updates', 'log_slave_updates', 'lower_case_table_names', 'mandatory_roles',
+                    'log_replica_updates', 'log_slave_updates', 'mandatory_roles',
                     'max_binlog_size', 'max_binlog_stmt_cache_size', 'max_relay_log_size', 'mysql_native_password',
-                    'ngram_token_size', 'offline_mode', 'partial_revokes', 'performance_schema', 'pid_file', 'port',
+                    'offline_mode', 'partial_revokes', 'performance_schema', 'pid_file', 'port',
                     'read_only', 'require_secure_transport', 'secure_file_priv', 'server_id', 'skip_name_resolve',
                     'socket', 'ssl_ca', 'ssl_cert', 'ssl_key', 'super_read_only', 'sync_binlog', 'sync_relay_log',
                     'tmpdir', 'user', 'xa_detach_on_prepare'].exists(n, n in self.parameters) : true
@@ -337,9 +337,9 @@ spec:
                     'innodb_default_row_format', 'innodb_fast_shutdown', 'innodb_file_per_table',
                     'innodb_flush_log_at_trx_commit', 'innodb_flush_method', 'innodb_force_recovery',
                     'innodb_page_size', 'innodb_read_only', 'innodb_strict_mode', 'innodb_use_native_aio',
-                    'log_replica_updates', 'log_slave_updates', 'lower_case_table_names', 'mandatory_roles',
+                    'log_replica_updates', 'log_slave_updates', 'mandatory_roles',
                     'max_binlog_size', 'max_binlog_stmt_cache_size', 'max_relay_log_size', 'mysql_native_password',
-                    'ngram_token_size', 'offline_mode', 'partial_revokes', 'performance_schema', 'pid_file', 'port',
+                    'offline_mode', 'partial_revokes', 'performance_schema', 'pid_file', 'port',
                     'read_only', 'require_secure_transport', 'secure_file_priv', 'server_id', 'skip_name_resolve',
                     'socket', 'ssl_ca', 'ssl_cert', 'ssl_key', 'super_read_only', 'sync_binlog', 'sync_relay_log',
                     'tmpdir', 'user', 'xa_detach_on_prepare'].filter(n, n in self.parameters)[0] +
@@ -1066,7 +1066,8 @@ spec:
                   description: >-
                     Parameters of the engine by name, for all instances, such as PostgreSQL's work_mem or MySQL's
                     max_connections. One that needs a restart is rolled through the instances, readers first. Write on,
-                    off and fractions in quotes.
+                    off and fractions in quotes. MySQL's lower_case_table_names and its full-text parameters can only be
+                    chosen at creation.
                   type: object
                   maxProperties: 100
                   additionalProperties:
@@ -2258,6 +2259,7 @@ spec:
                     ProxyReady with spec.proxy.enabled; GlobalRole and GlobalReplication with spec.global;
                     ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
+                    TablesHaveKeys while a table of MySQL has no primary key;
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a

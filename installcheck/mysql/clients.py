@@ -84,7 +84,9 @@ class Clients:
             for uri in filter(None, (self.writer, self.reader)):
                 assert uri == self.writer or await_replay(self.writer, uri, seconds=CLIENT_S)
                 sums = read_checksums(uri)
-                assert all(sums[f"loaded.{name}"] == sums[f"dumped.{name}"] for name in ("parents", "children")), sums
+                assert sums["loaded.parents"] == sums["dumped.parents"], sums
+                # A checksum would include the generated key, which the dump leaves out
+                assert ask(uri, "table loaded.children") == ask(uri, "table dumped.children") == [(2, ";")]
                 assert ask(uri, _OBJECTS.format("loaded")) == [(1, 1, "--routines" in flags, "--events" in flags)]
 
     def check_driver(self, command: Sequence[str], *, tls: bool, folder: Path | None = None) -> None:

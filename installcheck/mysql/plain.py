@@ -13,9 +13,12 @@ from borealis_engine.mysql.binaries import MysqlBinaries
 from installcheck.source import run
 from tests.stock_mysql import SOURCE_ACCOUNT, await_answers, serving
 
-OPTIONS: Final = (  # MySQL's defaults, but for Oracle's character set, the cluster's parameter, and speed
+# MySQL's defaults, but for Oracle's character set, the cluster's parameter, and speed. A test that needs a table of
+# MyISAM or MEMORY gets one of InnoDB on the cluster, and may fail with any error. So it must fail here too
+OPTIONS: Final = (
     "--character-set-server=utf8mb4", "--collation-server=utf8mb4_0900_ai_ci", "--local-infile=ON", "--mysqlx=OFF",
     "--innodb-flush-method=nosync", "--innodb-flush-log-at-trx-commit=0", "--innodb-doublewrite=OFF", "--sync-binlog=0",
+    "--disabled-storage-engines=MyISAM,MEMORY",
 )  # fmt: skip
 
 

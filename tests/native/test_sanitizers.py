@@ -35,7 +35,7 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
         "postgres/images/test_page_checksums.py",
     ),
     "mysql/preload": (STACKED, "mysql/test_mysql_preload.py", "agent/mysql/test_agent_mysql_security.py"),
-    "mysql/plugin": ("mysql/plugin/test_plugin_in_mysqld.py",),
+    "mysql/plugin": ("mysql/plugin/test_plugin_in_mysqld.py", "mysql/plugin/test_plugin_for_programs.py"),
 }
 MISTAKES = {
     "heap-buffer-overflow": "library().borealis_crc32c(bytes(1000), 2000, 0)",

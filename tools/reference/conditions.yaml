@@ -224,6 +224,10 @@ conditions:
       means: Present only while a collation is outdated.
       false:
         VersionMismatch: The engine image sorts text by other libraries than those that built the indexes, so these may miss rows.
+    TablesHaveKeys:
+      means: With MySQL, present only while a table has no primary key.
+      false:
+        PrimaryKeyMissing: The message names up to 20 tables. Replay of their changes is slow, and some statements on them stop it.
     UpgradeHealthy:
       means: Present only while a pod does not come up with a new engine image.
       false:

@@ -137,6 +137,7 @@ class Instance:
             password=self._password.result,
             extensions=self._provision.extensions,
             collations=self._provision.collations,
+            keyless=self._provision.keyless,
             slow=slow_members(self.member_health),
             faults={**status.faults, **({WRITING: unable} if unable else {})},
             fetch_error=status.fetch_error or self._borrower.trouble,

@@ -3,7 +3,7 @@
 Invariant: the digest in the status belongs to a specification that was applied in this leadership. Every EVERY_S
 seconds a check repairs what has changed since, or describes it in `fault`. Extensions are created afterwards, so that
 nothing waits for them. Every EXTENSIONS_EVERY_S seconds `extensions` reports which ones are usable.
-`collations` reports those that are outdated.
+`collations` reports those that are outdated, and `keyless` the tables without a primary key.
 
 SQL changes nothing without log, so while the log stands still the check comes only every IDLE_S: a password may expire.
 """
@@ -36,6 +36,7 @@ class Provision:
         self.fault = ""
         self.extensions: Mapping[str, str] = {}  # extension -> why it is not usable; empty if it is
         self.collations: tuple[str, ...] = ()  # the outdated ones, each with its remedy
+        self.keyless: tuple[str, ...] = ()
         self._on_change, self._log_end = on_change, log_end
         self._applying = asyncio.Lock()  # held by whatever changes the master user
         self._watches: list[asyncio.Task[None]] = []
@@ -65,13 +66,14 @@ class Provision:
             self._watches = [
                 start_task(self._keep(provisioner, spec), "the care of master user and extensions"),
                 start_task(collations, "the check of collations"),
+                start_task(provisioner.watch_keyless(self._note_keyless), "the search for tables without a key"),
             ]
             return True
 
     def end(self) -> None:
         """Reset everything, because the leadership is over."""
         self._stop_watch()
-        self.digest, self.fault, self.extensions, self.collations = "", "", {}, ()
+        self.digest, self.fault, self.extensions, self.collations, self.keyless = "", "", {}, (), ()
 
     def _stop_watch(self) -> None:
         while self._watches:
@@ -126,6 +128,11 @@ class Provision:
             self.collations = found
             for finding in found:
                 log.warning("%s", finding)
+            self._on_change()
+
+    def _note_keyless(self, found: tuple[str, ...]) -> None:
+        if found != self.keyless:
+            self.keyless = found
             self._on_change()
 
     def _tell(self, fault: str) -> None:

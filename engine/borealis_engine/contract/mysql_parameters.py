@@ -1,15 +1,32 @@
 """MySQL's parameters that Borealis sets itself, with the reasons.
 
 The operator refuses the names in `OWN`. An instance also refuses the families in `OWN_FAMILIES`, and what its mysqld
-does not know.
+does not know. Those in `AT_CREATION` are the user's, but only once.
 """
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 COMPARE_SECONDS: Final = "borealis_compare_seconds"  # between two comparisons of all tables; 0: never
 DEFAULT_COMPARE_S: Final = 86400
 LARGEST_TRANSACTION: Final = 2 << 30  # bytes of log; `max_binlog_cache_size` may be lower
+
+
+class Choice(NamedTuple):
+    """The values that a parameter may have."""
+
+    default: str
+    values: tuple[str, ...]
+
+
+# They decide what is stored, so a database keeps the values with which it was created
+AT_CREATION: Final[Mapping[str, Choice]] = {
+    "innodb_ft_enable_stopword": Choice("ON", ("ON", "OFF")),
+    "innodb_ft_max_token_size": Choice("84", tuple(map(str, range(10, 85)))),
+    "innodb_ft_min_token_size": Choice("3", tuple(map(str, range(17)))),
+    "lower_case_table_names": Choice("0", ("0", "1")),
+    "ngram_token_size": Choice("2", tuple(map(str, range(1, 11)))),
+}
 
 _DURABLE: Final = "durability is the volume's: it is the same whatever is set here"
 _FOLLOW: Final = "readers and failover depend on it"
@@ -36,7 +53,7 @@ OWN: Final[Mapping[str, str]] = {
         (
             "automatic_sp_privileges", "default_storage_engine", "default_table_encryption", "default_week_format",
             "disabled_storage_engines", "div_precision_increment", "innodb_default_row_format", "innodb_strict_mode",
-            "lower_case_table_names", "mysql_native_password", "ngram_token_size",
+            "mysql_native_password",
         ),
         _EQUAL,
     ),
@@ -64,7 +81,7 @@ OWN_FAMILIES: Final[Mapping[str, str]] = {  # by regular expression
     r"replica_(?!parallel_workers$).*|performance_schema_max_(thread|metadata|table)_.*": _FOLLOW,
     r"server_id_bits|binlog_gtid_simple_recovery|tc_heuristic_recover|thread_handling|innodb_api_.*": _FOLLOW,
     r"innodb_(log_checksums|force_load_corrupted|undo_tablespaces)": _FILES,
-    r"innodb_ft_(.*token_size|.*stopword.*)|ngram|archive|blackhole|federated|default_tmp_storage_engine": _EQUAL,
+    r"innodb_ft_.*_stopword_table|ngram|archive|blackhole|federated|default_tmp_storage_engine": _EQUAL,
     r".*(dir|directory|directories|_file|_path|_filename)|(admin|mysqlx|ndb).*|skip_networking": _PLACE,
     r"innodb_(doublewrite|log_file|redo_log|undo_log_encrypt|buffer_pool_(dump|load|chunk)|validate).*": _FILES,
     r"ssl_(capath|crl|crlpath|fips_mode)|.*_auto_generate_rsa_keys": _TLS,

@@ -193,6 +193,7 @@ class InstanceStatus(JsonValue):
     password: PasswordCheck | None = None  # None: its release or program ignores `DatabaseSpec.inherited`
     extensions: Mapping[str, str] = field(default_factory=dict)  # by `extension_place`: why it is unusable, or empty
     collations: tuple[str, ...] = ()  # remedies for those whose recorded version is not that of this writer's library
+    keyless: tuple[str, ...] = ()  # some of this writer's tables that replay needs a primary key for, and that lack one
     settings: str = ""  # digest of the Settings in force; parameters that need a restart may still wait for it
     refused: Mapping[str, str] = field(default_factory=dict)  # parameters that PostgreSQL rejects, and why
     pending_restart: tuple[str, ...] = ()  # parameters that take effect only when PostgreSQL starts again

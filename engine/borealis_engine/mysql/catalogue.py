@@ -13,12 +13,19 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS, LARGEST_TRANSACTION, OWN, OWN_FAMILIES
+from borealis_engine.contract.mysql_parameters import (
+    AT_CREATION,
+    COMPARE_SECONDS,
+    LARGEST_TRANSACTION,
+    OWN,
+    OWN_FAMILIES,
+)
 from borealis_engine.host.account import make_private
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.host.process import reap
 from borealis_engine.mysql import settings
 from borealis_engine.mysql.binaries import MysqlBinaries
+from borealis_engine.mysql.creation import explain_value
 from borealis_engine.mysql.initialize import initialized
 from borealis_engine.mysql.mysqld import LAUNCHER, find_complaint, render_command
 from borealis_engine.mysql.rules import preload
@@ -61,7 +68,7 @@ class MysqlCatalogue:
         if not (options := _as_options(parameters)):
             return {}
         deadline = time.monotonic() + TRIAL_S
-        with initialized(self._binaries, self._setup, "") as data:
+        with initialized(self._binaries, self._setup, "", {}) as data:
             culprits = part(options, lambda some: self._try_start(data, some, deadline))
             if len(culprits) == len(options) and (wrong := self._try_start(data, {}, deadline)):
                 raise CommandFailed(f"MySQL does not start on trial: {wrong}")
@@ -76,6 +83,8 @@ class MysqlCatalogue:
         """Return why Borealis refuses a parameter, or an empty string."""
         if why := explain_own(name) or UNFIT.get(name) or object_to_text(value):
             return why
+        if name in AT_CREATION:
+            return explain_value(name, value)
         if name in BOUNDS:
             (low, high, why), number = BOUNDS[name], settings.parse_number(value)
             whole = number is not None and (name != COMPARE_SECONDS or value.isdecimal())
@@ -106,7 +115,7 @@ class MysqlCatalogue:
         """Start in a copy of a directory, which a killed server spoils. Return the complaint, or an empty string."""
         setup, data = self._setup, original.with_name("trial")
         place = setup.beside("trial").place
-        options = {**settings.choose_options(place, Purpose.RECOVERY, parameters), "socket": "trial.sock"}
+        options = {**settings.choose_options(place, Purpose.RECOVERY, parameters, {}), "socket": "trial.sock"}
         try:
             LAUNCHER.run(["cp", "-a", "--sparse=always", str(original), str(data)], None, cwd=original)
             make_private(data / settings.TEMPORARY, setup.account)

@@ -40,9 +40,9 @@ class MysqlEngine:
         self.answer_token_checks = answer_token_checks
         self._binaries = binaries
 
-    def create(self, setup: InstanceSetup) -> Image:
+    def create(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Image:
         """Run `mysqld --initialize`, which takes some seconds."""
-        return make_image(self._binaries, setup)
+        return make_image(self._binaries, setup, parameters)
 
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
         """Let `mysqld --help` read the parameters."""

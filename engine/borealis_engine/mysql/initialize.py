@@ -7,17 +7,19 @@ import re
 import secrets
 import shutil
 import zoneinfo
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.engines import MYSQL
+from borealis_engine.contract.mysql_parameters import AT_CREATION
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.account import make_private, own
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.images.archive import pack
 from borealis_engine.mysql.binaries import MysqlBinaries
+from borealis_engine.mysql.creation import choose_creation_options, write_creation_options
 from borealis_engine.mysql.formats.binlog_format import BinlogFormat, render_origin
 from borealis_engine.mysql.image_files import FILES, drop_redo
 from borealis_engine.mysql.mysqld import LAUNCHER, find_complaint, render_command
@@ -32,9 +34,11 @@ _SMALL: Final = {"innodb_buffer_pool_size": "32M", "innodb_log_buffer_size": "8M
 _NEXT_ZONE: Final = re.compile(r"(?m)^(?=INSERT INTO time_zone \(|COMMIT;)")
 
 
-def make_image(binaries: MysqlBinaries, setup: InstanceSetup) -> Image:
+def make_image(binaries: MysqlBinaries, setup: InstanceSetup, parameters: Mapping[str, str]) -> Image:
     """Create image 0, which takes some seconds. Raise CommandFailed if that fails."""
-    with initialized(binaries, setup, FIRST_STATEMENTS + _render_time_zones(binaries, setup)) as data:
+    created = choose_creation_options(parameters)
+    with initialized(binaries, setup, FIRST_STATEMENTS + _render_time_zones(binaries, setup), created) as data:
+        write_creation_options(data, created)
         drop_redo(data)
         archive = pack(data, lambda path, _: "/" in path or bool(FILES.select("", {path})))
     identifier, alignment = secrets.randbits(63), BinlogFormat().alignment
@@ -52,7 +56,9 @@ def make_image(binaries: MysqlBinaries, setup: InstanceSetup) -> Image:
 
 
 @contextmanager
-def initialized(binaries: MysqlBinaries, setup: InstanceSetup, statements: str) -> Iterator[Path]:
+def initialized(
+    binaries: MysqlBinaries, setup: InstanceSetup, statements: str, created: Mapping[str, str]
+) -> Iterator[Path]:
     """Yield a new data directory in which `statements` have run, and delete it afterwards. This blocks."""
     scratch = setup.fresh("initialize")
     data, script = scratch / "data", scratch / "first.sql"
@@ -61,6 +67,7 @@ def initialized(binaries: MysqlBinaries, setup: InstanceSetup, statements: str) 
         script.write_text(statements)
         own(scratch, setup.account)
         options = {**FORMAT, **_SMALL, "initialize_insecure": "ON", "init_file": str(script), "tmpdir": str(scratch)}
+        options |= {name: value for name, value in created.items() if name in AT_CREATION}
         command = render_command(binaries, data, setup.account, options)
         try:
             LAUNCHER.run(command, setup.account, cwd=scratch, timeout=INITIALIZE_S, variables=preload({}))

@@ -25,6 +25,7 @@ from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.images.still_point import StillPoint
 from borealis_engine.mysql import settings
 from borealis_engine.mysql.binaries import MysqlBinaries
+from borealis_engine.mysql.creation import read_creation_options
 from borealis_engine.mysql.formats.binlog import FEED_ID
 from borealis_engine.mysql.image_files import drop_redo, has_room_for_all
 from borealis_engine.mysql.log.comparison import ReplicaComparison
@@ -124,8 +125,9 @@ class MysqlServer:
         shutil.rmtree(self._folder, ignore_errors=True)
         make_private(self._folder, setup.account)
         (self._data / settings.TEMPORARY).mkdir()
+        created = self._variables.created = read_creation_options(self._data)
         self._options = {
-            **settings.choose_options(setup.place, self._purpose, configuration.parameters),
+            **settings.choose_options(setup.place, self._purpose, configuration.parameters, created),
             **self._plugin.install(),
             **({"ssl_cert": CERTIFICATE, "ssl_key": KEY} if self._certificate.install() else {}),
             "require_secure_transport": "ON" if self.tls and configuration.admission.tls_required else "OFF",

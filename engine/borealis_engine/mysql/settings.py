@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS
+from borealis_engine.contract.mysql_parameters import AT_CREATION, COMPARE_SECONDS
 from borealis_engine.sql_engine.setup import MIB, LocalSettings, Purpose
 
 BINLOG: Final = "binlog"  # the names of files in the data directory. No database's folder has a dot or a # in its name
@@ -21,7 +21,7 @@ LOG_SHARE: Final = 16  # the binlog takes at most this part of the disk, and so 
 TIME_ZONE: Final = "time_zone"  # has no option of its name, and needs the database's tables: it is set after the start
 # Only the writer has this limit. A replica must apply a transaction that was committed under a higher one
 TRANSACTION_LIMIT: Final = "max_binlog_cache_size"
-NO_OPTIONS: Final = (COMPARE_SECONDS, TIME_ZONE, TRANSACTION_LIMIT)
+NO_OPTIONS: Final = (COMPARE_SECONDS, TIME_ZONE, TRANSACTION_LIMIT, *AT_CREATION)  # parameters that are not passed on
 
 FORMAT: Final[Mapping[str, str]] = {  # for every mysqld, also the one that creates the database
     "character_set_server": "utf8mb4",  # conda-forge's build has another default
@@ -96,13 +96,19 @@ def choose_defaults(place: LocalSettings) -> dict[str, str]:
     return {**DEFAULTS, "temptable_max_ram": str(max(16 * MIB, place.shared_buffers // 2))}
 
 
-def choose_options(place: LocalSettings, purpose: Purpose, parameters: Mapping[str, str]) -> dict[str, str]:
-    """Return the options of a server, without those that name its directory, its socket and its id."""
+def choose_options(
+    place: LocalSettings, purpose: Purpose, parameters: Mapping[str, str], created: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the options of a server, without those that name its directory, its socket and its id.
+
+    `created` are the options that its database has stored.
+    """
     has_clients = purpose is Purpose.CLIENTS and bool(place.addresses)
     listening = {"bind_address": ",".join(place.addresses), "port": str(place.port)}
     return {
         **FORMAT,
         **choose_defaults(place),
+        **created,
         **{name: value for name, value in parameters.items() if name not in NO_OPTIONS},
         **REPLICATION,
         **(listening if has_clients else _WITHOUT_CLIENTS),

@@ -35,7 +35,7 @@ class MysqlWriter:
     def __init__(
         self, sessions: Sessions, gate: Gate, variables: Variables, *, epoch: Epoch, data: Path, pid: int
     ) -> None:
-        self.provisioner = MysqlProvisioner(sessions)
+        self.provisioner = MysqlProvisioner(sessions, lambda: gate.tail.statements)
         self._sessions, self._gate, self._variables = sessions, gate, variables
         self._epoch, self._data, self._pid = epoch, data, pid
 

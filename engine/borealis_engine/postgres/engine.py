@@ -35,8 +35,8 @@ class PostgresEngine:
         self.answer_token_checks = answer_ldap
         self._binaries = binaries
 
-    def create(self, setup: InstanceSetup) -> Image:
-        """Run initdb, which takes a second or two."""
+    def create(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Image:
+        """Run initdb, which takes a second or two. It needs none of the parameters."""
         return make_image(self._binaries, setup.fresh("initdb"), setup.account)
 
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:

@@ -52,8 +52,11 @@ class SqlEngine(Protocol):
     def files(self) -> FileRules:
         """The rules for the files of a data directory."""
 
-    def create(self, setup: InstanceSetup) -> Image:
-        """Return image 0: an empty database that was shut down cleanly, and its first log. Leave no files behind."""
+    def create(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Image:
+        """Return image 0: an empty database that was shut down cleanly, and its first log. Leave no files behind.
+
+        `parameters` are the user's, not yet vetted. An engine stores in the image those that can only be chosen now.
+        """
 
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
         """Check names and values without starting a server.

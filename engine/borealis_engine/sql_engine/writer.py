@@ -46,6 +46,9 @@ class Provisioner(Protocol):
     async def watch_collations(self, spec: DatabaseSpec, report: Callable[[tuple[str, ...]], None]) -> None:
         """Report the collations whose version has changed, each with its remedy, until cancelled."""
 
+    async def watch_keyless(self, report: Callable[[tuple[str, ...]], None]) -> None:
+        """Report the tables whose lack of a primary key endangers replay, until cancelled."""
+
 
 class Writer(Protocol):
     """A server during one leadership. `Promotion.end_recovery`, `stream_log` and `prove_writable` come first."""

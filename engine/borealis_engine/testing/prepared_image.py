@@ -13,6 +13,7 @@ from unittest import mock
 
 from borealis_engine.client.creation import open_image
 from borealis_engine.contract.engines import ENGINES, EngineProfile
+from borealis_engine.contract.mysql_parameters import AT_CREATION
 from borealis_engine.host.account import choose_account
 from borealis_engine.main import agent, instance_program
 from borealis_engine.main.engines import open_engine
@@ -40,22 +41,24 @@ def _create_once(profile: EngineProfile) -> bytes:
     with place() as folder:
         settings = LocalSettings(name="prepared", addresses=(), port=profile.port, sockets=str(folder))
         setup = InstanceSetup(data=folder, run=folder, place=settings, account=choose_account(profile))
-        return open_engine(profile, os.environ).create(setup).blob
+        return open_engine(profile, os.environ).create(setup, {}).blob
 
 
 def _open_prepared(profile: EngineProfile, environment: Mapping[str, str]) -> SqlEngine:
     engine = open_engine(profile, environment)
     create = engine.create
 
-    def take_image(setup: InstanceSetup) -> Image:
+    def take_image(setup: InstanceSetup, parameters: Mapping[str, str]) -> Image:
+        if parameters.keys() & AT_CREATION.keys():
+            return create(setup, parameters)
         path = setup.data.with_name(PREPARED)
         try:
             blob = path.read_bytes()
             path.unlink()
         except FileNotFoundError:
-            return create(setup)
+            return create(setup, parameters)
         image = open_image(blob, hashlib.sha256(blob).hexdigest())
-        return image if image.head.description.major == engine.major else create(setup)
+        return image if image.head.description.major == engine.major else create(setup, parameters)
 
     mock.patch.object(engine, "create", take_image).start()
     return engine

@@ -118,7 +118,7 @@ async def test_the_first_image_is_made_once_whatever_becomes_of_the_candidacy(
 ) -> None:
     places, go = list[Path](), threading.Event()
 
-    def slow(setup: InstanceSetup) -> Image:
+    def slow(setup: InstanceSetup, parameters: object) -> Image:
         places.append(setup.fresh("initdb"))
         assert go.wait(DEADLINE_S)
         return cast(Image, places[-1])

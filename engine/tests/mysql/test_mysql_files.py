@@ -3,7 +3,14 @@
 import struct
 
 import pytest
+from borealis_engine.host.errors import CommandFailed
 from borealis_engine.mysql.catalogue import explain_own
+from borealis_engine.mysql.creation import (
+    choose_creation_options,
+    find_conflicts,
+    read_creation_options,
+    write_creation_options,
+)
 from borealis_engine.mysql.image_files import FILES, INNODB_PAGE
 from borealis_engine.mysql.mysqld import hide_passwords
 from borealis_engine.mysql.settings import KEPT_BINLOG, bound_log, choose_defaults, choose_options
@@ -31,7 +38,7 @@ def test_a_flipped_bit_in_a_page_is_found():
 
 def test_no_parameter_replaces_a_setting_of_a_server_with_clients():
     place = LocalSettings(name="i", addresses=("127.0.0.1",), port=3306, sockets="")
-    fixed = choose_options(place, Purpose.CLIENTS, {}).keys() - choose_defaults(place).keys()
+    fixed = choose_options(place, Purpose.CLIENTS, {}, {}).keys() - choose_defaults(place).keys()
     assert [name for name in fixed if not explain_own(name)] == []
 
 
@@ -48,3 +55,20 @@ def test_the_log_shows_no_hash_of_a_password():
     assert "$A$" not in hide_passwords(
         "Query: 'CREATE USER 'a'@'%' IDENTIFIED WITH 'caching_sha2_password' AS '$A$005$x''"
     )
+
+
+def test_a_database_keeps_the_options_of_its_creation_and_an_older_one_has_none(tmp_path):
+    place = LocalSettings(name="a", addresses=(), port=1, sockets="")
+    parameters = {"lower_case_table_names": "1", "innodb_ft_enable_stopword": "0", "max_connections": "99"}
+    older = choose_options(place, Purpose.CLIENTS, parameters, read_creation_options(tmp_path))
+    assert not {"sql_generate_invisible_primary_key", "lower_case_table_names"} & older.keys()
+    assert set(find_conflicts(parameters | {"ngram_token_size": "2"}, {})) == parameters.keys() - {"max_connections"}
+    write_creation_options(tmp_path, choose_creation_options(parameters))
+    created = read_creation_options(tmp_path)
+    assert find_conflicts(parameters | {"innodb_ft_enable_stopword": "off"}, created) == {}
+    assert choose_options(place, Purpose.RECOVERY, {}, created).items() >= {
+        ("lower_case_table_names", "1"), ("innodb_ft_enable_stopword", "OFF"),
+        ("sql_generate_invisible_primary_key", "ON"),
+    }  # fmt: skip
+    with pytest.raises(CommandFailed, match=r"spec\.parameters\.lower_case_table_names: it must be 0 or 1"):
+        choose_creation_options({"lower_case_table_names": "2"})

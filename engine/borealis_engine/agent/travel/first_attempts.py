@@ -35,7 +35,11 @@ class FirstAttempts:
         self._state = attachment.state
         self._again = ""  # ends the messages of a further attempt: why the last one has failed
         make = partial(make_first_image, open_origin, engine, setup, members, attachment.images, zone=zone)
-        self.maker = ImageMaker(lambda: make(tell=self._report_step, is_repeated=bool(self._again)))
+        self.maker = ImageMaker(
+            lambda: make(
+                tell=self._report_step, parameters=attachment.tuning.wanted.parameters, is_repeated=bool(self._again)
+            )
+        )
 
     async def restore_source(self) -> bool:
         """Make the image from the source, or return False. Meanwhile the operator asks no other instance to do so."""

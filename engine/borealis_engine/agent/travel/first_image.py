@@ -13,7 +13,7 @@ import asyncio
 import logging
 import secrets
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from dataclasses import replace
 from typing import Final
@@ -49,15 +49,17 @@ async def make_first_image(
     *,
     zone: str,
     tell: Callable[[str], None],
+    parameters: Mapping[str, str],
     is_repeated: bool = False,
 ) -> Image:
     """Return image 0 of a new volume. Raise ImageNotMade with the reason if the origin's point cannot be reached.
 
     `members` and `images` are those of the new volume. `tell` is called with the present step. The end of the server
-    blames the source only in an attempt that `is_repeated`: something may have killed it once.
+    blames the source only in an attempt that `is_repeated`: something may have killed it once. Only an empty database
+    depends on the user's `parameters`.
     """
     if open_origin is None:
-        return await asyncio.to_thread(lambda: encrypt_image(engine.create(setup), members.keys))
+        return await asyncio.to_thread(lambda: encrypt_image(engine.create(setup, parameters), members.keys))
     began = time.monotonic()
     try:
         async with aclosing(open_origin(members, zone)) as origin:

@@ -36,11 +36,13 @@ class Duty(IntFlag):
     """What the plugin does before a statement. statements.c has the same numbers."""
 
     VETTED = 1  # it asks the gatekeeper
-    VETTED_IF_COMPUTING = 2  # if the text has STORED or CHECK
-    VETTED_IF_SETTING = 4  # if it has one of `refusals.FIXED_VARIABLES`, as for any statement with a hint
+    VETTED_IF_PERMANENT = 2  # unless it creates a temporary table
+    VETTED_IF_SETTING = 4  # if it has one of `refusals.GUARDED_VARIABLES`, as for any statement with a hint
     RECORDED = 8  # for every role, also for the agent
     RECORDED_FOR_ROLES = 16  # for those of `AuditRules.roles`
     RECORDED_IF_READING = 32  # for those, if it may have a subquery
+    UNRESTRICTED = 64  # it lifts the session's partial revokes: see privileges.h
+    ADJUSTED = 128  # it changes the session's variables: see adjustments.h
 
 
 def name_command(command: str) -> str:
@@ -59,6 +61,9 @@ def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
             duties[command] |= Duty.RECORDED_FOR_ROLES if command in JOINING else Duty.RECORDED_IF_READING
     for command in ("alter_table", "create_event", "alter_event"):
         duties[command] |= Duty.VETTED
-    duties["create_table"] |= Duty.VETTED_IF_COMPUTING
+    for command in ("revoke", "revoke_all", "set_password"):
+        duties[command] |= Duty.UNRESTRICTED
+    duties["alter_table"] |= Duty.ADJUSTED
+    duties["create_table"] |= Duty.VETTED_IF_PERMANENT | Duty.ADJUSTED
     duties["set_option"] |= Duty.VETTED_IF_SETTING
     return duties

@@ -3,6 +3,7 @@
 A frame is its size and then fields. A field is its size and then its bytes. Sizes are native 32-bit numbers.
 """
 
+import codecs
 import struct
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -11,6 +12,11 @@ from pymysql.charset import charset_by_name
 
 SIZE: Final = struct.Struct("=I")
 LONGEST_ANSWER: Final = 511  # bytes; mysqld cuts off the message of an error there
+# An answer is empty, a refusal, or begins with one of these (questions.h)
+KEYLESS: Final = "\x01"  # run the statement without sql_generate_invisible_primary_key
+UNLESS_TEMPORARY: Final = "\x02"  # run it unless the table is temporary whose database and name follow
+SEPARATOR: Final = "\x1f"  # between these two, and between the offset and the text of an insertion
+_MODES: Final = {"ANSI_QUOTES": 1 << 2, "NO_BACKSLASH_ESCAPES": 1 << 20}
 _CODECS: Final = {"binary": "utf-8", "sjis": "shift_jis", "eucjpms": "euc_jp", "ujis": "euc_jp", "koi8u": "koi8_u"}
 
 
@@ -48,9 +54,23 @@ async def read_fields(read_exactly: Callable[[int], Awaitable[bytes]], longest: 
     return split_fields(await read_exactly(size))
 
 
+def decode_sql_mode(bits: int) -> str:
+    """Return the names of those modes that change how a text is read."""
+    return ",".join(name for name, bit in _MODES.items() if bits & bit)
+
+
 def decode_query(query: bytes, charset: str, errors: str) -> str:
     """Return the text of a query in one of MySQL's character sets. Python lacks a few of the 8-bit ones."""
+    return query.decode(_find_codec(charset), errors)
+
+
+def encode_query(text: str, charset: str) -> bytes:
+    """Return the bytes of a text that `decode_query` has read without an error."""
+    return text.encode(_find_codec(charset))
+
+
+def _find_codec(charset: str) -> str:
     try:
-        return query.decode(_CODECS.get(charset) or charset_by_name(charset).encoding, errors)
+        return codecs.lookup(_CODECS.get(charset) or charset_by_name(charset).encoding).name
     except (LookupError, AttributeError):
-        return query.decode("ascii", errors)
+        return "ascii"

@@ -1,43 +1,53 @@
-"""Answers the plugin, which asks before it lets certain statements run. `refusals` has the rules.
+"""Answers the plugin, which asks before it lets certain statements run.
 
-Invariant: a statement runs only after an empty answer. The plugin refuses it if anything fails here.
+`refusals`, `keys` and `logged_text` have the rules.
+
+Invariant: a statement runs only after an answer that allows it. The plugin refuses it if anything fails here.
 """
 
 import asyncio
 import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
-from typing import Final
+from dataclasses import dataclass
+from itertools import accumulate, pairwise
+from typing import Final, TypeVar
 
 from borealis_engine.host.errors import ServerDied, StatementFailed
-from borealis_engine.mysql.plugin import refusals
-from borealis_engine.mysql.plugin.definitions import TableDefinition, parse_table
-from borealis_engine.mysql.plugin.frames import decode_query, read_fields, render_answer
-from borealis_engine.mysql.plugin.lexer import split_code
-from borealis_engine.mysql.plugin.refusals import PresentColumn
-from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Session, Sessions, quote_name
+from borealis_engine.mysql.plugin import frames, keys, refusals
+from borealis_engine.mysql.plugin.definitions import Code, PresentColumn, TableDefinition, parse_table
+from borealis_engine.mysql.plugin.lexer import TokenKind, split_code, split_tokens
+from borealis_engine.mysql.plugin.logged_text import SourceColumn, explain_selection, find_garbled
+from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Row, Session, Sessions, quote_name
 from borealis_engine.transport.tasks import Tasks
 
 log = logging.getLogger(__name__)
-LONGEST: Final = (1 << 20) + 1024  # bytes of a question; see LONGEST_VETTED in statements.c
+LONGEST: Final = (1 << 20) + 1024  # bytes of a question; see LONGEST_VETTED in questions.h
 SHORT: Final = 2 << 10  # characters of a statement that the event loop reads itself, in about a millisecond
 AT_ONCE: Final = 2  # statements; each may need a session of the agent
 ANSWER_S: Final = 20.0  # less than PATIENCE_S in channel.c
 HOLD_S: Final = 20.0  # for ALTER TABLE to get through an empty table
 LOOK_S: Final = 0.002
+REFUSING: Final[bool] = True  # tests turn it off, to see what becomes of replicas after the refused statements
 UNCHECKED: Final = "Borealis could not check whether this statement keeps all copies equal: {}. Try again"
 IN_USE: Final = "An empty table needs none of this, once its transactions and LOCK TABLES have ended"
 _ESCAPED: Final = re.compile(r"(?s)\\(.)")  # information_schema shows an expression as if it were in a string
+_NAME: Final = re.compile(r"[\x01-\uffff]{1,64}")
 _VARIABLE: Final = """
     select variable_value from performance_schema.variables_by_thread
     where thread_id = ps_thread_id(%s) and variable_name = %s
 """
 _COLUMNS: Final = """
     select lower(column_name), data_type, extra like '%%auto_increment%%', column_key = 'PRI',
+           extra like '%%INVISIBLE%%',
            if(extra like '%%STORED GENERATED%%', generation_expression, '')
     from information_schema.columns join information_schema.tables using (table_schema, table_name)
     where table_schema = %s and table_name = %s and table_type = 'BASE TABLE'
+"""
+_SOURCES: Final = """
+    select column_name, column_type, coalesce(character_set_name, ''), coalesce(column_default, '')
+    from information_schema.columns where table_schema in ({0}) and table_name in ({0})
 """
 _CHECKS: Final = """
     select check_clause from information_schema.table_constraints
@@ -48,6 +58,19 @@ _QUEUED: Final = """
     select 1 from performance_schema.metadata_locks where owner_thread_id = ps_thread_id(%s) and object_type = 'TABLE'
     and object_schema = %s and object_name = %s and lock_type = 'EXCLUSIVE' and lock_status = 'PENDING'
 """
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Question:
+    """A query as the plugin sends it."""
+
+    client: int  # the id of the session that waits; 0 if mysqld has not parsed the query yet
+    database: str
+    charset: str
+    sql_mode: str
+    query: bytes
+    statement: str  # the query as a text
 
 
 class Gatekeeper:
@@ -69,30 +92,29 @@ class Gatekeeper:
     async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             async with self._turns, AsyncExitStack() as held:
-                number, database, charset, query = await read_fields(reader.readexactly, LONGEST)
-                vetting = _Vetting(self._sessions, int(number), held)
-                statement = decode_query(query, charset.decode(), "replace")
-                writer.write(render_answer(await vetting.decide(statement, database.decode())))
+                question = _parse_question(await frames.read_fields(reader.readexactly, LONGEST))
+                vetting = _Vetting(self._sessions, question, held)
+                writer.write(frames.render_answer(await vetting.decide()))
                 await vetting.hand_over(reader)
         except (EOFError, OSError, ServerDied, StatementFailed) as error:
             log.warning("the check of a statement has broken off: %r", error)
 
 
 class _Vetting:
-    """The check of one statement, which the session with the id `client` waits for."""
+    """The check of one statement."""
 
-    def __init__(self, sessions: Sessions, client: int, held: AsyncExitStack) -> None:
-        self._sessions, self._client, self._held = sessions, client, held
+    def __init__(self, sessions: Sessions, question: _Question, held: AsyncExitStack) -> None:
+        self._sessions, self._question, self._client, self._held = sessions, question, question.client, held
         self._lock: tuple[Session, TableDefinition] | None = None  # keeps the table empty, until `held` is left
 
-    async def decide(self, statement: str, database: str) -> str:
-        """Return why the statement is refused, or an empty string."""
+    async def decide(self) -> str:
+        """Return the answer, in one of the forms of `frames`."""
         try:
             async with asyncio.timeout(ANSWER_S):
-                sql_mode = await self._read_variable("sql_mode") if "\\" in statement else ""
-                asked = statement, database, sql_mode
-                refusal, table = _read(*asked) if len(statement) <= SHORT else await asyncio.to_thread(_read, *asked)
-                return refusal or (await self._compare_with_table(table) if table else "")
+                if not self._client:
+                    return await self._find_insertion()
+                answer = await self._vet()
+                return answer if REFUSING or not answer else frames.KEYLESS
         except (TimeoutError, ServerDied, StatementFailed) as error:
             return UNCHECKED.format(str(error) or "it took too long")
 
@@ -114,15 +136,68 @@ class _Vetting:
             raise
         await session.rows("unlock tables")
 
+    async def _compute(self, work: Callable[[_Question], T]) -> T:
+        question = self._question
+        return work(question) if len(question.statement) <= SHORT else await asyncio.to_thread(work, question)
+
+    async def _find_insertion(self) -> str:
+        """Return what ALTER TABLE needs to drop a generated key, behind its offset; an empty string if nothing."""
+        table, offset = await self._compute(_read_unparsed)
+        if table is None or not keys.may_displace_generated_key(table):
+            return ""
+        rows = await self._sessions.rows(_COLUMNS, (table.database, table.table))
+        clauses = keys.render_displacement(table, _parse_columns(rows))
+        return clauses and f"{offset}{frames.SEPARATOR}{clauses}"
+
+    async def _vet(self) -> str:
+        refusal, code, table = await self._compute(_read)
+        if not refusal and code[0].key == "set":
+            [(enabled,)] = await self._sessions.rows(f"select @@global.{refusals.STOPWORDS}")
+            return refusals.explain_stopwords(code, enabled=bool(enabled))
+        if refusal or table is None:
+            return refusal or frames.KEYLESS
+        if table.exists:
+            return await self._compare_with_table(table) or frames.KEYLESS
+        return refusals.explain_zone(table, (), ()) or await self._vet_creation(code, table)
+
+    async def _vet_creation(self, code: Code, table: TableDefinition) -> str:
+        if table.like:
+            [(folded,)] = await self._sessions.rows("select @@lower_case_table_names")
+            model = frames.SEPARATOR.join(table.like)
+            return frames.UNLESS_TEMPORARY + (model.lower() if folded else model)
+        sources = await self._list_sources(code, table) if table.selects else []
+        garbled = await self._compute(lambda asked: find_garbled(code, asked.charset, asked.sql_mode, sources))
+        if garbled and table.selects:
+            return explain_selection(garbled)
+        return "" if keys.can_take_generated_key(table) and not garbled else frames.KEYLESS
+
+    async def _list_sources(self, code: Code, table: TableDefinition) -> list[SourceColumn]:
+        """Return the columns that CREATE TABLE ... SELECT may copy: any word in it may name a table or a column."""
+        rest = code[table.name_end :]
+        words = {each.name for each in rest if each.name.lower() in table.names}
+        names = [self._question.database, *filter(_NAME.fullmatch, words)]
+        query = _SOURCES.format(", ".join(["%s"] * len(names)))
+        takes_all = any(
+            token.key == "table" or (token.key == "*" and before.key != "(")
+            for before, token in pairwise(code[table.name_end - 1 :])
+        )
+        return [
+            SourceColumn(name=name, type=kind, charset=charset, default=default)
+            for name, kind, charset, default in await self._sessions.rows(query, 2 * names)
+            if takes_all or name.lower() in table.names
+        ]
+
     async def _compare_with_table(self, table: TableDefinition) -> str:
         zoned, numbered = refusals.may_depend_on_zone(table), any(column.numbered for column in table.columns)
-        if not table.exists or not (zoned or numbered):
-            return refusals.explain_zone(table, (), ())
+        if not (zoned or numbered or keys.may_displace_generated_key(table)):
+            return ""
         place = table.database, table.table
         if "\ufffd" in "".join(place):
             return "Borealis cannot read the name of this table in the session's character set: run SET NAMES utf8mb4"
         rows = await self._sessions.rows(_COLUMNS, place)
-        present = [PresentColumn(name=row[0], type=row[1], numbered=row[2], in_key=row[3]) for row in rows]
+        present = _parse_columns(rows)
+        if refusal := keys.explain_displacement(table, present):
+            return refusal
         if zoned:
             expressions = [row[-1] for row in (*rows, *await self._sessions.rows(_CHECKS, place))]
             if refusal := refusals.explain_zone(table, present, [_ESCAPED.sub(r"\1", each) for each in expressions]):
@@ -161,9 +236,40 @@ class _Vetting:
         return str(rows[0][0])
 
 
-def _read(statement: str, database: str, sql_mode: str) -> tuple[str, TableDefinition | None]:
-    """Return a refusal that follows from the text alone, and the table that the statement defines."""
-    code = split_code(statement, sql_mode)
-    table = parse_table(code, database)
-    refusal = refusals.explain_setting(statement, code, sql_mode) or refusals.explain_schedule(code)
-    return refusal or (refusals.explain_expressions(table) if table else ""), table
+def _parse_question(fields: Sequence[bytes]) -> _Question:
+    client, database, charset, sql_mode, query = fields
+    return _Question(
+        client=int(client),
+        database=database.decode(),
+        charset=charset.decode(),
+        sql_mode=frames.decode_sql_mode(int(sql_mode)),
+        query=query,
+        statement=frames.decode_query(query, charset.decode(), "replace"),
+    )
+
+
+def _parse_columns(rows: Sequence[Row]) -> list[PresentColumn]:
+    return [PresentColumn(name=row[0], type=row[1], numbered=row[2], in_key=row[3], invisible=row[4]) for row in rows]
+
+
+def _read(question: _Question) -> tuple[str, Code, TableDefinition | None]:
+    """Return a refusal that follows from the text alone, the statement's code, and the table that it defines."""
+    code = split_code(question.statement, question.sql_mode)
+    table = parse_table(code, question.database)
+    refusal = refusals.explain_setting(question.statement, code, question.sql_mode) or refusals.explain_schedule(code)
+    return refusal or (refusals.explain_expressions(table) if table else ""), code, table
+
+
+def _read_unparsed(question: _Question) -> tuple[TableDefinition | None, int]:
+    """Return the table that a query defines, and the offset in bytes behind its name."""
+    tokens = list(split_tokens(question.statement, question.sql_mode))
+    ends = zip(tokens, accumulate(len(token.text) for token in tokens), strict=True)
+    code = {end: token for token, end in ends if token.kind not in (TokenKind.SPACE, TokenKind.COMMENT)}
+    try:
+        table = parse_table(list(code.values()), question.database)
+    except (IndexError, ValueError):  # mysqld is about to report the syntax error
+        return None, 0
+    if table is None:
+        return None, 0
+    head = question.statement[: list(code)[table.name_end - 1]]
+    return (None, 0) if "\ufffd" in head else (table, len(frames.encode_query(head, question.charset)))

@@ -21,7 +21,7 @@ from borealis_engine.mysql.plugin import LIBRARY
 from borealis_engine.mysql.plugin.collector import collecting_reports
 from borealis_engine.mysql.plugin.commands import plan_duties
 from borealis_engine.mysql.plugin.gatekeeper import Gatekeeper
-from borealis_engine.mysql.plugin.refusals import FIXED_VARIABLES
+from borealis_engine.mysql.plugin.refusals import GUARDED_VARIABLES
 from borealis_engine.mysql.plugin.tokens import TOKEN_PLUGIN, answer_token_checks, find_barred_roles
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.sql_engine.setup import BY_PASSWORD, Admission, InstanceSetup
@@ -54,7 +54,7 @@ class PluginHost:
             "BOREALIS_PLUGIN_AUDIT": "on" if rules else "",
             "BOREALIS_PLUGIN_ROLES": _render_lines(rules.roles) if rules and rules.roles else "",
             "BOREALIS_PLUGIN_DUTIES": _render_lines([f"{name}={duty:d}" for name, duty in plan_duties(rules).items()]),
-            "BOREALIS_PLUGIN_VARIABLES": _render_lines(list(FIXED_VARIABLES)),
+            "BOREALIS_PLUGIN_VARIABLES": _render_lines(GUARDED_VARIABLES),
         }
 
     def install(self) -> Mapping[str, str]:

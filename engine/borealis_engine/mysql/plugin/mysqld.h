@@ -11,8 +11,13 @@
 enum { PLUGIN_INTERFACE = 0x010B, AUDIT_INTERFACE = 0x0401, AUTHENTICATION_INTERFACE = 0x0201 };
 enum { ACCESS_DENIED = 1045, NOT_SUPPORTED = 1235, TLS_REQUIRED = 3159 }; /* error numbers */
 enum { OVER_UNIX_SOCKET = 2, OVER_TLS = 4 };
+enum { NO_ENGINE_SUBSTITUTION = 1 << 30, CREATE_USER_PRIVILEGE = 1 << 25 }; /* bits of sql_mode, and of privileges */
 
 struct thread; /* a session, as mysqld knows it */
+struct variable; /* a system variable */
+struct restrictions { /* room for an account's partial revokes; only mysqld's functions look inside */
+  _Alignas(max_align_t) char opaque[256];
+};
 struct text {
   const char *bytes; /* may be NULL if `size` is 0 */
   size_t size;
@@ -30,7 +35,7 @@ struct plugin {
   void *unused[4];
 };
 
-enum { CONNECTION_EVENTS = 1, TEXT_EVENTS = 2, STATEMENT_EVENTS = 9, EVENT_CLASSES = 13 };
+enum { CONNECTION_EVENTS = 1, TEXT_EVENTS = 2, COMMAND_EVENTS = 8, STATEMENT_EVENTS = 9, EVENT_CLASSES = 13 };
 struct audit_hooks {
   int interface;
   void (*release)(struct thread *);
@@ -46,13 +51,15 @@ struct connection_event {
   int transport;
 };
 
-enum { BEFORE_PARSING = 1, REPLACED = 1 };
+enum { BEFORE_PARSING = 1, AFTER_PARSING = 2, REPLACED = 1 };
 struct text_event {
   int step;
   int *outcome;
   struct text query;        /* all that the client has sent and that has not run yet */
   struct text *replacement; /* from `mysqld_copy`; mysqld frees it */
 };
+
+enum { COMMAND_ENDED = 2 }; /* a command of the protocol, such as the one that prepares a statement */
 
 enum { BEGINS = 1, BEGINS_NESTED = 2, ENDED = 4, ENDED_NESTED = 8 };
 struct statement_event {
@@ -115,5 +122,18 @@ bool mysqld_is_starting(struct thread *) __asm__("_Z23thd_is_bootstrap_threadP3T
 char mysqld_rights(struct thread *, void **rights) __asm__("_Z24thd_get_security_contextP3THDPP16Security_context");
 char mysqld_right(void *rights, const char *name, void *value)
     __asm__("_Z27security_context_get_optionP16Security_contextPKcPv");
+struct variable *mysqld_variable(const char *name, size_t size) __asm__("_Z19intern_find_sys_varPKcm");
+void *mysqld_session_value(struct variable *, struct thread *) __asm__("_ZN7sys_var15session_var_ptrEP3THD");
+void *mysqld_temporary_table(struct thread *, const char *database, const char *name)
+    __asm__("_Z20find_temporary_tableP3THDPKcS2_"); /* NULL: the session has none of this name */
+
+/* These are NULL in a mysqld that names them otherwise. The plugin then loads, and mysqld's own refusals stay. */
+#define OPTIONAL __attribute__((weak))
+OPTIONAL void mysqld_create_restrictions(struct restrictions *) __asm__("_ZN12RestrictionsC1Ev");
+OPTIONAL void mysqld_destroy_restrictions(struct restrictions *) __asm__("_ZN12RestrictionsD1Ev");
+OPTIONAL void mysqld_get_restrictions(void *rights, const char *database, unsigned *privileges, struct restrictions *)
+    __asm__("_ZN31Restrictions_aggregator_factory20fetch_grantor_accessEPK16Security_contextPKcRjR12Restrictions");
+OPTIONAL void mysqld_set_restrictions(void *rights, const struct restrictions *)
+    __asm__("_ZN16Security_context17init_restrictionsERK12Restrictions");
 #pragma GCC visibility pop
 #endif

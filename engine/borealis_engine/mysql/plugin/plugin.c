@@ -1,6 +1,8 @@
 /* What mysqld finds in the library: two plugins, whose names host.py knows too. */
-#include "dumps.h"
+#include "adjustments.h"
 #include "logins.h"
+#include "privileges.h"
+#include "rewrites.h"
 #include "session.h"
 #include "statements.h"
 
@@ -9,13 +11,16 @@
 static int start(void *plugin __attribute__((unused))) {
   configure_logins();
   configure_statements();
-  return !(*setting("BOREALIS_PLUGIN_DUTIES") && find_services() && open_channels());
+  return !(*setting("BOREALIS_PLUGIN_DUTIES") && find_services() && find_variables() && open_channels());
 }
 
 static int notify(struct thread *thread, int event_class, const void *event) {
+  if (event_class == CONNECTION_EVENTS) return forget_restrictions(), on_connection(event);
+  restore_restrictions(thread);
   if (event_class == STATEMENT_EVENTS) return on_statement(thread, event);
-  if (event_class == TEXT_EVENTS) return on_text(event);
-  return event_class == CONNECTION_EVENTS ? on_connection(event) : 0;
+  if (event_class != TEXT_EVENTS) return 0;
+  const struct text_event *text = event;
+  return text->step == BEFORE_PARSING ? on_text(thread, text) : on_parsed(thread, text->query);
 }
 
 static struct audit_hooks audit = {
@@ -23,7 +28,8 @@ static struct audit_hooks audit = {
     .notify = notify,
     .wanted = {
         [CONNECTION_EVENTS] = CONNECTING | CONNECTED | CHANGED_USER | DISCONNECTED,
-        [TEXT_EVENTS] = BEFORE_PARSING,
+        [TEXT_EVENTS] = BEFORE_PARSING | AFTER_PARSING,
+        [COMMAND_EVENTS] = COMMAND_ENDED,
         [STATEMENT_EVENTS] = BEGINS | BEGINS_NESTED | ENDED | ENDED_NESTED,
     },
 };

@@ -6,16 +6,20 @@ any. Each rule here answers a difference that was seen between two plain servers
 """
 
 import re
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import pairwise, takewhile
 from typing import Final
 
-from borealis_engine.mysql.plugin.definitions import Code, TableDefinition, split_list
+from borealis_engine.mysql.plugin.definitions import Code, PresentColumn, TableDefinition, split_list
 from borealis_engine.mysql.plugin.lexer import TokenKind, split_code, split_tokens
 
 # With their only values. A table that one session opens keeps that session's value for all, also for the applier
 FIXED_VARIABLES: Final = {"div_precision_increment": "4", "default_week_format": "0"}
+# The binlog lacks them, and a full-text index keeps those of the session that has built it
+STOPWORDS: Final = "innodb_ft_enable_stopword"
+SESSION_STOPWORDS: Final = "innodb_ft_user_stopword_table"
+GUARDED_VARIABLES: Final = (*FIXED_VARIABLES, STOPWORDS, SESSION_STOPWORDS)
+_SWITCH: Final = {True: ("on", "'on'", '"on"', "1", "true"), False: ("off", "'off'", '"off"', "0", "false")}
 _UNSTEADY: Final = frozenset((  # functions whose value belongs to the session or the server; AES by its mode
     "aes_decrypt", "aes_encrypt", "connection_id", "current_role", "current_user", "found_rows", "icu_version",
     "ps_current_thread_id", "ps_thread_id", "random_bytes", "roles_graphml", "row_count", "session_user", "sysdate",
@@ -36,28 +40,34 @@ _COPY_TABLE: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PresentColumn:
-    """A column that a table has before the statement."""
-
-    name: str  # in lower case
-    type: str
-    numbered: bool
-    in_key: bool  # of the key by which InnoDB orders the rows
-
-
 def explain_setting(statement: str, code: Code, sql_mode: str) -> str:
     """Return why a statement's SET or its hint SET_VAR is refused, or an empty string."""
     hints = (token.text for token in split_tokens(statement, sql_mode) if token.text.startswith("/*+"))
     changed = [found[1].lower() for found in map(_HINT.search, hints) if found] if "/*+" in statement else []
-    for assignment in split_list(code[1:]) if code[0].key == "set" else ():
-        target = list(takewhile(lambda token: token.key not in ("=", ":"), assignment))
-        name, value = target[-1].name.lower(), "".join(token.key for token in assignment[len(target) :]).lstrip(":=")
-        if name in FIXED_VARIABLES and target[0].key != "@" and value not in ("default", FIXED_VARIABLES[name]):
-            changed.append(name)
+    changed += [name for name, value in list_assignments(code) if FIXED_VARIABLES.get(name, value) != value]
     if not changed:
         return ""
     return f"{_REFUSES} would compute generated columns with another {changed[0]}. Instead, {_INSTEAD[changed[0]]}"
+
+
+def list_assignments(code: Code) -> Iterator[tuple[str, str]]:
+    """Yield the system variables that a statement sets to other than DEFAULT, with the values. All is in lower case."""
+    for assignment in split_list(code[1:]) if code[0].key == "set" else ():
+        target = list(takewhile(lambda token: token.key not in ("=", ":"), assignment))
+        value = "".join(token.key for token in assignment[len(target) :]).lstrip(":=")
+        if target[0].key != "@" and value != "default":
+            yield target[-1].name.lower(), value
+
+
+def explain_stopwords(code: Code, *, enabled: bool) -> str:
+    """Return why a SET of the session's stopwords is refused, or an empty string. `enabled` is the cluster's choice."""
+    in_force: Mapping[str, Sequence[str]] = {STOPWORDS: _SWITCH[enabled], SESSION_STOPWORDS: ("null",)}
+    if all(value in in_force.get(name, (value,)) for name, value in list_assignments(code)):
+        return ""
+    return (
+        f"{_REFUSES} would build full-text indexes with other stopwords. Instead, set {STOPWORDS} in spec.parameters "
+        "of a new cluster"
+    )
 
 
 def explain_schedule(code: Code) -> str:
@@ -116,13 +126,14 @@ def explain_numbering(table: TableDefinition, present: Sequence[PresentColumn], 
     """Return why ALTER TABLE is refused unless the table is empty, or an empty string.
 
     Rows get their numbers in the order of the table's key. Without one they have the order in which this server has
-    inserted them. A table's counter is lower on a replica after a rollback.
+    inserted them. A table's counter is lower on a replica after a rollback, but a copy of the table begins
+    at the number that the statement names.
     """
     counter = next((column.name for column in present if column.numbered), None)
     numbered = [column for column in table.columns if column.numbered and (counter is None or column.was != counter)]
     if not numbered or not present:  # no such table, or a temporary one, which is not in the log
         return ""
-    if counter is not None:
+    if counter is not None and not (table.sets_counter and table.copies):
         return f"{_OTHER_NUMBERS}: they would go on from the counter of the column {counter}. Instead, {_COPY_TABLE}"
     if not any(column.in_key for column in present):
         return f"{_OTHER_NUMBERS}: the table has no primary key. Add one in a statement of its own, or {_COPY_TABLE}"

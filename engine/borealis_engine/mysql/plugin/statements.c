@@ -4,21 +4,23 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
-#include <unistd.h>
 
+#include "adjustments.h"
+#include "privileges.h"
+#include "questions.h"
 #include "session.h"
+#include "words.h"
 
 /* `Duty` of commands.py, and a mark for the table below */
-enum { VETTED = 1, VETTED_IF_COMPUTING = 2, VETTED_IF_SETTING = 4 };
-enum { RECORDED = 8, RECORDED_FOR_ROLES = 16, RECORDED_IF_READING = 32, KNOWN = 128 };
-enum { LONGEST_RECORDED = 256 << 10, LONGEST_VETTED = 1 << 20 };
+enum { VETTED = 1, VETTED_IF_PERMANENT = 2, VETTED_IF_SETTING = 4 };
+enum { RECORDED = 8, RECORDED_FOR_ROLES = 16, RECORDED_IF_READING = 32 };
+enum { UNRESTRICTED = 64, ADJUSTED = 128, KNOWN = 256 };
+enum { LONGEST_RECORDED = 256 << 10 };
 
 static const char *duty_list;            /* a line "name=duties" for each command, and "*" for all others */
 static const char *audited_roles;        /* lines, as `is_listed` takes them; empty: all */
 static const char *fixed_variables;      /* lines too, in lower case */
-static _Atomic unsigned char known[512]; /* the duties by the number of the command, from its first use on */
-static __thread int gatekeeper = -1;     /* open while a vetted statement runs: the agent may hold a lock until its end */
+static _Atomic unsigned known[512];      /* the duties by the number of the command, from its first use on */
 
 void configure_statements(void) {
   duty_list = setting("BOREALIS_PLUGIN_DUTIES");
@@ -38,17 +40,16 @@ static unsigned find_duties(struct thread *thread, unsigned command) {
   return duties;
 }
 
-/* Return whether a query has one of the words, in any case and at any place. The agent looks what it means there. */
-static bool mentions(struct text query, const char *lines) {
-  for (const char *end, *word = lines + 1; (end = strchr(word, '\n')); word = end + 1)
-    for (size_t size = end - word, at = 0; at + size <= query.size; at++)
-      if ((query.bytes[at] | 0x20) == *word && !strncasecmp(query.bytes + at, word, size)) return true;
-  return false;
+/* Of CREATE TABLE. One that is too long for the agent runs without a generated key, unless it computes something. */
+static bool needs_vetting(struct text query) {
+  struct text rest = query;
+  if (take_word(&rest, "create") && take_word(&rest, "temporary")) return false;
+  return query.size <= LONGEST_VETTED || mentions(query, "\nstored\ncheck\n");
 }
 
 /* Return whether the agent could refuse a statement. A hint can set a variable for one of any kind. */
 static bool is_vetted(unsigned duties, struct text query) {
-  if (duties & VETTED || (duties & VETTED_IF_COMPUTING && mentions(query, "\nstored\ncheck\n"))) return true;
+  if (duties & VETTED || (duties & VETTED_IF_PERMANENT && needs_vetting(query))) return true;
   const bool sets = duties & VETTED_IF_SETTING || (query.size && memmem(query.bytes, query.size, "/*+", 3));
   return sets && mentions(query, fixed_variables);
 }
@@ -81,30 +82,35 @@ static bool record_statement(struct thread *thread, const struct statement_event
   });
 }
 
-static void hang_up(void) {
-  if (gatekeeper >= 0) close(gatekeeper);
-  gatekeeper = -1;
+/* Return whether the session has the temporary table that an answer names. */
+static bool has_temporary_table(struct thread *thread, char *database) {
+  char *name = strchr(database, SEPARATOR);
+  if (name) *name++ = 0;
+  return name && mysqld_temporary_table(thread, database, name);
 }
 
-/* Return why a statement must not run, or an empty string. */
+/* Return why a statement must not run, or an empty string. `answer` then tells whether it runs KEYLESS. */
 static const char *vet(struct thread *thread, unsigned long id, char answer[ANSWER_SIZE]) {
-  char number[NUMBER_SIZE], database[NAME_SIZE];
   const struct text query = mysqld_query(thread);
   if (query.size > LONGEST_VETTED) return "Borealis checks this kind of statement, up to a length of 1 MiB: split it";
-  const struct text question[] = {
-      text_of_number(id, number), database_name(thread, database), query_charset(thread), query,
-  };
-  hang_up();
-  gatekeeper = call_gatekeeper();
-  if (gatekeeper >= 0 && ask(gatekeeper, question, COUNT(question), answer)) return answer;
-  return "Borealis could not check whether this statement keeps all copies equal: the agent has not answered. Try again";
+  if (!ask_gatekeeper(thread, id, query, answer))
+    return "Borealis could not check whether this statement keeps all copies equal: the agent has not answered. Try again";
+  if (*answer == UNLESS_TEMPORARY && has_temporary_table(thread, answer + 1))
+    return "Borealis refuses this, because replicas would not get the character set of the temporary table. Instead, "
+           "write the definition into the statement: SHOW CREATE TABLE prints it";
+  return *answer == KEYLESS || *answer == UNLESS_TEMPORARY ? "" : answer;
 }
 
 static int begin(struct thread *thread, const struct statement_event *event, unsigned duties, bool vetted) {
   char answer[ANSWER_SIZE];
+  *answer = KEYLESS; /* only the agent can tell that a generated key is safe */
   const char *refusal = "Borealis cannot record this statement in the audit log: the agent has ended";
   if (record_statement(thread, event, duties, 0)) refusal = vetted ? vet(thread, event->id, answer) : "";
-  if (!*refusal) return 0;
+  if (!*refusal) {
+    if (duties & ADJUSTED) adjust_session(thread, event->query, *answer == KEYLESS);
+    if (duties & UNRESTRICTED) lift_restrictions(thread);
+    return 0;
+  }
   hang_up();
   record_statement(thread, event, duties, NOT_SUPPORTED); /* mysqld reports no end of it */
   mysqld_raise(NOT_SUPPORTED, refusal, 0);
@@ -117,6 +123,7 @@ int on_statement(struct thread *thread, const struct statement_event *event) {
   if (!begins) hang_up();
   if (!(duties || vetted) || (!session.logged_in && is_servers_own(thread))) return 0;
   if (begins) return begin(thread, event, duties, vetted && !session.of_agent);
+  if (duties & ADJUSTED) restore_session(thread);
   if (event->error) record_statement(thread, event, duties, event->error);
   return 0;
 }

@@ -13,6 +13,7 @@ from typing import Final
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.host.errors import SpecInvalid
+from borealis_engine.mysql.sql.keyless import watch_keyless
 from borealis_engine.mysql.sql.schema import MASTER_RIGHTS, STATE, TEMPLATE
 from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Row, Session, Sessions, quote_name
 
@@ -30,8 +31,9 @@ _DYNAMIC: Final = "select priv from mysql.global_grants where user = %s and host
 class MysqlProvisioner:
     """Applies specifications to one writer."""
 
-    def __init__(self, sessions: Sessions) -> None:
-        self._sessions = sessions
+    def __init__(self, sessions: Sessions, count_statements: Callable[[], int]) -> None:
+        """`count_statements` returns a number that grows with each DDL statement."""
+        self._sessions, self._count_statements = sessions, count_statements
         self._account: list[Row] = []  # the master user as the agent has left it
 
     async def apply_spec(self, spec: DatabaseSpec) -> None:
@@ -71,6 +73,10 @@ class MysqlProvisioner:
 
     async def watch_collations(self, spec: DatabaseSpec, report: Callable[[tuple[str, ...]], None]) -> None:
         """Report nothing: MySQL has its own collations, which never change."""
+
+    async def watch_keyless(self, report: Callable[[tuple[str, ...]], None]) -> None:
+        """Search information_schema after DDL."""
+        await watch_keyless(self._sessions, self._count_statements, report)
 
     async def _set_master(self, session: Session, spec: DatabaseSpec) -> None:
         name = spec.master_username

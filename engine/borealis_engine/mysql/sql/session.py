@@ -31,7 +31,7 @@ _OWN_WAY: Final = """
     lock_wait_timeout = 2, innodb_lock_wait_timeout = 2, wait_timeout = 31536000, max_execution_time = 0,
     transaction_read_only = 0, transaction_isolation = 'REPEATABLE-READ', sql_safe_updates = 0, sql_big_selects = 1,
     completion_type = 0, sql_select_limit = 18446744073709551615, long_query_time = 31536000,
-    information_schema_stats_expiry = 0
+    information_schema_stats_expiry = 0, show_gipk_in_create_table_and_information_schema = 1
 """
 Row: TypeAlias = tuple[Any, ...]
 

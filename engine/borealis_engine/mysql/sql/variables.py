@@ -10,8 +10,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final
 
-from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS, DEFAULT_COMPARE_S, LARGEST_TRANSACTION
+from borealis_engine.contract.mysql_parameters import (
+    AT_CREATION,
+    COMPARE_SECONDS,
+    DEFAULT_COMPARE_S,
+    LARGEST_TRANSACTION,
+)
 from borealis_engine.host.errors import ServerDied
+from borealis_engine.mysql.creation import find_conflicts
 from borealis_engine.mysql.settings import NO_OPTIONS, TRANSACTION_LIMIT, parse_number
 from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
 from borealis_engine.sql_engine.setup import ServerConfiguration
@@ -30,6 +36,7 @@ class Variables:
     def __init__(self, sessions: Sessions, configuration: ServerConfiguration, defaults: Mapping[str, str]) -> None:
         """The server starts with the options of `configuration`."""
         self.configuration = configuration  # the one that was given last
+        self.created: Mapping[str, str] = {}  # the options that the database has stored; set before the start
         self._sessions, self._defaults = sessions, defaults
         self._in_force = {name: value for name, value in configuration.parameters.items() if name not in NO_OPTIONS}
         self._report = ParameterReport(refused={}, pending=())
@@ -75,8 +82,8 @@ class Variables:
     async def _set_parameters(self) -> None:
         """Set them, and make the report. A refused one loses its earlier value, which no new instance would have."""
         wanted = {TRANSACTION_LIMIT: str(LARGEST_TRANSACTION), **self.configuration.parameters}
-        refused, pending = dict[str, str](), list[str]()
-        for name in sorted({*wanted, *self._in_force} - {COMPARE_SECONDS}):
+        refused, pending = find_conflicts(wanted, self.created), list[str]()
+        for name in sorted({*wanted, *self._in_force} - {COMPARE_SECONDS, *AT_CREATION}):
             if wanted.get(name) == self._in_force.get(name) or (name == TRANSACTION_LIMIT and not self._writer):
                 continue
             try:
@@ -91,7 +98,7 @@ class Variables:
         """Set a variable, or take it back if `value` is None. Return False if that needs a restart."""
         if name in _AT_START:
             return False
-        given = self._defaults.get(name) if value is None else value
+        given = {**self._defaults, **self.created}.get(name) if value is None else value
         try:
             if given is None and name == "collation_server":  # its own default would bring its character set
                 await self._sessions.rows("set global character_set_server = @@global.character_set_server")

@@ -40,3 +40,6 @@ class PostgresProvisioner:
     async def watch_collations(self, spec: DatabaseSpec, report: Callable[[tuple[str, ...]], None]) -> None:
         """Compare the recorded versions of collations with those of this machine's libraries."""
         await watch_collations(self._sql_address, spec.master_username, report)
+
+    async def watch_keyless(self, report: Callable[[tuple[str, ...]], None]) -> None:
+        """Report nothing: WAL names pages, so replay needs no key."""

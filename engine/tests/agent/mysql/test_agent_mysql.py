@@ -37,8 +37,8 @@ AROUND_THE_VOLUME = (
     "delete from mysql.borealis_state", "drop procedure mysql.rds_kill", "grant super on *.* to app",
     "grant borealis_admin@localhost to app", "grant borealis_master@localhost to app", "shutdown",
     "alter user borealis_admin@localhost account lock", "create tablespace other", "select 1 into outfile 'x'",
-    "create definer = borealis_admin@localhost procedure p() do 0", "create table m(i int) engine = memory",
-    "create table m(i int) engine = myisam", "create table d(i int) data directory = '/tmp'",
+    "create definer = borealis_admin@localhost procedure p() do 0", "create table m(i int) engine = blackhole",
+    "create table m(i int) engine = csv", "create table d(i int) data directory = '/tmp'",
 )  # fmt: skip
 
 

@@ -16,5 +16,5 @@ from borealis_engine.host.errors import ServerDied
 async def test_one_end_of_the_server_is_no_verdict(error: Exception, is_repeated: bool, is_blamed: bool) -> None:
     parts = (Mock(side_effect=error), Mock(), Mock(), Mock(), Mock())
     with pytest.raises(ImageNotMade, match=str(error)) as raised:
-        await make_first_image(*parts, zone="a", tell=print, is_repeated=is_repeated)
+        await make_first_image(*parts, zone="a", tell=print, parameters={}, is_repeated=is_repeated)
     assert (NOT_RESTORED in str(raised.value)) is is_blamed

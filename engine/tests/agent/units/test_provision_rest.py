@@ -40,6 +40,9 @@ class Rounds:
     async def watch_collations(self, spec: DatabaseSpec, report: object) -> None:
         """No collation has changed."""
 
+    async def watch_keyless(self, report: object) -> None:
+        """Every table has a key."""
+
 
 @pytest.mark.parametrize(
     ("idle_s", "failing", "checked"),

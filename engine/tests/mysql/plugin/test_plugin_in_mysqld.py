@@ -115,7 +115,7 @@ def attempt(connection, statement):
 
 
 @asynccontextmanager
-async def serving(binaries: MysqlBinaries, data: Path, number: int) -> AsyncIterator[Server]:
+async def serving(binaries: MysqlBinaries, data: Path, number: int, **more) -> AsyncIterator[Server]:
     folder = name_socket_folder(data.with_name(f"run, {number}"))  # only an alias can name it
     port = allocate_port()
     sink, sessions = Sink(LogExport(audit=AUDIT)), Sessions(folder / "sql")
@@ -126,6 +126,7 @@ async def serving(binaries: MysqlBinaries, data: Path, number: int) -> AsyncIter
     options = {
         **host.install(), "datadir": data, "socket": sessions.socket, "port": port, "bind_address": "127.0.0.1",
         "server_id": number, "gtid_mode": "ON", "enforce_gtid_consistency": "ON", "log_error": data / "errors.err",
+        **more,
     }  # fmt: skip
 
     async def is_up():

@@ -6,11 +6,10 @@ import pytest
 from borealis_engine.contract.audit import AuditRules
 from borealis_engine.mysql.plugin import refusals
 from borealis_engine.mysql.plugin.commands import Duty, plan_duties
-from borealis_engine.mysql.plugin.definitions import parse_table
+from borealis_engine.mysql.plugin.definitions import PresentColumn, parse_table
 from borealis_engine.mysql.plugin.frames import decode_query, render_answer, split_fields, split_frames
 from borealis_engine.mysql.plugin.lexer import split_code, split_tokens
 from borealis_engine.mysql.plugin.passwords import hide_in_statement
-from borealis_engine.mysql.plugin.refusals import PresentColumn
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -117,7 +116,8 @@ def test_passwords_are_hidden_and_code_is_not(statement, shown):
 
 def test_without_an_audit_log_the_plugin_has_no_duty_for_ordinary_statements():
     assert {name for name, duty in plan_duties(None).items() if duty} == {
-        "alter_table", "create_table", "create_event", "alter_event", "set_option",
+        "alter_table", "create_table", "create_event", "alter_event", "set_option", "revoke", "revoke_all",
+        "set_password",
     }  # fmt: skip
     duties = plan_duties(AuditRules(classes=("role", "misc"), retention_days=1))
     assert (duties["select"], duties["grant"], duties["*"]) == (0, Duty.RECORDED, Duty.RECORDED_FOR_ROLES)

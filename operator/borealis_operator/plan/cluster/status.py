@@ -90,6 +90,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "ParametersApplied",
     "ExtensionsReady",
     "CollationsCurrent",
+    "TablesHaveKeys",
     UPGRADE_HEALTHY,
     "InstancesUpToDate",
     STORAGE_UP_TO_DATE,

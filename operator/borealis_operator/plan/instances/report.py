@@ -12,6 +12,7 @@ from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.autoscaling import autoscaling_conditions
 from borealis_operator.plan.instances.backup import backup_conditions, verification_conditions
 from borealis_operator.plan.instances.copies import copy_conditions
+from borealis_operator.plan.instances.keyless import keyless_conditions
 from borealis_operator.plan.instances.logins import login_conditions
 from borealis_operator.plan.instances.settings import parameters_condition
 from borealis_operator.plan.instances.status import render_instance_status
@@ -29,6 +30,7 @@ def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
         yield a.switchover.condition
     yield _pages_condition(a.facts)
     yield from copy_conditions(a.facts)
+    yield from keyless_conditions(a.facts)
     yield parameters_condition(a.facts, a.settings, waits=a.rollout.waits)
     yield from login_conditions(a.facts, a.logins, a.settings)
     yield rollout_condition(a.rollout)

@@ -69,6 +69,17 @@ def test_news_of_a_replica_call_for_a_pass(news: dict[str, Any]) -> None:
     assert essence(replace(before, **news)) != essence(before)
 
 
+async def test_tables_without_a_key_are_named_while_the_writer_finds_them(mysql: Stage) -> None:
+    writer = mysql.writer_pod()["metadata"]["name"]
+    plain = InstanceStatus(name=writer, role=Role.WRITER)
+    assert essence(replace(plain, keyless=("app.stock",))) != essence(plain)
+    await report(mysql, writer, keyless=("app.log", "app.stock"))
+    assert (state(mysql, "TablesHaveKeys"), state(mysql, "Ready")[0]) == (("False", "PrimaryKeyMissing"), "True")
+    assert "app.log, app.stock; add one" in told(mysql)["TablesHaveKeys"]["message"]
+    await report(mysql, writer, keyless=())
+    assert "TablesHaveKeys" not in told(mysql)
+
+
 async def test_copies_are_unknown_then_equal_then_differ(mysql: Stage) -> None:
     reader, _ = find_readers(mysql)
     assert state(mysql, "CopiesEqual") == ("Unknown", "NotCompared")

@@ -1,0 +1,43 @@
+#include "privileges.h"
+
+#include "session.h"
+#include "words.h"
+
+static __thread void *lifted; /* the rights that lack their restrictions; NULL unless `saved` has them */
+static __thread struct restrictions saved;
+
+static bool is_supported(void) {
+  return mysqld_create_restrictions && mysqld_destroy_restrictions && mysqld_get_restrictions && mysqld_set_restrictions;
+}
+
+void lift_restrictions(struct thread *thread) {
+  void *rights = NULL;
+  unsigned privileges = 0;
+  if (!is_supported() || mysqld_rights(thread, &rights)) return;
+  struct restrictions none;
+  mysqld_create_restrictions(&none);
+  mysqld_create_restrictions(&saved);
+  mysqld_get_restrictions(lifted = rights, NULL, &privileges, &saved);
+  if (privileges & CREATE_USER_PRIVILEGE) mysqld_set_restrictions(rights, &none);
+  else forget_restrictions();
+  mysqld_destroy_restrictions(&none);
+}
+
+int on_parsed(struct thread *thread, struct text query) {
+  if (take_word(&query, "set") && take_word(&query, "password") && is_listed("\nset_password\n", command_name(thread)))
+    lift_restrictions(thread);
+  return 0;
+}
+
+void restore_restrictions(struct thread *thread) {
+  void *rights = NULL;
+  if (!lifted) return;
+  /* Other rights mean that a stored program has ended. Its definer's are read again at the next call. */
+  if (!mysqld_rights(thread, &rights) && rights == lifted) mysqld_set_restrictions(rights, &saved);
+  forget_restrictions();
+}
+
+void forget_restrictions(void) {
+  if (lifted) mysqld_destroy_restrictions(&saved);
+  lifted = NULL;
+}

@@ -1,0 +1,96 @@
+#include "rewrites.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "questions.h"
+#include "session.h"
+#include "words.h"
+
+enum { MOST_SPELLINGS = 5 };
+static const struct {
+  const char *name, *spellings[MOST_SPELLINGS]; /* of its value, which no user and no parameter changes */
+} IN_FORCE[] = {
+    {"binlog_format", {"row", "'row'", "\"row\"", "default"}},
+    {"binlog_row_image", {"full", "'full'", "\"full\"", "default"}},
+    {"innodb_strict_mode", {"on", "'on'", "1", "true", "default"}},
+    {"sql_log_bin", {"on", "'on'", "1", "true"}},
+};
+
+/* Remove `word` from the beginning of a text. Return whether it was there. */
+static bool take(struct text *text, const char *word) {
+  const size_t size = strlen(word);
+  if (text->size < size || memcmp(text->bytes, word, size)) return false;
+  *text = (struct text){text->bytes + size, text->size - size};
+  return true;
+}
+
+static bool take_gtids(struct text *text) {
+  if (!take(text, "'")) return false;
+  while (text->size && (isalnum((unsigned char)*text->bytes) || memchr("-_:,\r\n", *text->bytes, 6)))
+    *text = (struct text){text->bytes + 1, text->size - 1};
+  return take(text, "'");
+}
+
+/* Nothing may follow, because the replacement would take its place too. mysqld has removed a last semicolon. */
+static bool is_of_dump(struct text query) {
+  if (!take(&query, "SET @@")) return false;
+  if (take(&query, "GLOBAL.GTID_PURGED=")) {
+    take(&query, "/*!80000 '+'*/ "); /* the dumps of 5.7 lack it */
+    return take_gtids(&query) && !query.size;
+  }
+  return take(&query, "SESSION.SQL_LOG_BIN") && (take(&query, "= 0") || take(&query, " = @MYSQLDUMP_TEMP_LOG_BIN")) &&
+         !query.size;
+}
+
+static bool keeps_value(struct text query) {
+  if (!take_word(&query, "set")) return false;
+  take_word(&query, "@@");
+  if (take_word(&query, "session") || take_word(&query, "local")) take_word(&query, ".");
+  for (size_t i = 0; i < COUNT(IN_FORCE); i++) {
+    if (!take_word(&query, IN_FORCE[i].name)) continue;
+    if (!take_word(&query, "=") && !take_word(&query, ":=")) return false;
+    for (size_t k = 0; k < MOST_SPELLINGS && IN_FORCE[i].spellings[k]; k++)
+      if (take_word(&query, IN_FORCE[i].spellings[k])) return is_blank(query);
+    return false;
+  }
+  return false;
+}
+
+static bool may_displace_key(struct text query) {
+  return take_word(&query, "alter") && take_word(&query, "table") && query.size <= LONGEST_VETTED &&
+         !memchr(query.bytes, ';', query.size) && !memchr(query.bytes, 0, query.size) &&
+         mentions(query, "\nkey\nauto_increment\nserial\n");
+}
+
+/* Return the query with the agent's insertion, which the caller frees. NULL leaves the query to the check that follows. */
+static char *displace_key(struct thread *thread, struct text query) {
+  char answer[ANSWER_SIZE], *clauses, *whole;
+  const bool answered = ask_gatekeeper(thread, UNPARSED, query, answer);
+  hang_up();
+  if (!answered) return NULL;
+  const size_t at = strtoul(answer, &clauses, 10);
+  if (*clauses++ != SEPARATOR || at > query.size) return NULL;
+  const int before = at, after = query.size - at;
+  return asprintf(&whole, "%.*s %s %.*s", before, query.bytes, clauses, after, query.bytes + at) < 0 ? NULL : whole;
+}
+
+static void replace(const struct text_event *event, const char *text) {
+  const char *copy = text ? mysqld_copy(0, text, 0) : NULL;
+  if (!copy) return;
+  *event->replacement = text_of(copy);
+  *event->outcome |= REPLACED;
+}
+
+int on_text(struct thread *thread, const struct text_event *event) {
+  if (!session.logged_in || session.of_agent) return 0;
+  if (is_of_dump(event->query) || keeps_value(event->query)) replace(event, "DO 0");
+  else if (may_displace_key(event->query)) {
+    char *whole = displace_key(thread, event->query);
+    replace(event, whole);
+    free(whole);
+  }
+  return 0;
+}

@@ -1,0 +1,13 @@
+/* Quick looks at the text of a query. They choose what to ask the agent, whose lexer is exact. */
+#ifndef BOREALIS_WORDS_H
+#define BOREALIS_WORDS_H
+#include "mysqld.h"
+
+/* Return whether a query has one of the words, in any case and at any place. `lines` is as `is_listed` takes it. */
+bool mentions(struct text query, const char *lines);
+
+/* Remove spaces, comments and then `word` from the beginning of a text, in any case. Return whether it was there. */
+bool take_word(struct text *text, const char *word);
+
+bool is_blank(struct text text); /* it has only spaces and comments */
+#endif

@@ -1,0 +1,122 @@
+"""What an administrator of MySQL expects, on a volume that was created with parameters of its own."""
+
+import asyncio
+import json
+from dataclasses import replace
+
+import pytest
+import pytest_asyncio
+from borealis_engine.contract import names
+from borealis_engine.contract.settings import Settings
+from borealis_engine.contract.status import Role
+from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.agents import Agent, ask
+from borealis_engine.testing.forked import ENV_CONSTANTS
+from borealis_engine.testing.vault import run_vault
+
+from .test_agent_mysql import SPEC, Pods, until_rows
+
+pytestmark = [pytest.mark.engine("mysql"), pytest.mark.asyncio(loop_scope="module")]
+CREATED = {"lower_case_table_names": "1", "innodb_ft_min_token_size": "2", "innodb_ft_enable_stopword": "off"}
+CONSTANTS = {ENV_CONSTANTS: json.dumps({"mysql.sql.keyless.LOOK_S": 0.2, "mysql.sql.keyless.REST": 1})}
+SEARCH = "select id from NOTES where match (s) against ('it')"  # a stopword of two letters
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def pods(shared_folder):
+    """Return a writer with the parameters of CREATED, and a reader that has never seen them."""
+    nodes = StorageNodes(shared_folder, lease_s=6.0)
+    nodes.config = replace(nodes.config, replay_target=0.2)
+    writer, reader = Agent(nodes, shared_folder, 0), Agent(nodes, shared_folder, 1)
+    maker = Agent(nodes, shared_folder, 2, program="materializer")
+    async with nodes:
+        try:
+            await start_with_a_mistake(writer)
+            assert await writer.put(names.SETTINGS, Settings(parameters=CREATED).to_json()) == 202
+            await writer.lead(SPEC)
+            await reader.start(CONSTANTS)
+            yield Pods(writer, reader, maker, CONSTANTS)
+        finally:
+            await asyncio.gather(*(agent.kill() for agent in (writer, reader, maker)))
+
+
+async def start_with_a_mistake(writer):
+    """A wrong value must create no database, because it could not be corrected afterwards."""
+    settings = Settings(parameters={"lower_case_table_names": "yes"})
+    await writer.start(CONSTANTS | {names.ENV_SETTINGS: settings.to_json()})
+    await writer.until(lambda status: status.role is Role.STARTING)
+    assert await writer.post(names.PROMOTE) == 202
+    await writer.until(lambda status: "spec.parameters.lower_case_table_names: it must be 0 or 1" in status.message)
+
+
+async def tune(agent, **parameters):
+    assert await agent.put(names.SETTINGS, Settings(parameters=parameters).to_json()) == 200
+    return await agent.status()
+
+
+async def test_vault_issues_rotates_and_revokes_logins(pods, dialect):
+    writer = pods.writer
+    await ask(writer, SPEC, "create user fixed identified by 'first'", "grant select on app.* to fixed")
+    async with await writer.connect(SPEC) as client:
+        [(address,)] = await (await client.execute("select concat(@@bind_address, ':', @@port)")).fetchall()
+    with run_vault() as vault:
+        database = vault.root.secrets.database
+        vault.root.sys.enable_secrets_engine("database")
+        database.configure(
+            "main", "mysql-database-plugin", allowed_roles="*", username="app", password=SPEC.master_password,
+            connection_url=f"{{{{username}}}}:{{{{password}}}}@tcp({address})/",
+        )  # fmt: skip
+        creation = "create user '{{name}}' identified by '{{password}}'; grant select, insert on *.* to '{{name}}'"
+        database.create_role("web", "main", [creation])
+        issued = database.generate_credentials("web")
+        web = replace(SPEC, master_username=issued["data"]["username"], master_password=issued["data"]["password"])
+        assert await ask(writer, web, "select 1") == [(1,)]
+        vault.root.sys.revoke_lease(issued["lease_id"])
+        await until_rows(writer, "select user from mysql.user where user like 'v-%'", [])
+        database.create_static_role("fixed", "main", "fixed", ["set password for '{{name}}' = '{{password}}'"])
+        rotated = database.get_static_credentials("fixed")["data"]["password"]
+    await pods.follows()
+    assert await ask(pods.reader, replace(SPEC, master_username="fixed", master_password=rotated), "select 1") == [(1,)]
+    with pytest.raises(dialect.error, match="Access denied"):
+        await pods.reader.connect(web)
+
+
+async def test_new_tables_get_a_key_and_the_others_are_named(pods):
+    writer = pods.writer
+    await ask(writer, SPEC, "create table Generated_Key (i int)", "create table parted (i int) partition by hash (i)")
+    await writer.until(lambda status: status.keyless == ("app.parted",))
+    await tune(writer, sql_generate_invisible_primary_key="OFF")
+    await ask(writer, SPEC, "create table bare (i int)", "create table as_good (i int not null unique)")
+    await writer.until(lambda status: status.keyless == ("app.bare", "app.parted"))
+    await tune(writer)
+    assert await ask(writer, SPEC, "select @@sql_generate_invisible_primary_key") == [(1,)]
+    await ask(writer, SPEC, "alter table BARE add id serial", "alter table GENERATED_KEY add primary key (i)")
+    await ask(writer, SPEC, "drop table parted")
+    await writer.until(lambda status: not status.keyless)
+
+
+async def test_the_parameters_of_the_creation_hold_for_every_server_and_cannot_change(pods, dialect):
+    writer, reader, maker = pods.writer, pods.reader, pods.maker
+    first_image = (await writer.status()).attached_lsn
+    await maker.start({names.ENV_HASTY_IMAGES: "true"})
+    await ask(
+        writer, SPEC, "create table Notes (id int key, s text, fulltext (s))", "insert into notes values (1, 'it')"
+    )
+    await maker.make_image(writer, SPEC)
+    await maker.kill()
+    await ask(writer, SPEC, "set innodb_ft_enable_stopword = off", "insert into NOTES values (2, 'it is')")
+    with pytest.raises(dialect.error, match="temporary table"):
+        await ask(writer, SPEC, "create temporary table Stage (i int)", "create table kept like STAGE")
+    status = await tune(writer, **CREATED | {"lower_case_table_names": "0", "ngram_token_size": "99"})
+    assert (set(status.refused), status.pending_restart) == ({"lower_case_table_names", "ngram_token_size"}, ())
+    assert "was created with 1" in status.refused["lower_case_table_names"]
+    assert (await tune(writer, **CREATED)).refused == {}
+    await pods.follows()
+    assert await ask(reader, SPEC, SEARCH) == await ask(writer, SPEC, SEARCH) == [(1,), (2,)]
+    await reader.kill()
+    await reader.start(CONSTANTS)
+    assert (await reader.ready(Role.READER)).attached_lsn > first_image
+    await ask(writer, SPEC, "alter table notes force")  # each server builds the index again
+    await pods.follows()
+    assert await ask(reader, SPEC, SEARCH) == [(1,), (2,)]
+    assert await ask(reader, SPEC, "select @@sql_generate_invisible_primary_key") == [(1,)]
