@@ -1,48 +1,99 @@
 """Carries the state of scheduled events over a failover.
 
 On a replica every event is REPLICA_SIDE_DISABLED, whether the writer runs it or not. So the writer notes the enabled
-ones in a table, and its successor enables those.
+ones in a table, and its successor enables those and disables the others.
+
+Invariant: an event keeps its definer and its character set, and one that cannot be enabled holds no other back.
 """
 
 import asyncio
 import logging
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias
 
 from borealis_engine.host.errors import ServerDied, StatementFailed
 from borealis_engine.mysql.sql.schema import EVENTS
-from borealis_engine.mysql.sql.session import Sessions, quote_name
+from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions, quote_name
 
 log = logging.getLogger(__name__)
 EVERY_S: Final = 1.0
-_THERE: Final = "select event_schema, event_name, status, definer from information_schema.events"
+_THERE: Final = """
+    select event_schema, event_name, status, definer, character_set_client, collation_connection,
+           options like '%READ ONLY=1%'
+    from information_schema.events join information_schema.schemata_extensions on schema_name = event_schema
+"""
+Name: TypeAlias = tuple[str, str]  # of the database, and of the event
+
+
+class Event(NamedTuple):
+    """What information_schema shows of an event."""
+
+    status: str
+    definer: str
+    charset: str
+    collation: str
+    read_only: bool  # its database is. MySQL neither runs nor alters it meanwhile
 
 
 async def keep_events(sessions: Sessions) -> None:
     """Enable the events that the last writer ran, and note each change from then on, until cancelled."""
-    taken_over = False
+    keeper = _Keeper(sessions)
     while True:
         try:
-            await _look(sessions, enable=not taken_over)
-            taken_over = True
+            await keeper.reconcile()
         except (ServerDied, StatementFailed) as error:
             log.warning("the state of scheduled events is not kept now: %s", error)
         await asyncio.sleep(EVERY_S)
 
 
-async def _look(sessions: Sessions, *, enable: bool) -> None:
-    there = {(database, name): rest for database, name, *rest in await sessions.rows(_THERE)}
-    noted = set(await sessions.rows(f"select db, name from {EVENTS}"))
-    dormant = {event for event, (status, _) in there.items() if enable and status.endswith("SIDE_DISABLED")} & noted
-    enabled = {event for event, (status, _) in there.items() if status == "ENABLED"} | dormant
-    if enabled == noted and not dormant:
-        return
-    async with sessions.open(logged=True) as session:
-        for event in dormant:
-            user, _, host = there[event][1].rpartition("@")  # without it, the agent would become the definer
-            await session.rows(
-                f"alter definer = {quote_name(user)}@{quote_name(host)} event {quote_name(*event)} enable"
-            )
-        for event in enabled - noted:
-            await session.rows(f"insert into {EVENTS} values (%s, %s)", event)
-        for event in noted - enabled:
-            await session.rows(f"delete from {EVENTS} where db = %s and name = %s", event)
+class _Keeper:
+    """The events of one leadership."""
+
+    def __init__(self, sessions: Sessions) -> None:
+        self._sessions = sessions
+        self._dormant: set[Name] | None = None  # they lack the last writer's state; None before the first look
+        self._refused = set[Name]()  # those whose refusal is in the log
+
+    async def reconcile(self) -> None:
+        sessions = self._sessions
+        there = {(database, name): Event(*rest) for database, name, *rest in await sessions.rows(_THERE)}
+        noted = set(await sessions.rows(f"select db, name from {EVENTS}"))
+        replicated = {name for name, event in there.items() if event.status.endswith("SIDE_DISABLED")}
+        dormant = self._dormant = replicated if self._dormant is None else replicated & self._dormant
+        for name in sorted(dormant):
+            if not there[name].read_only:
+                await self._restore(name, there[name], "enable" if name in noted else "disable")
+        enabled = {name for name, event in there.items() if event.status == "ENABLED"} | dormant & noted
+        if enabled != noted:
+            async with sessions.open(logged=True) as session:
+                for name in enabled - noted:
+                    await session.rows(f"insert into {EVENTS} values (%s, %s)", name)
+                for name in noted - enabled:
+                    await session.rows(f"delete from {EVENTS} where db = %s and name = %s", name)
+
+    async def _restore(self, name: Name, event: Event, state: str) -> None:
+        try:
+            async with self._sessions.open_once(logged=True) as session:
+                await _set_state(session, name, event, state)
+        except MysqlRefusal as error:
+            if name not in self._refused:
+                log.warning("event %s.%s is not %sd yet: %s", *name, state, error)
+            self._refused.add(name)
+
+
+async def _set_state(session: Session, name: Name, event: Event, state: str) -> None:
+    """Enable or disable an event. ALTER EVENT also gives it the session's account and character set.
+
+    The names in the statement may be beyond that character set, so the session first selects the database. An event's
+    own name and its definer's fail the statement in that rare case, rather than change it.
+    """
+    user, _, host = event.definer.rpartition("@")
+    statement = f"alter definer = {quote_name(user)}@{quote_name(host)} event {quote_name(name[1])} {state}"
+    converted = f"convert(%s using {quote_name(event.charset)})"
+    [(encoded, decoded)] = await session.rows(
+        f"select cast({converted} as binary), convert({converted} using utf8mb4)", (statement, statement)
+    )
+    if decoded != statement:
+        raise MysqlRefusal(0, f"its character set {event.charset} lacks a character of its name or of its definer")
+    await session.rows(f"use {quote_name(name[0])}")
+    await session.rows("set character_set_client = %s, collation_connection = %s", (event.charset, event.collation))
+    await session.rows(encoded.decode(errors="surrogateescape"))  # the driver sends these bytes again

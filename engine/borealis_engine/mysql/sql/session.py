@@ -8,7 +8,7 @@ Invariants:
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path
 from typing import Any, Final, TypeAlias
 
@@ -98,6 +98,13 @@ class Sessions:
         self._idle.append(session)
         if self._closed:
             await self.aclose()
+
+    @asynccontextmanager
+    async def open_once(self, *, logged: bool = False) -> AsyncIterator[Session]:
+        """Lend a session that is closed after the block, which may therefore change its variables."""
+        with closing(await self._connect()) as session:
+            await session.rows("set sql_log_bin = %s", (logged,))
+            yield session
 
     async def rows(self, query: str, params: Sequence[object] | None = None, *, seconds: float = STEP_S) -> list[Row]:
         """Return all rows of one statement, which is not logged."""

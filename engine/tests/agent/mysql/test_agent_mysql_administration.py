@@ -20,6 +20,11 @@ pytestmark = [pytest.mark.engine("mysql"), pytest.mark.asyncio(loop_scope="modul
 CREATED = {"lower_case_table_names": "1", "innodb_ft_min_token_size": "2", "innodb_ft_enable_stopword": "off"}
 CONSTANTS = {ENV_CONSTANTS: json.dumps({"mysql.sql.keyless.LOOK_S": 0.2, "mysql.sql.keyless.REST": 1})}
 SEARCH = "select id from NOTES where match (s) against ('it')"  # a stopword of two letters
+EVENTS = """
+    select event_schema, event_name, status, definer, character_set_client, collation_connection, database_collation,
+    sql_mode, time_zone, event_definition, starts, on_completion, event_comment from information_schema.events
+    order by 1, 2
+"""
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -120,3 +125,27 @@ async def test_the_parameters_of_the_creation_hold_for_every_server_and_cannot_c
     await pods.follows()
     assert await ask(reader, SPEC, SEARCH) == [(1,), (2,)]
     assert await ask(reader, SPEC, "select @@sql_generate_invisible_primary_key") == [(1,)]
+
+
+async def test_a_failover_changes_no_event(pods):
+    writer, reader = pods.writer, pods.reader
+    often = "on schedule every 1 second do"
+    await ask(
+        writer, SPEC, "create table ticks (s char(9) key)", "create database closed", "create database `表`",
+        f"create event closed.waits {often} do 0", "use `表`", "set names latin1 collate latin1_german1_ci",
+        "set sql_mode = 'ANSI', time_zone = '+05:00'",
+        f'create event "caf\udce9" {often} replace into app.ticks values (\'caf\udce9\')',  # the byte of é in latin1
+    )  # fmt: skip
+    await ask(writer, SPEC, f"create event rests {often.replace('do', 'disable do')} do 0")
+    await ask(writer, SPEC, "alter database closed read only = 1")
+    await until_rows(writer, "select name from mysql.borealis_events order by 1", [("café",), ("waits",)])
+    before = await ask(writer, SPEC, EVENTS)
+    await pods.follows()
+    await writer.kill()
+    await reader.take_over()
+    await reader.ready(Role.WRITER)
+    await ask(reader, SPEC, "delete from ticks")
+    await until_rows(reader, "select s from ticks", [("café",)])
+    await ask(reader, SPEC, "alter database closed read only = 0")
+    await until_rows(reader, EVENTS, before)
+    assert "abled yet" not in reader.log()
