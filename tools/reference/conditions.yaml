@@ -385,7 +385,7 @@ conditions:
       true:
         SecondaryBehind: A secondary has not confirmed the last commits of this primary. The message says how to end the wait.
         SwitchingOver: A switchover between regions is in progress.
-        CatchingUp: This secondary has a backup, and waits for the commits of the primary. It waits for 90 s at most, unless the primary is being deleted too.
+        CatchingUp: This secondary has a backup, and waits for the commits of the primary. It gives up if the primary is unreachable for 90 s, and after 15 minutes unless the primary is being deleted too.
         NotifyingPeers: The gateway announces the deletion to the other regions, for 10 s at most, or for 60 s in a stopped secondary.
       false:
         ReplicationComplete: No other region needs this cluster.

@@ -131,7 +131,9 @@ def delete(
         deletion.begin_deletion(client, plan, lift_protection=disable_protection, with_snapshots=with_snapshots)
         if wait:
             with output.awaiting(f"waiting for {cluster}") as progress:
-                deletion.await_deletion(client, plan.cluster, progress, timeout)
+                warning = deletion.await_deletion(client, plan.cluster, progress, timeout)
+            if warning:
+                output.note(f"warning: {warning}")
         output.say(f"{cluster} is {'deleted' if wait else 'being deleted'}")
         for hold in holds:
             output.say(f"  {output.word(hold, target.flags)}")

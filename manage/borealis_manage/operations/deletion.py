@@ -15,7 +15,7 @@ from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, lifecycle, snapshots
 from borealis_manage.operations.problems import HOLDS
-from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
 from borealis_manage.phrases import Action, Argument, Parts
 from borealis_manage.progress import Progress
 
@@ -101,11 +101,24 @@ def begin_deletion(client: ApiClient, plan: DeletionPlan, *, lift_protection: bo
         snapshots.delete_snapshot(client, snapshot)
 
 
-def await_deletion(client: ApiClient, cluster: Object, progress: Progress, seconds: float) -> None:
-    """Return once a DBCluster is gone."""
+def await_deletion(client: ApiClient, cluster: Object, progress: Progress, seconds: float) -> str:
+    """Wait until a DBCluster is gone. Return the operator's warning if its final backup may lack commits, or ""."""
     name, uid = cluster["metadata"]["name"], cluster["metadata"]["uid"]
     wait, path = Wait(progress, seconds, f"{name} is not deleted"), clusters.cluster_path(client.namespace, name)
-    wait.until(partial(wait.find, client, path), partial(deletion_progress, uid=uid))
+    warning = _read_warning(cluster)
+
+    def judge(live: Object | None) -> Verdict:
+        nonlocal warning
+        warning = warning or _read_warning(live or {})
+        return deletion_progress(live, uid=uid)
+
+    wait.until(partial(wait.find, client, path), judge)
+    return warning
+
+
+def _read_warning(cluster: Object) -> str:
+    found = conditions_of(cluster).get("ReplicationIncomplete", {})
+    return found["message"] if found.get("reason") == "NotCaughtUp" else ""
 
 
 def deletion_progress(live: Object | None, *, uid: str) -> Verdict:
@@ -116,5 +129,5 @@ def deletion_progress(live: Object | None, *, uid: str) -> Verdict:
         return wait
     conditions, begun = conditions_of(live), (live.get("status") or {}).get("status") == "deleting"
     held = [conditions[kind]["message"] for kind in HOLDS if conditions.get(kind, {}).get("status") == "True"]
-    name = live["metadata"]["name"]
-    return Pending(f"{name}: {'; '.join(held) or 'removing pods and disks'}", noticed=begun or bool(held))
+    name, step = live["metadata"]["name"], "removing pods and disks" if begun else FOR_THE_OPERATOR
+    return Pending(f"{name}: {'; '.join(held) or step}", noticed=begun or bool(held))

@@ -51,7 +51,15 @@ def test_a_short_outage_ends_no_wait(goal):
 def test_an_outage_is_not_taken_for_the_end_of_a_deletion():
     told = []
     deletion.await_deletion(answering(Unreachable("away"), PENDING, None), PENDING, told.append, 60)
-    assert told == ["away", "shop: removing pods and disks"]
+    assert told == ["away", "shop: waiting for the operator"]
+
+
+@pytest.mark.parametrize(("reason", "warning"), [("NotCaughtUp", "it lacks commits"), ("ReplicationComplete", "")])
+def test_a_deletion_warns_of_a_final_backup_that_lacks_commits(reason, warning):
+    ended = {"type": "ReplicationIncomplete", "status": "False", "reason": reason, "message": "it lacks commits"}
+    told, states = [], ({**PENDING, "status": {"status": "deleting", "conditions": each}} for each in ([ended], []))
+    assert deletion.await_deletion(answering(*states, None), PENDING, told.append, 60) == warning
+    assert told == ["shop: removing pods and disks"] * 2
 
 
 def test_a_refusal_and_a_long_outage_end_the_wait(monkeypatch):

@@ -46,6 +46,7 @@ def read_pod(raw: Object, agent: Agent) -> Pod:
     metadata, status = raw["metadata"], section(raw, "status")
     labels, annotations = metadata.get("labels") or {}, metadata.get("annotations") or {}
     conditions = {c.get("type"): c for c in status.get("conditions") or ()}
+    running = (section(each, "state", "running") for each in status.get("containerStatuses") or ())
     return Pod(
         name=metadata["name"],
         uid=metadata["uid"],
@@ -59,6 +60,7 @@ def read_pod(raw: Object, agent: Agent) -> Pod:
         unschedulable=conditions.get("PodScheduled", {}).get("reason") == "Unschedulable",
         created=timestamp(metadata.get("creationTimestamp")),
         role=labels.get(LABEL_ROLE, ""),
+        started=max((timestamp(each.get("startedAt")) for each in running), default=0.0),
         agent=agent,
     )
 

@@ -98,6 +98,7 @@ class Pod:
     unschedulable: bool
     created: float  # seconds since 1970
     role: str  # its role label, which may be older than the role in its status
+    started: float = 0.0  # when a container last started, in seconds since 1970; 0 if none runs
     agent: Agent = Agent()
 
     @property
@@ -230,7 +231,7 @@ class Facts:
     backtracks: tuple[Backtrack, ...] = ()
     clones: tuple[Clone, ...] = ()  # of the whole namespace
     guest_pods: tuple[tuple[Pod, Manifest], ...] = ()  # of clones, which mount this cluster's guest certificate
-    needed_snapshots: frozenset[str] = frozenset()  # names of those that clusters still restore; they may be deleted
+    needed_snapshots: frozenset[str] = frozenset()  # names of those that the backup keeps even if they are deleted
     source_volume: OriginVolume | None = None  # that this cluster reads as a clone
     stripped: tuple[Stripped, ...] = ()
     remembered: Mapping[str, VolumeConfig] = field(default_factory=dict)  # by member, while there is no `volume`

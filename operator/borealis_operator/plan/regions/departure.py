@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from borealis_engine.contract.operations import Operation
-from borealis_engine.contract.regions import GlobalConfig, RegionReport, UnfitReason, read_unfit_reason
+from borealis_engine.contract.regions import GlobalConfig, RegionReport, RelayState, UnfitReason, read_unfit_reason
 
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.plan.conditions import Condition, condition
@@ -23,7 +23,8 @@ from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy, 
 NOTICE_S: Final = 2.0  # for a gateway to send its report; the time of a condition is rounded down to a second
 PATIENCE_S: Final = 10.0  # for a gateway that does not take the configuration
 STARTING_S: Final = 60.0  # for a stopped secondary, whose storage nodes and gateway have to start first
-CATCH_UP_S: Final = 90.0  # for a secondary to receive the commits from before its deletion
+SILENCE_S: Final = 90.0  # for the gateway of a secondary to hear its primary
+CATCH_UP_S: Final = 900.0  # for a secondary to receive the commits from before its deletion
 
 
 def choose_announcement(facts: Facts, known: GlobalConfig, agenda: Agenda) -> UnfitReason | None:
@@ -70,7 +71,8 @@ def departure_conditions(facts: Facts, agenda: Agenda) -> Iterator[Condition]:
     elif facts.regions and read_unfit_reason(facts.regions) == UnfitReason.FINAL_BACKUP:
         message = (
             f"this region did not catch up with region {facts.regions.mandate.primary}, so its backup may lack that "
-            "region's last commits. A deletion of that region waits until this one is removed from spec.global.peers"
+            "region's last commits. A deletion of that region waits until this one is removed from spec.global.peers; "
+            "give it a spec.backup first to keep them"
         )
         yield condition(UNREPLICATED, False, NOT_CAUGHT_UP, message)
     else:
@@ -79,7 +81,8 @@ def departure_conditions(facts: Facts, agenda: Agenda) -> Iterator[Condition]:
 
 def _judge(facts: Facts, agenda: Agenda) -> Condition | None:
     remedy = (
-        "Start or repair that region, or remove it from spec.global.peers if it no longer exists. "
+        "Start or repair that region. If it no longer exists, remove it from spec.global.peers; the commits that it "
+        "lacked are then lost unless this region has a spec.backup, which you can still add. "
         f"To delete now and lose the commits that it lacks: {describe_skip(facts)}"
     )
     if lack := find_only_copy(facts, Removed.GATEWAY):
@@ -93,16 +96,26 @@ def _judge(facts: Facts, agenda: Agenda) -> Condition | None:
 
 
 def _judge_catch_up(facts: Facts, known: GlobalConfig) -> Condition | None:
-    """The wait has a limit unless the primary is being deleted, because the primary's disks keep the commits."""
-    peer = facts.gateway_status.find_peer(known.mandate.primary) if facts.gateway_status else None
-    is_leaving = peer and (peer.silent_s or 0) < CATCH_UP_S and _find_deleted_primary(facts, known)
-    if not is_leaving and _measure_wait(facts) >= CATCH_UP_S:
+    """The wait may end early, because the primary's disks keep the commits. Unless that is deleted, it has a limit."""
+    primary, waited_s = known.mandate.primary, _measure_wait(facts)
+    is_leaving = primary in known.deleted_peers or _find_deleted_primary(facts, known)
+    if (waited_s >= SILENCE_S and _cannot_catch_up(facts, primary)) or (waited_s >= CATCH_UP_S and not is_leaving):
         return None
     message = (
-        f"the deletion waits for the last commits of region {known.mandate.primary}, which the backup of this region "
-        f"needs. To delete now without them: {describe_skip(facts)}"
+        f"the deletion waits for the last commits of region {primary}, which the backup of this region needs. "
+        f"If that region no longer exists, remove it from spec.global.peers. To delete now without a final backup: "
+        f"{describe_skip(facts)}"
     )
     return condition(UNREPLICATED, True, "CatchingUp", message)
+
+
+def _cannot_catch_up(facts: Facts, primary: str) -> bool:
+    """Return whether the gateway has found that no log will come. A gateway that is starting is no such evidence."""
+    seen = facts.gateway_status
+    if facts.gateway is None or seen is None or seen.asking or (peer := seen.find_peer(primary)) is None:
+        return False
+    silent_s = facts.now - facts.gateway.started if peer.silent_s is None else peer.silent_s
+    return seen.state in (RelayState.DIVERGED, RelayState.OUTDATED) or (bool(peer.trouble) and silent_s >= SILENCE_S)
 
 
 def _judge_notice(facts: Facts) -> Condition | None:

@@ -4,11 +4,13 @@ from dataclasses import replace
 
 import pytest
 from borealis_engine.contract.status import Role
+from borealis_operator.plan.regions.departure import CATCH_UP_S, SILENCE_S
+from borealis_operator.render.objects import rfc3339
 
 from ..cluster.test_final_backup import CLAIM, SKIP, metadata
 from ..pods.placed import deleted
-from ..regions.linked import ask, judged, spec_of
-from ..stage import KEY, told
+from ..regions.linked import BACKUP, ask, judged, spec_of
+from ..stage import KEY, change, told
 from .fleet import Fleet, Region, make_fleet
 
 pytestmark = pytest.mark.slow
@@ -126,12 +128,63 @@ async def test_a_secondary_that_cannot_catch_up_leaves_the_commits_on_the_primar
         fleet.us.stage.world.gateway.seeds = False
         await carry_out(fleet, "rebuild", fleet.us)
     await carry_out(fleet, "delete", fleet.us)
+    if cause == "lag":
+        assert judged(fleet.us.stage, "ReplicationIncomplete")[1] == "CatchingUp"
+        fleet.us.stage.now += CATCH_UP_S
+        await fleet.settle()
     assert (fleet.us.gone, "FinalReplicationSkipped" in fleet.us.stage.events()) == (True, cause != "rebuild")
     await carry_out(fleet, "delete", fleet.eu)
     assert fleet.eu.waits == {"delete": "SecondaryBehind"}
     ask(fleet.eu.stage, peers=[])
     await fleet.finish()
     assert fleet.eu.gone
+
+
+@pytest.mark.parametrize("both", [False, True], ids=["alone", "with-the-primary"])
+@pytest.mark.parametrize("fault", ["gateway-silent", "gateway-restarted", "operator-restarted"])
+async def test_a_restart_does_not_end_the_wait_of_a_deleted_secondary(fault: str, both: bool) -> None:
+    fleet = await make_lagging_backup()
+    stage = fleet.us.stage
+    for region in fleet.regions[not both :]:
+        fleet.request("delete", region)
+    await fleet.run(10)
+    stage.now += 2 * (CATCH_UP_S if both else SILENCE_S)
+    pod = stage.pod(stage.status["global"]["gateway"])
+    if fault == "gateway-restarted":  # it has not reached the primary yet
+        pod["status"]["containerStatuses"] = [{"state": {"running": {"startedAt": rfc3339(stage.now)}}}]
+        fleet.cut = True
+        await fleet.run(5)
+    else:
+        status = stage.world.statuses.pop(pod["metadata"]["uid"])
+        if fault == "operator-restarted":
+            stage.restart_operator()
+        await fleet.us.reconcile()
+        stage.world.statuses[pod["metadata"]["uid"]] = status
+    assert judged(stage, "ReplicationIncomplete")[1] == "CatchingUp"
+    await fleet.finish()
+    assert (fleet.us.gone, fleet.eu.gone, fleet.us.backed_up) == (True, both, len(fleet.eu.log))
+
+
+async def test_a_deleted_secondary_that_needs_a_rebuild_does_not_wait_for_its_deleted_primary() -> None:
+    fleet = await make_lagging_backup()
+    for region in fleet.regions:
+        fleet.request("delete", region)
+    await fleet.run(10)
+    await carry_out(fleet, "rebuild", fleet.us)
+    assert (fleet.us.gone, fleet.eu.waits) == (True, {"delete": "SecondaryBehind"})
+
+
+async def test_the_remedies_of_a_deletion_whose_other_region_is_lost_keep_what_can_be_kept() -> None:
+    fleet = await make_lagging_backup()
+    fleet.cut = True
+    for region in fleet.regions:
+        fleet.request("delete", region)
+    await fleet.run(10)
+    change(fleet.eu.stage, backup=BACKUP)
+    for region in fleet.regions:
+        ask(region.stage, peers=[])
+    await fleet.run(40)
+    assert (fleet.eu.gone, fleet.us.gone, fleet.eu.backed_up) == (True, True, 1)
 
 
 def diverge_readers(region: Region, tables: tuple[str, ...]) -> None:
