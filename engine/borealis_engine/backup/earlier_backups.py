@@ -73,6 +73,11 @@ class EarlierBackups:
         for rebuilds, pins in enumerate(config.earlier_pins[: config.rebuilds]):
             contents = self._open(name_backup(config.cluster_uid, rebuilds))
             with _noting(failures, contents):
+                try:
+                    await contents.read()
+                except ObjectMalformed:  # no restore can read this history
+                    unreached |= {pin.name for pin in pins}
+                    raise
                 unreached |= await self._hold_snapshots(contents, pins, config)
                 await self._expire(contents, days=self._place.retention_days, now=now)
         copies = {name_snapshot_copy(config.cluster_uid, name): name for name in sorted(names)}
@@ -103,8 +108,7 @@ class EarlierBackups:
         return (await keep_key_ring(contents, config.key_ring, config.version)).version if config.key_ring else ""
 
     async def _hold_snapshots(self, contents: Contents, pins: Sequence[Pin], config: VolumeConfig) -> set[str]:
-        """Read a history, and hold its Snapshots. Return the names of the pins that it does not reach."""
-        await contents.read()
+        """Hold the Snapshots of a history that was read. Return the names of the pins that it does not reach."""
         keeper = HoldKeeper(contents)
         await keeper.follow_pins(replace(config, backup_pins=tuple(pins)))
         held = keeper.stored if contents.epochs and await contents.exists() else ()
@@ -113,11 +117,7 @@ class EarlierBackups:
 
     async def _keep_copy(self, contents: Contents, pin: str, config: VolumeConfig) -> None:
         """Check the copy of a Snapshot that its history lacks, and complete it if the volume has the image."""
-        await contents.read()
-        reached = find_images(
-            contents, {hold.pin.lsn for hold in await list_holds(contents)}, await contents.list_blobs()
-        )
-        if not (reached and contents.epochs and await contents.exists()):
+        if not await _is_whole(contents):
             self.stored[pin] = ""
             image = next((loan.image for loan in config.loans if pin.endswith(f"_{loan.clone}")), "")
             if not image:
@@ -128,6 +128,7 @@ class EarlierBackups:
             async with self._appearing:
                 await self._store_key_ring(contents)
                 await self._store.put(contents.folder + ABOUT, about.to_json())
+            await self._open(contents.uid).read()  # raises if copying has not replaced a damaged object
         self.stored[pin] = contents.uid
 
     async def _release_copy(self, contents: Contents, config: VolumeConfig, *, now: float) -> None:
@@ -140,6 +141,16 @@ class EarlierBackups:
         if self._present.earliest and await expire_ended(contents, days=days, now=now):
             async with self._appearing:
                 await remove_backup(contents)
+
+
+async def _is_whole(copy: Contents) -> bool:
+    """Read the copy of a Snapshot, and return whether it can be restored."""
+    try:
+        await copy.read()
+    except ObjectMalformed:
+        return False
+    reached = find_images(copy, {hold.pin.lsn for hold in await list_holds(copy)}, await copy.list_blobs())
+    return bool(reached and copy.epochs) and await copy.exists()
 
 
 @contextmanager

@@ -133,7 +133,30 @@ async def test_a_damaged_history_is_reported_and_does_not_hold_up_the_next(tmp_p
     keeper = start(present, (replace(HELD, name="unknown_c"),), (HELD, DIVERGED))
     with pytest.raises(StoreFailed, match=f"shop/{UID}/, a backup from before a rebuild: unreadable"):
         await keeper.maintain()
-    assert keeper.stored == {HELD.name: "", DIVERGED.name: COPY}
+    assert keeper.stored == {"unknown_c": "", HELD.name: "", DIVERGED.name: COPY}
+
+
+@pytest.mark.parametrize("kind", ["images", "history"])
+async def test_a_snapshot_of_a_damaged_history_is_copied_and_a_damaged_copy_is_replaced(tmp_path, present, kind):
+    first, copy = await fill(tmp_path, 0, 2), FakeBackup(tmp_path, COPY)
+    for damaged in (first, copy):
+        (tmp_path / damaged.contents.folder / kind / damaged.names(kind)[-1]).write_bytes(b"damaged")
+        keeper = start(present, (DIVERGED,), ())
+        with pytest.raises(StoreFailed, match=f"shop/{UID}/, a backup from before a rebuild"):
+            await keeper.maintain()
+        assert (keeper.stored, await restore(copy, Point())) == ({DIVERGED.name: COPY}, POINT.end)
+
+
+async def test_an_unreachable_history_is_no_reason_to_copy_or_doubt_its_snapshots(tmp_path, present, monkeypatch):
+    async def refuse(name):
+        raise StoreFailed("503")
+
+    await fill(tmp_path, 0, 2)
+    monkeypatch.setattr(present.contents.store, "get", refuse)
+    keeper = start(present, (HELD, DIVERGED), ())
+    with pytest.raises(StoreFailed, match="503"):
+        await keeper.maintain()
+    assert keeper.stored == {}
 
 
 async def test_the_snapshots_of_the_present_history_are_checked_again(tmp_path, present, monkeypatch):

@@ -29,6 +29,7 @@ SecretOption = Annotated[
 UidOption = Annotated[
     str, typer.Option(help="Which backup of that name, as `backup ls` shows. Default: the live cluster's.")
 ]
+OwnerOption = Annotated[str, typer.Option(help="Which cluster, if several had that name, as `backup ls` shows.")]
 SourceKmsSecretOption = Annotated[
     str, typer.Option(metavar="SECRET", help="The same for the backup's key, if --kms-key-id is in another KMS.")
 ]
@@ -84,6 +85,7 @@ def _to_json(summary: BackupSummary) -> dict[str, Any]:
         "restorable": [{"from": render(each.since), "to": render(each.until)} for each in summary.periods],
         "snapshots": [{"name": name, "lsn": format_lsn(lsn)} for name, lsn in summary.snapshots],
         "readBy": [{"uid": uid, "lastSeen": render(at)} for uid, at in summary.borrowers.items()],
+        **({"fault": summary.fault} if summary.fault else {}),
     }
 
 
@@ -131,7 +133,7 @@ def verify(
 def rewrap(
     target: Target,
     cluster: BackedUpArgument,
-    uid: UidOption = "",
+    uid: OwnerOption = "",
     url: UrlOption = "",
     secret: SecretOption = "",
     kms_secret: BackupKmsSecretOption = "",

@@ -88,15 +88,17 @@ def list_snapshots(
     if form:
         output.show_list(found, form)
     elif found:
-        output.show_columns(COLUMNS, [_render_row(each) for each in found])
+        orphans = snapshots.find_orphans(client, found)
+        output.show_columns(COLUMNS, [_render_row(it, has_disks=it["metadata"]["name"] not in orphans) for it in found])
     else:
         output.note(client.locate(f"there is no Snapshot{f' of {cluster}' if cluster else ''}"))
 
 
-def _render_row(snapshot: Object) -> tuple[str, ...]:
+def _render_row(snapshot: Object, *, has_disks: bool) -> tuple[str, ...]:
     status = snapshot.get("status") or {}
     stored = status["backup"] if status.get("backup", {}).get("url") else None
-    places = "disks" if not stored else "backup" if stored.get("only") else "disks, backup"
+    on_disks = has_disks and not (stored and stored.get("only"))
+    places = ", ".join(["disks"] * on_disks + ["backup"] * bool(stored)) or "nowhere"
     if stored and (said := conditions_of(snapshot).get("Stored")) and said["status"] != "True":
         places += f" ({said['reason']})"
     state = "deleting" if clusters.is_deleted(snapshot) else status.get("status", "new")

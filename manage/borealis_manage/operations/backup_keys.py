@@ -67,11 +67,16 @@ def check_keys(
 def rewrap_keys(
     connect: Callable[[], ApiClient], store: StoreAccess, cluster: str, uid: str = "", kms_secret: str = ""
 ) -> list[Rewrapped]:
-    """Wrap the data keys of one cluster's backups and exported logs under the newest version of their KMS key."""
-    rewrap = partial(_rewrap, connect, kms_secret or store.spec.get("kmsSecret", {}).get("name", ""))
+    """Wrap the data keys of one cluster's backups and exported logs under the newest version of their KMS key.
+
+    A live cluster does not decide which of several is meant, since it is the one that needs no rewrapping. Its
+    `kmsSecret` serves only its own data: with other credentials, the name of a key may mean another key.
+    """
 
     async def work(opened: ObjectStore) -> list[Rewrapped]:
-        owner, done = await _choose_owner(opened, cluster, find_owner(uid or store.uid)), list[Rewrapped]()
+        owner, done = await _choose_owner(opened, cluster, find_owner(uid)), list[Rewrapped]()
+        own = store.spec.get("kmsSecret", {}).get("name", "") if owner == find_owner(store.uid) else ""
+        rewrap = partial(_rewrap, connect, kms_secret or own)
         for contents in await find_backups(opened, cluster):
             if find_owner(contents.uid) == owner and (ring := await read_key_ring(contents)):
                 if (new := rewrap(ring)) != ring:

@@ -1,6 +1,7 @@
 """Snapshots: taking, finding and deleting them. `creation` restores one."""
 
 import secrets
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from http import HTTPStatus
 
@@ -30,6 +31,17 @@ def list_snapshots(client: ApiClient, cluster: str = "") -> list[Object]:
     """Return the Snapshots, oldest first: all, or those of the clusters that have had the name `cluster`."""
     found = (each for each in client.items(snapshot_path(client)) if cluster in ("", each["spec"]["clusterName"]))
     return sorted(found, key=lambda each: each["metadata"]["creationTimestamp"])
+
+
+def find_orphans(client: ApiClient, found: Iterable[Object]) -> set[str]:
+    """Return the names of the Snapshots whose cluster is gone; none if the user may not list clusters."""
+    try:
+        live = clusters.list_clusters(client)
+    except RequestFailed as error:
+        if error.status != HTTPStatus.FORBIDDEN:
+            raise
+        return set()
+    return {each["metadata"]["name"] for each in found if not any(clusters.belongs_to(each, it) for it in live)}
 
 
 def require_own(client: ApiClient, cluster: Object, name: str) -> Object:

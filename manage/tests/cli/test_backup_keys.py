@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+from dataclasses import replace
 
 import pytest
 from borealis_engine.audit.layout import RUNS, AgentRun, name_folder
@@ -10,6 +11,7 @@ from borealis_engine.backup.store.key_ring import keep_key_ring, read_key_ring
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.kms.wrapping import open_kms_key, wrap_ring
 from borealis_engine.testing.backups import FakeBackup
+from borealis_manage.operations.clusters import object_path
 from borealis_manage.operations.object_stores import mount_keys
 
 pytestmark = pytest.mark.slow
@@ -72,3 +74,42 @@ def test_the_logs_of_a_deleted_namesake_are_rewrapped_only_by_its_uid(borealis, 
 def test_a_restore_finds_a_time_before_the_rebuild(borealis, home):
     borealis("backup", "restore", "shop", "before", "-n", home.name, "--to", "-4d", "--timeout", "0", code=1)
     assert home.specs("dbclusters")["before"]["source"]["backup"]["uid"] == home.uid
+
+
+def test_a_live_cluster_does_not_stand_in_for_a_deleted_namesake(borealis, home, abandoned):
+    gone = asyncio.run(FakeBackup(abandoned.folder, "gone").fill(9, ring=wrap(OLD)))
+    set_keys(home, key=NEW, previous=OLD)
+    words = ("backup", "rewrap", "shop", "-n", home.name)
+    assert "choose one with --uid" in borealis(*words, code=1).stderr
+    borealis(*words, "--uid", "gone")
+    assert asyncio.run(read_key_ring(gone.contents)).version == wrap(NEW).version
+
+
+def test_the_kms_secret_of_a_live_cluster_is_not_used_for_a_namesake(borealis, home, abandoned):
+    key = {"storageEncrypted": True, "kmsKeyId": "vault://transit/shop", "kmsSecret": {"name": "of-the-live-one"}}
+    home.client.delete(object_path("dbclusters", home.name, "shop"), home.uid)
+    live = home.put("DBCluster", "shop", backup={"url": abandoned.url}, **key)["metadata"]["uid"]
+    for uid in ("gone", live):
+        asyncio.run(FakeBackup(abandoned.folder, uid).fill(9, ring=replace(wrap(OLD), kms_key_id=key["kmsKeyId"])))
+        refusal = borealis("backup", "rewrap", "shop", "-n", home.name, "--uid", uid, code=1).stderr
+        assert ("of-the-live-one" in refusal, "--kms-secret" in refusal) == (uid != "gone", uid == "gone")
+
+
+@pytest.mark.parametrize("name", ["images/0", "history/000000FF", "history/.DS_Store", "snapshots/.DS_Store"])
+def test_a_damaged_history_is_named_and_hides_no_other(borealis, home, abandoned, name):
+    def run(*words, code=0):
+        return borealis("backup", *words, "-n", home.name, code=code)
+
+    asyncio.run(abandoned.contents.store.put(damaged := abandoned.contents.folder + name, b"damaged"))
+    set_keys(home, key=NEW, previous=OLD)
+    listed = json.loads(run("ls", "shop", "-o", "json").stdout)["items"]
+    found = {each["uid"]: (bool(each["restorable"]), damaged in each.get("fault", "")) for each in listed}
+    assert found == {home.uid: (False, True), f"{home.uid}-1": (True, False)}
+    assert f"shop with uid {home.uid} is damaged" in run("ls", "shop").stdout
+    verified = json.loads(run("verify", "shop", "-o", "json", code=1).stdout)
+    assert (len(verified["uids"]), [damaged in each for each in verified["faults"]]) == (2, [True])
+    if not name.startswith("snapshots"):
+        words = ("restore", "shop", "before", "--to", "-30h", "--timeout", "0")
+        assert "choose one with --uid" in run(*words, code=1).stderr
+        run(*words, "--uid", f"{home.uid}-1", code=1)
+        assert "before" in home.specs("dbclusters")

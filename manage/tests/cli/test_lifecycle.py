@@ -183,6 +183,21 @@ def test_a_snapshot_is_taken_once_listed_and_deleted(run, home):
     assert [*home.specs("snapshots")] == [made["metadata"]["name"]]
 
 
+def test_the_disks_of_a_deleted_cluster_keep_no_snapshot(run, home, monkeypatch):
+    def refuse(client):
+        raise RequestFailed(403, "forbidden")
+
+    def list_places():
+        return {row.split()[0]: row.split(maxsplit=4)[4] for row in run("snapshot", "list").stdout.splitlines()[1:]}
+
+    stored = {"backup": {"url": "s3://bucket"}}
+    for name, uid, more in (("own", home.uid, stored), ("stored", "gone", stored), ("lost", "gone", {})):
+        home.put("Snapshot", name, {"status": "available", "clusterUid": uid, **more}, clusterName="shop")
+    assert list_places() == {"own": "disks, backup", "stored": "backup", "lost": "nowhere"}
+    monkeypatch.setattr(clusters, "list_clusters", refuse)
+    assert list_places()["own"] == "disks, backup"
+
+
 def test_a_restore_inherits_from_the_snapshots_own_cluster(run, home):
     uid = home.put("DBCluster", "web", masterUsername="owner", deletionProtection=True, storage={"size": "20Gi"})[
         "metadata"

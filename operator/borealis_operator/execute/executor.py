@@ -28,7 +28,7 @@ from borealis_operator.api.errors import (
     StateBroken,
 )
 from borealis_operator.api.fields import Manifest
-from borealis_operator.api.names import API_VERSION, TLS_ROLES, reader_service, tls_name, writer_service
+from borealis_operator.api.names import TLS_ROLES, reader_service, tls_name, writer_service
 from borealis_operator.execute.certificates import make_certificates, make_gateway_pair, make_successor
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.port import Agents
@@ -125,15 +125,8 @@ class Executor:
 
     async def _announce(self, cluster: ClusterReference, action: do.Announce, now: float) -> None:
         """Post an event on the DBCluster; the pass goes on without it if the API refuses it."""
-        involved = {
-            "apiVersion": API_VERSION,
-            "kind": "DBCluster",
-            "name": cluster.key.name,
-            "namespace": cluster.key.namespace,
-            "uid": cluster.uid,
-        }
         name = f"{cluster.key.name}.{secrets.token_hex(8)}"
-        event = render_event(involved, name, action.reason, action.message, warning=action.warning, now=now)
+        event = render_event(cluster, name, action.reason, action.message, warning=action.warning, now=now)
         try:
             await self.kube.create(event)
         except KubeError as error:

@@ -91,6 +91,10 @@ class ApiServer:
         query = {"fieldManager": FIELD_MANAGER}
         return await self._call("POST", _path(manifest, named=False), body=manifest, query=query)
 
+    async def check_creation(self, manifest: Manifest) -> None:
+        """Create nothing, but raise what `create` would raise."""
+        await self._call("POST", _path(manifest, named=False), body=manifest, query={"dryRun": "All"})
+
     async def apply(self, manifest: Manifest) -> Object:
         """Set the fields of the manifest by server-side apply, also those that another manager owns."""
         query = {"fieldManager": FIELD_MANAGER, "force": "true"}

@@ -27,6 +27,10 @@ class Kube(Protocol):
         """Create an object; AlreadyExists if there is one of that name."""
         ...
 
+    async def check_creation(self, manifest: Manifest) -> None:
+        """Create nothing, but raise what `create` would raise."""
+        ...
+
     async def apply(self, manifest: Manifest) -> Object:
         """Set the fields of the manifest by server-side apply, also those that another manager owns."""
         ...

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, cast
 
-from borealis_operator.api.errors import AlreadyExists, Conflict, NotFound
+from borealis_operator.api.errors import AlreadyExists, Conflict, KubeError, NotFound
 from borealis_operator.api.fields import Manifest, Object
 from borealis_operator.kube.kinds import KINDS
 
@@ -33,6 +33,7 @@ class FakeKube:
 
     objects: dict[Key, Object] = field(default_factory=dict)
     documents: dict[str, Object] = field(default_factory=dict)  # by path: those that are no objects
+    terminating: set[str] = field(default_factory=set)  # namespaces that are being deleted
     writes: list[tuple[str, str, str]] = field(default_factory=list)  # verb, kind, name
     crash_after: int | None = None  # writes until one raises Crash instead of being done
     on_write: Callable[[str, str, str], None] = lambda verb, kind, name: None
@@ -61,9 +62,16 @@ class FakeKube:
         """Create an object; AlreadyExists if there is one of that name."""
         key = _key(manifest)
         self._write("create", key)
+        await self.check_creation(manifest)
+        return self.put(manifest)
+
+    async def check_creation(self, manifest: Manifest) -> None:
+        """Create nothing, but raise what `create` would raise."""
+        key = _key(manifest)
+        if key[1] in self.terminating:
+            raise KubeError(f"403 namespace {key[1]} is being terminated")
         if key in self.objects:
             raise AlreadyExists(f"{key} exists")
-        return self.put(manifest)
 
     async def apply(self, manifest: Manifest) -> Object:
         """Set the fields of the manifest."""

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import secrets
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
@@ -12,7 +12,7 @@ from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.catalogue import Catalogue
-from borealis_operator.api.clone import read_clones, read_needed_snapshots
+from borealis_operator.api.clone import read_clones
 from borealis_operator.api.cluster import Cluster, ClusterKey
 from borealis_operator.api.errors import AgentError, KubeDown, KubeError, NameTaken, NotFound
 from borealis_operator.api.fields import Object, section
@@ -28,11 +28,11 @@ from borealis_operator.api.names import (
     tls_name,
     volume_name,
 )
-from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.guests import find_guest_pods
 from borealis_operator.observe.last_known_good import with_last_known_good
 from borealis_operator.observe.lost_labels import Objects, find_unlabelled, restore_labels
+from borealis_operator.observe.needed_snapshots import find_needed_snapshots
 from borealis_operator.observe.objects import (
     read_address,
     read_instances,
@@ -44,8 +44,7 @@ from borealis_operator.observe.port import Agents, Credentials
 from borealis_operator.observe.source import find_source_volume
 from borealis_operator.observe.surroundings import Surroundings
 from borealis_operator.observe.token_issuer import read_token_issuer
-from borealis_operator.plan.facts import Facts, Memory, Pod, Volume
-from borealis_operator.plan.storage.pins import has_orphaned_backup_pins
+from borealis_operator.plan.facts import Facts, Memory, Pod
 from borealis_operator.render.autoscaling import AUTOSCALER
 from borealis_operator.render.budgets import BUDGET
 from borealis_operator.render.policies import POLICY
@@ -122,7 +121,7 @@ async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Fa
         user_secrets=user_secrets,
         snapshots=own_snapshots,
         snapshot_names=frozenset(each["metadata"]["name"] for each in snapshots),
-        needed_snapshots=await _find_needed_snapshots(kube, cluster.key, clusters, own_snapshots, volume),
+        needed_snapshots=await find_needed_snapshots(kube, cluster, clusters, own_snapshots, volume, now=now),
         backtracks=tuple(each for each in map(parse_backtrack, backtracks) if each.cluster == cluster.name),
         clones=read_clones(clusters),
         guest_pods=await find_guest_pods(kube, agents, cluster.key, read_clones(clusters)),
@@ -160,20 +159,6 @@ async def _list_own(kube: Kube, cluster: Cluster) -> Objects:
     if volume is None and (disks := find_foreign_disks(objects, cluster.uid)):
         raise NameTaken("PersistentVolumeClaim", disks[0], ORPHANED)
     return objects
-
-
-async def _find_needed_snapshots(
-    kube: Kube, key: ClusterKey, clusters: Sequence[Object], snapshots: Sequence[Snapshot], volume: Volume | None
-) -> frozenset[str]:
-    """Return the Snapshots that `clusters` restore. Before the backup releases one, all namespaces count."""
-    if volume and has_orphaned_backup_pins(snapshots, volume.config):
-        try:
-            clusters = await kube.list("DBCluster", "")
-        except KubeDown:
-            raise
-        except KubeError:
-            pass  # an operator that may read only one namespace shares no Snapshot
-    return read_needed_snapshots(clusters, key.namespace)
 
 
 async def _observe_pods(agents: Agents, cluster: Cluster, objects: Objects) -> tuple[Pod, ...]:

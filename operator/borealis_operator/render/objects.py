@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 from borealis_engine.contract.volume import VolumeConfig
 
-from borealis_operator.api.cluster import Cluster
+from borealis_operator.api.cluster import Cluster, ClusterReference
 from borealis_operator.api.fields import Object
 from borealis_operator.api.instance import DEFAULT_TIER
 from borealis_operator.api.names import API_VERSION, FIELD_MANAGER, VOLUME_KEY, volume_name
@@ -34,14 +34,14 @@ def render_instance(cluster: Cluster, name: str) -> Object:
     }
 
 
-def render_event(involved: Object, name: str, reason: str, message: str, *, warning: bool, now: float) -> Object:
-    """Return a core/v1 event about `involved`: apiVersion, kind, name, namespace and uid of an object."""
-    at = rfc3339(now)
+def render_event(about: ClusterReference, name: str, reason: str, message: str, *, warning: bool, now: float) -> Object:
+    """Return a core/v1 event about a DBCluster."""
+    at, place = rfc3339(now), {"name": about.key.name, "namespace": about.key.namespace}
     return {
         "apiVersion": "v1",
         "kind": "Event",
-        "metadata": {"name": name, "namespace": involved["namespace"]},
-        "involvedObject": involved,
+        "metadata": {**place, "name": name},
+        "involvedObject": {"apiVersion": API_VERSION, "kind": "DBCluster", **place, "uid": about.uid},
         "type": "Warning" if warning else "Normal",
         "reason": reason,
         "message": message[:1024],

@@ -19,6 +19,7 @@ from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.contract.backup import SNAPSHOT_COPY, find_owner
 from borealis_engine.contract.volume import Lsn, format_lsn
 from borealis_engine.core.point import Point
+from borealis_engine.proto.backup import ObjectMalformed
 
 OUTSIDE: Final = "name a spec.source.time within that (what is older than backupRetentionPeriod has expired)"
 SHOWN: Final = 10  # clusters in a message
@@ -94,7 +95,11 @@ async def choose_history(store: ObjectStore, cluster: str, newest: str, point: P
     if all(each.uid == newest for each in own):
         return await choose_backup(store, cluster, uid=newest)
     for each in own:
-        await each.read()
+        try:
+            await each.read()
+        except ObjectMalformed as error:
+            problem = f"{cluster!r} was rebuilt, and a damaged history may have the point: {await _describe_all(own)}"
+            raise AmbiguousBackup(problem) from error
     reaching = [each for each in own if await _find_image(each, point)]
     if not reaching:
         raise PointNotReached(f"the backup does not reach the point. It has {await _describe_all(own)}; {OUTSIDE}")
@@ -110,9 +115,13 @@ async def _describe_all(found: Sequence[Contents]) -> str:
 
 
 async def _describe_cluster(contents: Contents) -> str:
-    await contents.read()
-    namespace, periods = await contents.namespace(), await find_periods(contents)
+    namespace = await contents.namespace()
     where = f"in namespace {namespace}" if namespace else "in an unknown namespace"
+    try:
+        await contents.read()
+        periods = await find_periods(contents)
+    except ObjectMalformed as error:
+        return f"uid {contents.uid} {where}, damaged: {error}"
     return f"uid {contents.uid} {where}, {' and '.join(map(str, periods)) or 'without a whole image'}"
 
 

@@ -7,9 +7,10 @@ Each rebuild of its volume begins a further folder (`contract.backup.name_backup
 import asyncio
 import json
 from bisect import bisect_right
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import asdict, dataclass
-from typing import Final
+from typing import Final, TypeVar
 
 from borealis_engine.backup.store.errors import ObjectMissing
 from borealis_engine.backup.store.object_store import ObjectStore
@@ -38,6 +39,7 @@ NAMESPACE: Final = "namespace"  # of the cluster, as text; apart from ABOUT, in 
 MARKS: Final = "marks"  # a folder; they say up to when the backup is complete, while nothing is committed
 NOTHING: Final = LogSpan(start=Lsn(0), end=Lsn(0))
 READS: Final = 8  # objects that are read at once
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,14 +126,14 @@ class Contents:
 
         async def get(name: str) -> BackupImage:
             async with slots:
-                return parse_image(await self.store.get(self.folder + name))
+                return await _read_object(self.store, self.folder + name, parse_image)
 
         found = {**self.images, **dict(zip(new, await asyncio.gather(*map(get, new)), strict=True))}
         images.sort(key=lambda name: (found[name].log_start, found[name].end))  # names are ordered by `log_start` alone
         self.images = {name: found[name] for name in images}
         self._find_earliest()
         epochs = await self._list(HISTORIES)  # last: a history is written before its log
-        self.epochs = {int(name.rpartition("/")[2], 16) for name in epochs} | (self.epochs - old)
+        self.epochs = {_parse_epoch(self.folder + name) for name in epochs} | (self.epochs - old)
         if max(self.epochs, default=0) > epoch_of(self._history):
             self._history = max(await self.history(), self._history, key=epoch_of)
         self._last = max(self.log.stretches, default=NOTHING)
@@ -228,7 +230,7 @@ class Contents:
         """Return the newest history of epochs."""
         if not self.epochs:
             raise ObjectMissing(f"{self.store.url} has nothing in {self.folder}{HISTORIES}/")
-        return parse_history(await self.store.get(f"{self.folder}{history_name(max(self.epochs))}"))
+        return await _read_object(self.store, self.folder + history_name(max(self.epochs)), parse_history)
 
     async def require_volume(self, history: History) -> None:
         """Raise ObjectMalformed unless the backup is that of the volume with this history, or empty."""
@@ -295,6 +297,20 @@ class Contents:
 def history_name(epoch: int) -> str:
     """Return the name of the object that has the history up to an epoch."""
     return f"{HISTORIES}/{epoch:08X}"
+
+
+async def _read_object(store: ObjectStore, name: str, parse: Callable[[bytes], T]) -> T:
+    try:
+        return parse(await store.get(name))
+    except ObjectMalformed as error:
+        raise ObjectMalformed(f"{error} (in {name})") from error
+
+
+def _parse_epoch(name: str) -> int:
+    try:
+        return int(name.rpartition("/")[2], 16)
+    except ValueError as error:
+        raise ObjectMalformed(f"{name} is no name of a history of epochs: remove that object") from error
 
 
 def _parse_mark(name: str) -> Lsn:

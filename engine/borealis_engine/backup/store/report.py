@@ -26,6 +26,10 @@ def render_summaries(url: str, summaries: Sequence[BackupSummary]) -> list[str]:
         lines += ["", *align(("SNAPSHOT", "CLUSTER", "LSN", "UID"), snapshots)]
     if loans:
         lines += ["", *align(("STILL READ BY UID", "LAST SEEN", "CLUSTER", "UID"), loans)]
+    if faults := [
+        f"{each.cluster} with uid {each.about.uid} is damaged: {each.fault}" for each in summaries if each.fault
+    ]:
+        lines += ["", *faults]
     return lines
 
 

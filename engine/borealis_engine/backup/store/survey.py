@@ -1,13 +1,14 @@
 """Lists the backups in an object store and checks their objects, for `backup ls` and `backup verify`.
 
 Nothing is changed or printed, and no key is needed. StoreFailed and ObjectMalformed say that the store cannot be read.
+Damage within one backup is reported with that backup, and hides no other.
 """
 
 import asyncio
 import hashlib
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from borealis_engine.backup.store.choice import Period, find_histories, find_periods
@@ -37,6 +38,7 @@ class BackupSummary:
     snapshots: Sequence[tuple[str, Lsn]]  # the name and the position of each Snapshot that the backup keeps
     borrowers: Mapping[str, float]  # when each restored cluster that still reads it was last seen, by its uid
     key_ring: WrappedRing | None = None  # None if the backup is not encrypted, or its ring cannot be read
+    fault: str = ""  # why its contents cannot be listed; empty if they can
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,19 +59,28 @@ async def survey_backups(store: ObjectStore, only: str = "") -> list[BackupSumma
 
 
 async def _summarize(cluster: str, contents: Contents) -> BackupSummary:
-    await contents.read()
     _, size = await contents.measure()
-    pins = dict.fromkeys(hold.pin for hold in await list_holds(contents))
-    return BackupSummary(
+    summary = BackupSummary(
         cluster=cluster,
         about=await contents.about(),
         namespace=await contents.namespace(),
         size=size,
-        periods=await find_periods(contents),
-        snapshots=[(pin.name.partition("_")[0], pin.lsn) for pin in pins],
-        borrowers=await list_borrowers(contents),
+        periods=(),
+        snapshots=(),
+        borrowers={},
         key_ring=(await _check_key_ring(contents))[0],
     )
+    try:
+        await contents.read()
+        pins = dict.fromkeys(hold.pin for hold in await list_holds(contents))
+        return replace(
+            summary,
+            periods=await find_periods(contents),
+            snapshots=[(pin.name.partition("_")[0], pin.lsn) for pin in pins],
+            borrowers=await list_borrowers(contents),
+        )
+    except ObjectMalformed as error:
+        return replace(summary, fault=str(error))
 
 
 async def _check_key_ring(contents: Contents) -> tuple[WrappedRing | None, str]:
@@ -104,8 +115,11 @@ async def check_backups(
         ring, fault = await _check_key_ring(contents)
         rings |= {contents.uid: ring} if ring else {}
         found = [f"{RINGS}: {fault}"] if fault else []
-        found += await reader.find_damage(contents)
-        found += [each async for each in _find_lacks(contents, is_newest=contents.uid in newest)]
+        try:
+            found += await reader.find_damage(contents)
+            found += [each async for each in _find_lacks(contents, is_newest=contents.uid in newest)]
+        except ObjectMalformed as error:
+            found.append(str(error))
         faults += [f"{each} (uid {contents.uid})" for each in found]
     return Checked(
         count=reader.count, size=reader.size, faults=faults, uids=[each.uid for each in chosen], unopened=rings

@@ -55,10 +55,11 @@ def wanted_backup_pins(
     return tuple(map(find, range(config.rebuilds + 1)))
 
 
-def has_orphaned_backup_pins(snapshots: Sequence[Snapshot], config: VolumeConfig) -> bool:
-    """Return whether the backup keeps a Snapshot that is deleted."""
+def find_orphaned_snapshots(snapshots: Sequence[Snapshot], config: VolumeConfig) -> frozenset[str]:
+    """Return the deleted Snapshots that the backup keeps, by as much of their names as their pins have."""
     present = set(config.backup_pins or ()).union(*config.earlier_pins)
-    return bool(present.difference(*wanted_backup_pins(snapshots, (), config)))
+    orphaned = present.difference(*wanted_backup_pins(snapshots, (), config))
+    return frozenset(pin.name.partition("_")[0] for pin in orphaned)
 
 
 def _find_pins(

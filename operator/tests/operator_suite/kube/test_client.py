@@ -88,6 +88,11 @@ async def test_calls_name_path_manager_and_form(api: ApiServer, server: Server) 
     assert deleted[3]["preconditions"] == {"uid": "u1"}
 
 
+async def test_a_checked_creation_is_a_dry_run(api: ApiServer, server: Server) -> None:
+    await api.check_creation({"kind": "Event", "metadata": {"namespace": "shop", "name": "e"}})
+    assert server.told[0][:2] == ("POST", "/api/v1/namespaces/shop/events?dryRun=All")
+
+
 @pytest.mark.parametrize(
     ("status", "reason", "error"),
     [

@@ -141,3 +141,20 @@ async def test_a_copied_snapshot_keeps_the_disks_while_an_older_crd_drops_its_ui
     assert (stored(saved), "SnapshotsExist" in told(saved)) == (("False", "Copying", True), True)
     await saved.settle()
     assert (stored(saved), "SnapshotsExist" in told(saved)) == (("True", "Stored", True), False)
+
+
+@pytest.mark.parametrize("terminating", [True, False], ids=["with-its-namespace", "by-a-user"])
+async def test_the_store_keeps_snapshots_that_go_with_their_namespace(saved: Stage, terminating: bool) -> None:
+    part(saved)
+    await report(saved, trouble="the store is unreachable")
+    declare(saved, "after")
+    saved.world.run()
+    await saved.settle()
+    before = volume_of(saved)
+    assert held(saved) == [["before", DIVERGED]]
+    saved.kube.terminating = {KEY.namespace} if terminating else set()
+    for name in saved.named("Snapshot"):  # Kubernetes may delete these before the DBCluster and its pods
+        saved.kube.remove("Snapshot", KEY.namespace, name)
+    await saved.reconciler.once(KEY)
+    kept = (before.earlier_pins, before.backup_pins) if terminating else (((),), ())
+    assert (volume_of(saved).earlier_pins, volume_of(saved).backup_pins) == kept
