@@ -46,8 +46,8 @@ spec:
               x-kubernetes-validations:
                 - rule: "self == oldSelf"
                   message: "spec: cannot change; make another Backtrack"
-                - rule: "[has(self.time), has(self.lsn), has(self.snapshot), has(self.undo)].exists_one(given, given)"
-                  message: "spec: must name one of time, lsn, snapshot and undo; leave out the others"
+                - rule: "[has(self.time), has(self.lsn), has(self.snapshot), has(self.undo), has(self.recover)].exists_one(given, given)"
+                  message: "spec: must name one of time, lsn, snapshot, undo and recover; leave out the others"
               properties:
                 clusterName:
                   description: Name of the DBCluster, in the same namespace.
@@ -82,6 +82,13 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 253
+                recover:
+                  description: >-
+                    For a MySQL cluster that has no writer because replay has stopped: replay all of the log, and apply each
+                    transaction that fails as far as its rows allow, or skip it. The table mysql.borealis_rows_in_doubt lists
+                    what was not applied as it was committed.
+                  type: string
+                  enum: [apply, skip]
             status:
               description: State of the Backtrack.
               type: object

@@ -2105,7 +2105,7 @@ spec:
                     spec.readerAutoscaling; LoginsReady with spec.enableIAMDatabaseAuthentication or spec.tls.required;
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;
                     LogsExported with spec.serverLogExport;
-                    ReplayRunning and CopiesEqual with MySQL; SwitchoverReady while a switchover waits;
+                    ReplayRunning; CopiesEqual with MySQL; SwitchoverReady while a switchover waits;
                     ProxyReady with spec.proxy.enabled; GlobalRole and GlobalReplication with spec.global;
                     ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
@@ -2113,7 +2113,7 @@ spec:
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
-                    storage node is being replaced; SnapshotsExist, ClonesExist, ReplicationIncomplete
+                    storage node is being replaced; SnapshotsExist, OnlyCopy, ClonesExist, ReplicationIncomplete
                     and BackupIncomplete while a deletion waits
                     for Snapshots, clones or the backup.
                   type: array

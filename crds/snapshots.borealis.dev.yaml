@@ -63,6 +63,11 @@ spec:
                   type: string
                   enum: [Retain, Delete]
                   default: Retain
+                lastReplayed:
+                  description: >-
+                    If the cluster has no writer because replay has stopped, take it where replay has stopped instead of
+                    waiting for a writer. It then lacks the later commits.
+                  type: boolean
                 sharedWith:
                   description: >-
                     Namespaces whose DBClusters may begin with it once it is in the object store. Each needs keys of its own

@@ -54,8 +54,8 @@ spec:
               x-kubernetes-validations:
                 - rule: "self == oldSelf"
                   message: "spec: cannot change; make another Backtrack"
-                - rule: "[has(self.time), has(self.lsn), has(self.snapshot), has(self.undo)].exists_one(given, given)"
-                  message: "spec: must name one of time, lsn, snapshot and undo; leave out the others"
+                - rule: "[has(self.time), has(self.lsn), has(self.snapshot), has(self.undo), has(self.recover)].exists_one(given, given)"
+                  message: "spec: must name one of time, lsn, snapshot, undo and recover; leave out the others"
               properties:
                 clusterName:
                   description: Name of the DBCluster, in the same namespace.
@@ -90,6 +90,13 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 253
+                recover:
+                  description: >-
+                    For a MySQL cluster that has no writer because replay has stopped: replay all of the log, and apply each
+                    transaction that fails as far as its rows allow, or skip it. The table mysql.borealis_rows_in_doubt lists
+                    what was not applied as it was committed.
+                  type: string
+                  enum: [apply, skip]
             status:
               description: State of the Backtrack.
               type: object
@@ -2255,7 +2262,7 @@ spec:
                     spec.readerAutoscaling; LoginsReady with spec.enableIAMDatabaseAuthentication or spec.tls.required;
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;
                     LogsExported with spec.serverLogExport;
-                    ReplayRunning and CopiesEqual with MySQL; SwitchoverReady while a switchover waits;
+                    ReplayRunning; CopiesEqual with MySQL; SwitchoverReady while a switchover waits;
                     ProxyReady with spec.proxy.enabled; GlobalRole and GlobalReplication with spec.global;
                     ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
@@ -2263,7 +2270,7 @@ spec:
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
-                    storage node is being replaced; SnapshotsExist, ClonesExist, ReplicationIncomplete
+                    storage node is being replaced; SnapshotsExist, OnlyCopy, ClonesExist, ReplicationIncomplete
                     and BackupIncomplete while a deletion waits
                     for Snapshots, clones or the backup.
                   type: array
@@ -2507,6 +2514,11 @@ spec:
                   type: string
                   enum: [Retain, Delete]
                   default: Retain
+                lastReplayed:
+                  description: >-
+                    If the cluster has no writer because replay has stopped, take it where replay has stopped instead of
+                    waiting for a writer. It then lacks the later commits.
+                  type: boolean
                 sharedWith:
                   description: >-
                     Namespaces whose DBClusters may begin with it once it is in the object store. Each needs keys of its own

@@ -61,8 +61,9 @@ def placed(cluster: Kind, database: Database, pool: set[str]) -> Database:
 
 def test_restricted_namespace(scenario: Scenario, placed: Database) -> None:
     """A cluster of its user's own password in a namespace that enforces the restricted Pod Security Standard."""
+    wait_until("the materializer is there", lambda: placed.pods(component="materializer"), timeout=60)
     pods = placed.pods()
-    assert len(pods) == 8
+    assert len(pods) == 9
     assert not [pod["metadata"]["name"] for pod in pods if _token(pod)], "a service account's token is mounted"
 
 

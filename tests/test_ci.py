@@ -11,11 +11,14 @@ from borealis_engine.testing.waiting import DeadlinePassed
 from installcheck.mysql.verdicts import PARTS
 from tests.repository import tracked
 from tools.ci import jobs, pool, run
+from tools.ci.__main__ import KIND_START_S
 from tools.ci.jobs import Job
 from tools.ci.recording import Outcome, Verdict, is_late
 
 JOBS = [Job(file=f"{area}/test_{number}.py") for area in ("audit", "backup", "proxy") for number in range(10)]
 SIX_JOBS_S = 6 * JOBS[0].cost
+SET_UP_S = 120  # of a fresh clone
+SLOW_TEST_S = 7 * 60  # of `make test` on the slow cores of docs/develop/tests.md
 PREAMBLE = "import os, pathlib, pytest\ntries = pathlib.Path(__file__ + '.tries')\n"
 TEST = "def test_it():\n    first = not tries.exists()\n    tries.write_text('1' if first else '2')\n    {}\n"
 LATE_ONCE = "if first: raise TimeoutError('the evidence')"
@@ -122,3 +125,10 @@ def test_a_later_run_repeats_only_what_has_not_passed(play):
 def test_a_job_that_would_end_too_late_is_left_out_and_named(play, capsys):
     assert play("pass", end=time.monotonic() + 1.5 * jobs.UNMEASURED_S, pace=2)[1] == []
     assert "  test_0.py\n" in capsys.readouterr().out
+
+
+def test_the_core_leaves_eight_of_fifty_minutes_on_slow_cores():
+    recorded = [name.removesuffix(" (core)") for name in json.loads(jobs.SECONDS.read_text()) if "(core)" in name]
+    core = [*(Job(target=target) for target in jobs.CORE_TARGETS), *(Job(file=file, core=True) for file in recorded)]
+    pace = max(1, SLOW_TEST_S / Job(target="test").seconds)
+    assert pace * (SET_UP_S + KIND_START_S + sum(job.cost for job in core)) <= (50 - 8) * 60

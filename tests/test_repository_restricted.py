@@ -75,7 +75,7 @@ def operator_spec() -> Spec:
 
 async def test_database_pods_are_restricted() -> None:
     pods = await database_pods()
-    assert len(pods) == 6 + 2
+    assert len(pods) == 6 + 2 + 1  # storage nodes, instances and the materializer
     for pod in pods:
         assert [*violations(pod["spec"]), *looseness(pod["spec"])] == [], pod["metadata"]["name"]
         assert pod["spec"]["automountServiceAccountToken"] is False

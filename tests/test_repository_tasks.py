@@ -25,6 +25,8 @@ TAKEN = {
     "postgres/writer_rules.py": (1, "prove_waiting awaits it"),
     "mysql/sql/blockers.py": (1, "unblocked takes its result"),
     "mysql/sql/checksums.py": (1, "_giving_way takes its result"),
+    "mysql/log/applier.py": (1, "look takes its result"),
+    "agent/travel/resync.py": (1, "it only waits for an event"),
     "agent/takeover.py": (1, "unless_ended awaits it"),
     "regions/gateway.py": (1, "it only waits for an event"),
     "regions/log_stream.py": (1, "frames takes its result"),

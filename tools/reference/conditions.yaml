@@ -91,13 +91,14 @@ conditions:
       unknown:
         NoEvidence: No instance is reachable.
     ReplayRunning:
-      means: With MySQL, no reader and no materializer has stopped at a transaction that it cannot repeat.
+      means: The readers and the materializer replay what was committed.
       true:
-        Running: No pod reports such a transaction.
+        Running: No pod reports that its replay fails or makes no progress.
       false:
-        ReplayStopped: The message names pods and errors. Such a reader serves no client and cannot become the writer; such a materializer makes no images. Rollouts wait.
+        ReplayStopped: The message names pods and errors. Such a reader serves no client and cannot become the writer. The writer resynchronizes the replicas, and rollouts wait.
+        ReplayStalled: A pod has log to replay, and has made no progress for 7 s. Rollouts wait if that is true of all.
       unknown:
-        NoEvidence: No instance or materializer is reachable.
+        NoEvidence: No reader or materializer is reachable.
     CopiesEqual:
       means: With MySQL, readers and the materializer had the writer's rows at their last comparison. The parameter `borealis_compare_seconds` says how often they compare.
       true:
@@ -376,6 +377,10 @@ conditions:
       means: Present only while a deletion waits for Snapshots.
       true:
         SnapshotsExist: Retained Snapshots need the volume. The database is served meanwhile.
+    OnlyCopy:
+      means: Present only while the deletion of a cluster with a backup or with other regions waits for its replicas.
+      true:
+        OnlyCopy: Only the writer has every commit. The database is served until the replicas are resynchronized.
     ClonesExist:
       means: Present only while a deletion waits for clones.
       true:
@@ -450,6 +455,7 @@ conditions:
         ClusterStopped: It is taken after the start of its DBCluster.
         Unconfirmed: Fewer than three storage nodes confirm the writer.
         Pinning: Fewer than four members know its pin.
+        Replaying: No reader or materializer has replayed the log up to its position yet, or one of them has diverged.
         ClusterMissing: It is taken once there is a DBCluster of that name.
         ClusterDeleted: Its cluster is being deleted, so it has failed.
     Stored:
@@ -518,7 +524,7 @@ events:
     ProxyPodDeleted: A pod of the proxy has drained, ended, was silent, or does not serve and differs from the spec.
     AuthorityPublished: All pods trust a new CA. The message says from when it signs, and clients need it by then.
     AuthorityReplaced: The new CA signs all certificates.
-    BacktrackStarted: The writer was asked for a backtrack.
+    BacktrackStarted: The writer, or an instance whose replay has stopped, was asked for a backtrack.
     BacktrackCompleted: The database is at the Backtrack's point.
     SnapshotScheduled: "`spec.backup.snapshotSchedule` made a Snapshot."
     SnapshotExpired: "`spec.backup.snapshotRetention` deleted a Snapshot."
@@ -536,6 +542,7 @@ events:
     GlobalFailover: This region takes over without waiting for the primary.
     GlobalFailoverRefused: This region has no copy of the database yet. The request is spent, so that it cannot act later.
     VolumeRebuilt: The volume of a secondary begins anew. The message says why, and names the Snapshot of what only it had.
+    ResyncRequested: Replay has stopped or copies differ, so the writer was asked to make its own files the next page image.
     LabelsRestored: Objects of the cluster had lost their labels, and have them again.
     VolumeConfigRebuilt: The volume's ConfigMap was lost, and is rebuilt from the storage nodes.
 

@@ -15,7 +15,9 @@ from functools import partial
 from typing import Any, Final, TypeAlias
 
 from borealis_engine.agent.counters import Counters
+from borealis_engine.agent.replay.crashes import ReplayCrashes
 from borealis_engine.agent.replay.following import Following
+from borealis_engine.agent.replay.standstill import STILL_S
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.role_state import RoleState
 from borealis_engine.agent.tuning import Tuning
@@ -42,7 +44,7 @@ from borealis_engine.images.image_choice import ImageChoice
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.proto.image import Image
-from borealis_engine.service.grid import until_next
+from borealis_engine.service.grid import sleep_on_grid, until_next
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
 from borealis_engine.sql_engine.values import ReplayProgress
@@ -53,6 +55,7 @@ log = logging.getLogger(__name__)
 WRITER_MIB: Final = 48  # free on its disk, for the log files that a server begins at its promotion and soon after
 OBSERVE_S: Final = 0.2  # seconds between two looks at the progress of replay
 REST_LOOK_S: Final = 0.25  # seconds between two looks whether log has come, while the server has replayed all
+BRANCH_LOOK_S: Final = 1.0
 LAST_COMMIT_S: Final = 2.0  # seconds to find it. Without a writer, the end of the log may stay undecided
 Launch: TypeAlias = Callable[[Replica], Awaitable[None]]  # lays out a new replica and starts it, as its role needs it
 
@@ -95,7 +98,7 @@ class Attachment:
         self.images = ImageClient(members, zone=identity.zone)
         # Pins an image until the instance is ready and has all pages
         self.choice = ImageChoice(self.images, self._initial_image, lazily=is_available())
-        self._stale_plans = 0
+        self._stale_plans, self.crashes = 0, ReplayCrashes()
         # `detach` resets these five
         self.replica: Replica | None = None
         self.following = Following()
@@ -120,14 +123,16 @@ class Attachment:
             ready=self.state.ready,
             epoch=epoch,
             receive_lsn=seen.progress.receive,
-            replay_lsn=seen.progress.replay,
+            replay_lsn=seen.progress.replay or self.crashes.reached,
             durable_lsn=durable,
             attached_lsn=replica.image.log_start if replica else 0,
             missing_pages=faults.left if faults else 0,
             warming=bool(faults and faults.left) and self._has_clients and not self._warm,
             fetch_error=faults.error if faults else "",
             lag_seconds=None if seen.lag_seconds is None else round(seen.lag_seconds, 3),
-            replay_error=seen.progress.error,
+            replay_error=self.replay_error,
+            stranded=self.is_stranded,
+            replay_stalled=seen.standstill.reason or self.crashes.reason,
             differing=seen.progress.differing,
             compared_at=seen.progress.compared_at,
             generation=self._members.config.generation,
@@ -148,11 +153,23 @@ class Attachment:
         )
 
     @property
+    def replay_error(self) -> str:
+        """Return why replay cannot go on; empty if nothing is known."""
+        return self.following.progress.error or self.crashes.error
+
+    @property
+    def is_stranded(self) -> bool:
+        """Return whether replay has stopped, and neither this instance's disk nor a missing page explains it."""
+        faults = self.replica and self.replica.faults
+        return bool(self.replay_error) and not (self.is_disk_full or (faults and faults.error))
+
+    @property
     def progress(self) -> object:
         """Return what of the status changes without a call of `on_change`."""
         seen, faults = self.following, self.replica.faults if self.replica else None
         pages = (faults.left, faults.error) if faults else None
-        return seen.progress, seen.lag_seconds, pages, self._members.config.version, self.is_disk_full
+        stopped = seen.standstill.reason, self.replay_error
+        return seen.progress, seen.lag_seconds, stopped, pages, self._members.config.version, self.is_disk_full
 
     @property
     def is_disk_full(self) -> bool:
@@ -183,6 +200,7 @@ class Attachment:
 
         `launch` is called again for another replica if an image cannot be read, or a parameter prevents the start.
         """
+        self.crashes.note_history(history)
         self.state.become(Role.ATTACHING, "choosing an image")
         began, unreadable = time.monotonic(), set[str]()
         if self._has_clients:
@@ -197,6 +215,7 @@ class Attachment:
                 log.warning("image %s cannot be read: %s", image.name[:12], error)
                 unreadable.add(image.name)
         self.state.begin_step()
+        self.accompany(_watch_for_branch(self, replica))
         self.accompany(self.tuning.logins.watch_roles(replica.server), self._report_stale_plans(replica))
         await self.tuning.apply(replica.server)  # applies settings that arrived during the start
         name = "0" if isinstance(image, InitialImage) else image.name[:12]
@@ -221,7 +240,12 @@ class Attachment:
         records, start = replica.records, replica.image.log_start
         self.following.begin(records)
         async with aclosing(replica.server.observe_replay()) as looks:
-            async for progress in looks:
+            while True:
+                silence = asyncio.get_running_loop().call_later(STILL_S, self.following.standstill.note_silence)
+                try:
+                    progress = await anext(looks)
+                finally:
+                    silence.cancel()
                 self.following.observe(progress, records, time.monotonic())
                 if not self.following.stall.reason:
                     self.state.tell_progress("replaying the log", progress.replay - start, records.durable - start)
@@ -278,15 +302,21 @@ class Attachment:
         if self.replica is not None:
             await self.replica.server.stop(choose_grace(self._identity.lease))
 
+    async def stop_companions(self) -> None:
+        """Stop the tasks beside the replica. Its directory stays, and so does the pin of its image."""
+        companions, self._companions = self._companions, []
+        await stop_tasks(*companions)
+
     async def detach(self) -> None:
         """Stop the replica and all that runs beside it, and have its directory deleted."""
         self.choice.release()
-        await stop_tasks(*self._companions)
+        await self.stop_companions()
         if self.replica is not None:
             await self.replica.aclose()
+            _note_end(self, self.replica)
             await self._trash.put(self.replica.data)
         self._connections.close()
-        self.replica, self._companions, self.following, self._warm = None, [], Following(), False
+        self.replica, self.following, self._warm = None, Following(), False
         self.serving.clear()
         self.tuning.forget()
 
@@ -318,6 +348,8 @@ class Attachment:
         try:
             await launch(replica)
         except (InstanceError, VolumeError):
+            await replica.aclose()
+            _note_end(self, replica)
             await replica.stop()
             self.replica = None
             raise
@@ -341,9 +373,26 @@ class Attachment:
 
     def _note_ready(self) -> None:
         self.serving.set()
+        self.crashes.forget()
         self._trash.begin_deleting()
         self._release_log()
 
     def _release_log(self) -> None:
         directory = self.replica.directory if self.replica else None
         self.choice.release_log(needs_pages=directory is not None and directory.needs_image)
+
+
+async def _watch_for_branch(attachment: Attachment, replica: Replica) -> None:
+    """Learn of a new branch while replay has stopped: the feed may be full, and then reads no more log."""
+    while True:
+        await sleep_on_grid(BRANCH_LOOK_S)
+        if attachment.replay_error and not replica.server.promotion.begun:
+            await replica.records.refresh()
+
+
+def _note_end(attachment: Attachment, replica: Replica) -> None:
+    """Count a crash of replay, unless this instance's disk or a missing page explains it."""
+    if not (attachment.is_disk_full or (replica.faults and replica.faults.error)):
+        attachment.crashes.note_end(
+            replica.server.replay_failure, max(replica.image.end, attachment.following.progress.replay)
+        )

@@ -28,8 +28,10 @@ from borealis_engine.agent.succession import Succession
 from borealis_engine.agent.supervisor import Supervisor
 from borealis_engine.agent.takeover_record import record_takeover
 from borealis_engine.agent.travel.backtrack import Backtracker
+from borealis_engine.agent.travel.branching import Branching
 from borealis_engine.agent.travel.first_attempts import FirstAttempts
 from borealis_engine.agent.travel.origin import OpenOrigin
+from borealis_engine.agent.travel.resync import Resync
 from borealis_engine.client.borrowing import Borrower
 from borealis_engine.client.errors import Cause, LeadershipEnded
 from borealis_engine.client.log.leadership import Leadership
@@ -97,7 +99,10 @@ class Instance:
         self._password = PasswordWatch(
             on_change, lambda: members.config.is_secondary or self._state.role is Role.WRITER
         )
-        self._backtracker = Backtracker(engine, setup, identity, members, images, on_change)
+        branching = Branching(identity, members, images)
+        self._backtracker = Backtracker(engine, setup, identity, members, images, branching, on_change)
+        self._resync = Resync(self.attachment, branching, on_change)
+        self._returns = False  # a resynchronization has ended the last incarnation, so the next one campaigns at once
         self._borrower = Borrower(members, images, setup.data, on_change)
         self._first = FirstAttempts(open_origin, engine, setup, members, self.attachment, zone=identity.zone)
         self._libraries = Libraries(engine, setup.run)
@@ -142,6 +147,7 @@ class Instance:
             faults={**status.faults, **({WRITING: unable} if unable else {})},
             fetch_error=status.fetch_error or self._borrower.trouble,
             backtrack=self._backtracker.status,
+            resync=self._resync.status,
             turn=self.succession.turn,
             reason="" if status.ready else self._first.reason,
             missing_libraries=self._libraries.missing,
@@ -175,10 +181,21 @@ class Instance:
             self._leadership.end("asked to resign", Cause.RESIGNED)
 
     def want_backtrack(self, request: BacktrackRequest) -> bool:
-        """Ask for a backtrack, whose progress the status shows. Return False if this is not the writer."""
-        if (writing := self._writing) is None or writing.leadership.ended.done():
+        """Ask for a backtrack, whose progress the status shows. Return False unless this is the writer, or stranded."""
+        if (writing := self._writing) is not None and not writing.leadership.ended.done():
+            self._backtracker.request(request, writing.leadership, writing.writer)
+            return True
+        if not (isinstance(self._role, Reading) and self.attachment.is_stranded) or self._members.config.is_secondary:
             return False
-        self._backtracker.request(request, writing.leadership, writing.writer)
+        if self._backtracker.request_alone(request) and (replica := self.attachment.replica) is not None:
+            replica.records.gone = f"this instance carries out backtrack {request.name}"
+        return True
+
+    def want_resync(self, lsn: Lsn) -> bool:
+        """Ask the writer to make its own files the next page image. Return False if this is not the writer."""
+        if (writing := self._writing) is None:
+            return False
+        self._resync.request(lsn, writing.leadership.elected.result().history)
         return True
 
     def configure(self, config: VolumeConfig) -> VolumeConfig:
@@ -214,11 +231,7 @@ class Instance:
     async def serve(self) -> None:
         """Serve as a reader until a promotion succeeds, and then as the writer until the leadership ends."""
         attachment = self.attachment
-        if self._backtracker.is_prepared:
-            self._state.become(Role.PROMOTING, "writing a backtrack into the log")
-            await self._backtracker.switch()
-            owner = self._leadership if await self._become_writer() else None
-            await self._backtracker.abandon(owner.elected.result().history if owner else ())
+        await self._finish_branching()
         while not isinstance(self._role, Writing):
             if attachment.replica is None:
                 # Without a history, the volume is to be created here
@@ -232,13 +245,35 @@ class Instance:
             is_promoted = self._wanted.is_set() and await self._become_writer()
             if not is_promoted and attachment.replica is not None:
                 await serve_as_reader(attachment, attachment.replica, self._wanted)
-        ended = self._role.leadership.ended
-        await asyncio.wait({ended})  # unlike a plain await, a cancellation leaves `ended` as it is
-        ended.result()
+        if await self._resync.serve(self._role, self._find_resync_obstacle):
+            self._returns = True
+            raise LeadershipEnded("the replicas are resynchronized", Cause.BACKTRACK)
+        self._role.leadership.ended.result()
+
+    async def _finish_branching(self) -> None:
+        """Become the writer of the branch that a backtrack or a resynchronization of the last incarnation begins."""
+        backtracker, returns, self._returns = self._backtracker, self._returns, False
+        if backtracker.is_busy and not backtracker.is_prepared:
+            self._state.become(Role.PROMOTING, "restoring the point of a backtrack")
+            await backtracker.prepare_alone()
+        if backtracker.is_prepared:
+            self._state.become(Role.PROMOTING, "writing a backtrack into the log")
+            await backtracker.switch()
+        elif not returns:
+            return
+        owner = self._leadership if await self._become_writer() else None
+        await backtracker.abandon(owner.elected.result().history if owner else ())
+
+    def _find_resync_obstacle(self) -> str:
+        """A shutdown would wait for commits that are held, and the image for room on the volume."""
+        status = self.status
+        return "a backtrack is under way" if self._backtracker.is_busy else status.full or status.held
 
     async def drain(self, serving: asyncio.Task[None]) -> None:
         """Serve until no new clients come, then end the sessions. A writer serves until it is asked to resign."""
-        if isinstance(self._role, Writing):
+        if self._resync.is_running:
+            await asyncio.wait({serving})  # for as long as Kubernetes allows: no other pod has all commits
+        elif isinstance(self._role, Writing):
             self._role = replace(self._role, departing=True)
             self._on_change()
             await asyncio.wait({serving}, timeout=SWITCHOVER_S)
@@ -260,6 +295,7 @@ class Instance:
         if cause is not Cause.BACKTRACK:
             await self._backtracker.abandon()
         self._role = Reading()
+        self._resync.forget()
         self._provision.end()
         self._password.end()
         self._wanted.clear()
@@ -279,7 +315,7 @@ class Instance:
     async def _launch(self, replica: Replica) -> None:
         """Start a server that, once it is the writer, answers only while it has the lease."""
         await replica.lay_out()
-        environment = self._libraries.create_lease()
+        environment = {**self._libraries.create_lease(), **await replica.note_changes()}
         await replica.start(environment=environment, while_closed=partial(self._while_closed, replica))
         self._libraries.check_loaded()
 

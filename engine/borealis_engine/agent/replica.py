@@ -6,6 +6,7 @@ deleted.
 
 import asyncio
 import logging
+import shutil
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from typing import Final
@@ -14,8 +15,10 @@ from borealis_engine.client.log.log_source import LogSource
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.messages import History
+from borealis_engine.host.account import make_private
 from borealis_engine.host.directories import discard, make_empty
 from borealis_engine.host.errors import AttachFailed, ServerDied
+from borealis_engine.images.changed_files import ChangedFiles
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.extraction import OnProgress
 from borealis_engine.images.lazy.page_faults import PageFaults
@@ -60,8 +63,9 @@ class Replica:
         )
         self.server = engine.make_server(setup, configuration, data=self.data, image=image, records=self.records)
         self.directory: DataDirectory | None = None  # None until `lay_out`
+        self.changes: ChangedFiles | None = None  # None until `note_changes`
         self._on_progress = on_progress
-        self._stack = AsyncExitStack()  # ends the serving of missing pages
+        self._stack = AsyncExitStack()  # ends the serving of missing pages, and deletes the notes of changes
 
     @property
     def faults(self) -> PageFaults | None:
@@ -92,6 +96,18 @@ class Replica:
             raise AttachFailed(f"the data directory cannot be written: {error}") from error
         self.directory = directory
         return directory
+
+    async def note_changes(self) -> Mapping[str, str]:
+        """Follow what the server writes, after `lay_out`. Return the variables with which it has to start for that."""
+        assert self.directory is not None
+        scratch = self.setup.fresh("changes")
+        self._stack.push_async_callback(asyncio.to_thread, shutil.rmtree, scratch, ignore_errors=True)
+        try:
+            make_private(scratch, self.setup.account)
+            self.changes = await asyncio.to_thread(ChangedFiles, self.directory, scratch)
+        except OSError as error:
+            raise AttachFailed(f"the data directory cannot be written: {error}") from error
+        return self.changes.notes.environment
 
     async def start(
         self,

@@ -47,6 +47,8 @@ class Writing:
             replay_lsn=status.durable_lsn,
             lag_seconds=None,
             replay_error="",
+            stranded=False,
+            replay_stalled="",
             differing=(),
             compared_at=0.0,
         )

@@ -49,6 +49,8 @@ class Supervisor:
         while True:
             expected, cause = await self._run_once(stopping)
             unserved = 0 if self._attachment.state.served else unserved + 1
+            if self._attachment.crashes.error:  # a new process would fail there too, and report nothing meanwhile
+                unserved = min(unserved, VAIN - 1)
             # A backtrack is no failure, and clients wait for the next incarnation
             if not stopping.is_set() and expected and unserved < VAIN and cause is not Cause.BACKTRACK:
                 with suppress(TimeoutError):

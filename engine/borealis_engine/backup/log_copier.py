@@ -9,7 +9,7 @@ from typing import Final
 from borealis_engine.backup.store.contents import Contents, Mark
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.core.history import epoch_of
+from borealis_engine.core.history import epoch_of, find_stranded_end
 from borealis_engine.core.messages import History
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.proto.backup import LogSpan, render_log
@@ -26,12 +26,20 @@ MARK_S: Final = 20.0  # seconds between two marks while nothing is committed
 class LogCopier:
     """The log from one position on. `end` is that of what is in the store, without a gap."""
 
-    def __init__(self, contents: Contents, records: RecordStream, start: Lsn, keys: KeyRing | None = None) -> None:
-        """`records` gives plain log. With `keys`, each object is sealed."""
-        self.end = start
+    def __init__(
+        self,
+        contents: Contents,
+        records: RecordStream,
+        start: Lsn,
+        keys: KeyRing | None = None,
+        *,
+        replayed: Callable[[], Lsn],
+    ) -> None:
+        """`records` gives plain log. With `keys`, each object is sealed. A server has replayed up to `replayed`."""
+        self.end, self._replayed = start, replayed
         self._contents, self._records, self._keys = contents, records, keys
         self._goal: tuple[History, Lsn, float] | None = None  # see `look_ahead`
-        self._complete_at = 0.0  # all commits from before this time, in seconds since 1970, have been read
+        self._complete_at = 0.0  # all commits from before this time, in seconds since 1970, have been read and replayed
         self._stored_at = 0.0  # all commits from before this time are in the store, which records that
         self._copied_at = 0.0  # when the last part was written
         self._recent, self._parts = bytearray(), list[LogSpan]()  # the log and the spans of small, unmerged objects
@@ -42,7 +50,7 @@ class LogCopier:
         return bool(self._parts or self._stored_at)
 
     async def look_ahead(self, find_end: Callable[[], Awaitable[tuple[History, Lsn]]]) -> None:
-        """Ask again and again where the commits end. Once the log has been read up to there, it is complete.
+        """Ask again and again where the commits end. The log is complete once it was read and replayed up to there.
 
         The storage node that is read cannot tell: it may be cut off from the writer, and so may this process.
         """
@@ -59,8 +67,10 @@ class LogCopier:
             async for piece in pieces:  # one comes every second, if only an empty one
                 since = since if waiting else time.monotonic()
                 waiting += piece.data
-                if self._goal is not None and self.end + len(waiting) >= self._goal[1]:
-                    self._complete_at, self._goal = self._goal[2], None
+                if self._goal is not None and min(self.end + len(waiting), self._replayed()) >= self._goal[1]:
+                    if self._goal[1] > find_stranded_end(self._records.history):
+                        self._complete_at = self._goal[2]
+                    self._goal = None
                 if len(waiting) >= PART or (waiting and time.monotonic() - since >= WAIT_S):
                     await self._copy(bytes(waiting))
                     waiting.clear()

@@ -3,6 +3,7 @@
 Invariants: log is copied only up to record ends at or below D, which never change, and an image is
 named only once all its blobs are in the store. So whatever dies or freezes on the way, what is there can be restored,
 and two makers at once do no harm. The key ring of an encrypted volume is in the store before anything that needs it.
+All log is copied, but a time counts as restorable only once the materializer has replayed the commits before it.
 """
 
 import asyncio
@@ -16,11 +17,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from borealis_engine.agent.attachment import InstanceIdentity
+from borealis_engine.agent.attachment import Attachment, InstanceIdentity
 from borealis_engine.backup.earlier_backups import EarlierBackups
 from borealis_engine.backup.fence import FinalEnd, hold_log_end
 from borealis_engine.backup.image_copier import LOOK_S, ImageCopier
 from borealis_engine.backup.log_copier import LogCopier
+from borealis_engine.backup.replay_proof import ReplayProof
 from borealis_engine.backup.store.choice import PointNotReached, choose_restorable
 from borealis_engine.backup.store.contents import ABOUT, NAMESPACE, About, Contents
 from borealis_engine.backup.store.errors import ObjectMissing, StoreFailed
@@ -99,6 +101,7 @@ class BackupMaker:
         self._anew = False  # the store lacks something that a restore needs; the next attempt begins with an image
         self._settled = False  # this attempt has copied all images that were due
         self._finishing = asyncio.Event()
+        self._proof = ReplayProof()
         self._fixed: FinalEnd | None = None  # while this process leads the volume
         self._concluded: FinalEnd | None = None  # the last end up to which the store was found to be complete
 
@@ -120,12 +123,12 @@ class BackupMaker:
         self._finishing.set()
         self._on_change()
 
-    async def run(self, is_ready: Callable[[], bool]) -> None:
+    async def run(self, replay: Attachment) -> None:
         """Make the backup until cancelled. After a failure, begin again with what is in the store.
 
-        A verification begins only while `is_ready`: the materializer has taken what it needs of the disk.
+        A verification begins only while the materializer is ready: it has then taken what it needs of the disk.
         """
-        verify = partial(self._verify, is_ready)
+        self._proof.attachment, verify = replay, partial(self._verify, lambda: replay.state.fit)
         tasks = (
             start_task(self._keep_trying(Part.VERIFICATION, verify, LOOK_S), "the schedule of verifications"),
             start_task(self._keep_trying(Part.FENCE, self._fence, WATCH_S), "the fixing of the log's end"),
@@ -192,7 +195,8 @@ class BackupMaker:
             self._source, self._log_format.with_alignment(alignment), history=history, durable=durable
         )
         self._recover(Part.IMAGES, Part.SNAPSHOTS, Part.VERIFICATION)
-        self._log, self._anew, self._settled = LogCopier(contents, records, start, self._members.keys), False, False
+        self._log = LogCopier(contents, records, start, self._members.keys, replayed=self._proof.find_end)
+        self._anew = self._settled = False
         await self._copy(contents, records, self._log, copier)
 
     async def _copy(self, contents: Contents, records: RecordStream, copier: LogCopier, images: ImageCopier) -> None:
@@ -317,11 +321,12 @@ class BackupMaker:
             fixed = self._fixed
             if fixed is not None and fixed.history and fixed is not self._concluded:
                 await self._store_key_ring(contents, earlier)
-                await copier.conclude(fixed.history, fixed.end, fixed.at)
+                at = fixed.at if await self._proof.reaches(fixed.end) else 0.0
+                await copier.conclude(fixed.history, fixed.end, at)
                 while not contents.earliest or not await self._is_restorable(contents, fixed.end):  # noqa: ASYNC110
                     await asyncio.sleep(WATCH_S)
                 log.info("the backup has all of the log")
-                self._concluded, latest = fixed, max(self._status.latest, fixed.at)
+                self._concluded, latest = fixed, max(self._status.latest, at)
                 self._status = replace(self._status, earliest=contents.earliest, latest=latest, end_lsn=fixed.end)
                 self._on_change()
             await asyncio.sleep(WATCH_S / 10)

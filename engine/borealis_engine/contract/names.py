@@ -17,6 +17,7 @@ EVENTS: Final = "/events"  # GET -> NDJSON of statuses: on change, and at least 
 VOLUME: Final = "/volume"  # GET -> VolumeConfig in force; PUT VolumeConfig; 409 with a newer one if one is known
 PROMOTE: Final = "/promote"  # POST PromotionRequest -> 202; progress shows in status; idempotent
 RESIGN: Final = "/resign"  # POST {} -> 202; the writer gives its epoch up and stops
+RESYNC: Final = "/resync"  # POST ResyncRequest -> 202; the status answers; idempotent; 409 if not the writer
 BACKTRACK: Final = "/backtrack"  # POST BacktrackRequest -> 202; the status answers; idempotent; 409 if not the writer
 DATABASE: Final = "/database"  # PUT DatabaseSpec -> 200 once true in SQL on the writer; 409 if not the writer
 SETTINGS: Final = "/settings"  # PUT Settings -> 200 once reloaded, 202 before PostgreSQL is up; instances only

@@ -135,20 +135,44 @@ class PromotionTimes(JsonValue):
     vacancy: Vacancy | None = None  # None: the operator has asked for the promotion
 
 
+class Leniency(StrEnum):
+    """What replay does with a transaction that cannot be applied as it was committed, in a logical log."""
+
+    NONE = ""  # it stops
+    APPLY = "apply"  # it applies as many of the rows as it can
+    SKIP = "skip"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResyncRequest(JsonValue):
+    """Asks the writer to make its own files the next page image."""
+
+    lsn: int  # where a replica has stopped, or was found to differ
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResyncStatus(JsonValue):
+    """The answer to a ResyncRequest."""
+
+    running: bool  # the writer has stopped serving, and its pod has the only complete copy
+    message: str  # the present step, or why it waits
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BacktrackRequest(JsonValue):
-    """Asks the writer to take the database back to an earlier point."""
+    """Asks the writer to take the database back to an earlier point. Without one, a `stranded` instance is asked."""
 
     uid: str  # the answer repeats it; after a failure, another one makes a new attempt
     name: str  # a volume carries out each name once
     point: str  # an LSN, or a time (RFC 3339)
-    epoch: int  # of the first writer that was asked
+    epoch: int  # of the first writer that was asked, or of the last one that there was
+    leniency: Leniency = Leniency.NONE
 
 
 class BacktrackStage(StrEnum):
     """How far a backtrack has come."""
 
-    RESTORING = "restoring"  # the writer still serves
+    RESTORING = "restoring"  # a writer still serves
     SWITCHING = "switching"  # it has stopped, and is going to be the writer again
     DONE = "done"
     FAILED = "failed"  # the database is as it was
@@ -213,6 +237,9 @@ class InstanceStatus(JsonValue):
     disk_needed: int = 0  # bytes, if its disk does not hold what this materializer needs for one image
     retained: str = ""  # what holds the log back, as the writer sees it, such as a Snapshot; empty if nothing does
     replay_error: str = ""  # why replay has stopped at a transaction, which is never skipped; empty if it has not
+    stranded: bool = False  # `replay_error` lies in the log, so every other replica stops there too
+    resync: ResyncStatus | None = None  # of a writer that was asked for one
+    replay_stalled: str = ""  # why replay has stood still for seconds although there is log; empty if it has not
     differing: tuple[str, ...] = ()  # some of the tables whose rows were not the writer's when they were last compared
     compared_at: float = 0.0  # when it last compared a table with the writer's, in seconds since 1970; 0: never
     backup: BackupStatus | None = None  # of a materializer that makes one

@@ -21,6 +21,7 @@ class Level(IntEnum):
     SECURITY = 3  # knows encryption at rest, the login policy and the audit log
     REGIONS = 4  # obeys `VolumeConfig.regions`
     REASON_CODES = 5  # sends codes with its messages, and keeps the master password when its region takes over
+    RECOVERY = 6  # gets past log that cannot be replayed: by a resynchronization, or by a backtrack without a writer
 
 
 _UNREPORTED: Final = {Level.FIRST: (3,), Level.TIME_TRAVEL: (6,)}  # log versions of the releases that report none

@@ -8,9 +8,12 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from itertools import pairwise
 from operator import attrgetter
+from typing import Final
 
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.messages import EpochStart, History
+
+STRANDED: Final = "stranded:"  # begins the name of a backtrack that has left log which cannot be replayed
 
 
 def held(history: History, flush: Lsn) -> History:
@@ -81,6 +84,12 @@ def backtracks(history: History) -> History:
 def branch_start(history: History) -> Lsn:
     """Return where the last backtrack begins, or 0 without one. No image that ends at or below it leads any further."""
     return max((entry.start for entry in backtracks(history)), default=Lsn(0))
+
+
+def find_stranded_end(history: History) -> Lsn:
+    """Return where the last branch ends that could not be replayed to its end, or 0 without one."""
+    left = (entry for entry in backtracks(history) if entry.backtrack and entry.backtrack.name.startswith(STRANDED))
+    return max((entry.start for entry in left), default=Lsn(0))
 
 
 def leads_to_end(history: History, epoch: Epoch, end: Lsn) -> bool:

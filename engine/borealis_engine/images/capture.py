@@ -23,7 +23,7 @@ from borealis_engine.images.blob_cipher import BlobEncryptor, seal_manifest
 from borealis_engine.images.blob_usage import BlobUsage, find_used, find_whole
 from borealis_engine.images.blob_writer import BlobWriter
 from borealis_engine.images.changes import ChangedPages, find_changes, settle
-from borealis_engine.images.file_listing import ImageFiles, find_files
+from borealis_engine.images.file_listing import FileTimes, ImageFiles, find_files
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Read, Stretch, find_placements, read_tree, visit_pages
 from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
@@ -59,8 +59,9 @@ class Capture:
         notes: WriteNotes | None = None,
         lazy: LazyFiles = COMPLETE,
         keys: KeyRing | None = None,
+        extracted: Mapping[str, FileTimes] | None = None,
     ) -> None:
-        """Create it before the server starts in `data`, because it looks up the times of all files.
+        """Create it before the server starts in `data`, or pass the settled times of that moment as `extracted`.
 
         `base` is the tree of the image that `data` was extracted from. Without it, the first image has every page
         and borrows no blob; missing pages are fetched for it. `spool` is a directory for blobs, and is emptied. The
@@ -78,12 +79,13 @@ class Capture:
         self._rules, self._base = rules, base
         self._tree = base or FileTree()  # of the last image
         self._loan = self._tree.loan
-        found = self._list_files().files if base else {}
-        same = {path: times for path, times in found.items() if path in self._tree.files}
+        found = (find_files(data, rules).files if extracted is None else extracted) if base else {}
+        same = self._without_fetches({path: times for path, times in found.items() if path in self._tree.files})
         self._times = settle(same)  # of the files as the last image has them
         self._usage = BlobUsage(self._tree.blobs)
         self._count_used(self._tree.files)
         self._unpublished: dict[str, Path] = {}  # blobs of the last image that `published` has not confirmed
+        self._dropped = frozenset[str]()  # see `keep_only`
         self._written = 0  # bytes of the new blobs of the last image
         shutil.rmtree(spool, ignore_errors=True)
         spool.mkdir(mode=0o700, parents=True)
@@ -104,7 +106,8 @@ class Capture:
             self._trust_times(written)
         seen = self._list_files()
         times = settle(seen.files)  # before the copy: so a later write shows in the times
-        emptied = self._choose_emptied(largest_blob) if tidy else frozenset()
+        emptied = self._dropped.intersection(self._usage.sizes)
+        emptied |= self._choose_emptied(largest_blob) if tidy else frozenset()
         writer = BlobWriter(self._spool, largest_blob, None if self._keys is None else BlobEncryptor(self._keys))
         try:
             changes = find_changes(self._times, seen.files, written)
@@ -124,6 +127,19 @@ class Capture:
             self._notes.clear()
         manifest = self._make_manifest(replace(point, size=sum(times.size for times in seen.files.values())), writer)
         return Captured(manifest=render_manifest(manifest), blobs=dict(self._unpublished))
+
+    def keep_only(self, blobs: frozenset[str]) -> None:
+        """Have images name no other blobs of the base than these. No page may be missing in the directory."""
+        self._dropped = frozenset(self._usage.sizes) - blobs
+
+    def estimate(self) -> int:
+        """Return an upper bound of the bytes that an image would spool now. The server may run. This blocks."""
+        written, files = self._notes.read() if self._notes and self._notes.used else None, self._list_files().files
+        size = sum(self._usage.sizes.get(blob, 0) for blob in self._dropped)
+        for path, changed in find_changes(self._times, files, written).items():
+            pages = sum(changed(extent).bit_count() for extent in range(count_extents(files[path].size)))
+            size += min(pages * PAGE, files[path].size)
+        return size
 
     def published(self, captured: Captured) -> None:
         """Delete the blobs of an image that was published. Later images name them without having their files."""
@@ -175,9 +191,14 @@ class Capture:
 
     def _list_files(self) -> ImageFiles:
         seen = find_files(self._data, self._rules)
-        for path in self._lazy.paths & seen.files.keys():
-            seen.files[path] = seen.files[path]._replace(changed_ns=0)
+        self._without_fetches(seen.files)
         return seen
+
+    def _without_fetches(self, files: dict[str, FileTimes]) -> dict[str, FileTimes]:
+        """Erase the times of lazy files, which each fetch changes."""
+        for path in self._lazy.paths & files.keys():
+            files[path] = files[path]._replace(changed_ns=0)
+        return files
 
     def _trust_times(self, written: WrittenPages | None) -> None:
         """Detect changes of lazy files by their times from now on, because no fetch changes those any more.

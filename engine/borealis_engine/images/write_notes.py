@@ -6,11 +6,13 @@ in doubt.
 """
 
 import mmap
+import os
 import struct
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.path_aliases import name_library
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.pages import EXTENT_PAGES
@@ -19,9 +21,9 @@ VARIABLE: Final = "BOREALIS_WRITE_NOTES"  # names the table's file to the librar
 SLOTS: Final = 1 << 18  # extents that can be marked: 2 TiB of them. The file is sparse
 MAGIC: Final = b"borealis-notes-1"
 _HEAD: Final = struct.Struct("=16sQQQ")  # magic, slots, full, users
-_KEYS: Final = 4096  # offset of the keys, 8 bytes for each slot
-_BITS: Final = _KEYS + 8 * SLOTS  # offset of the pages' bits
+_KEYS: Final = 4096  # offset of the keys, 8 bytes for each slot. The pages' bits follow
 _WORD: Final = EXTENT_PAGES // 8  # bytes for each slot
+_AMPLE: Final = 32  # a smaller table gets its blocks at once if the disk has room for so many
 _RUN: Final = 64  # slots that are looked at at once
 _FREE: Final = bytes(8 * _RUN)
 _WHOLE: Final = 0xFFF  # in place of an extent's number: all of the file
@@ -53,15 +55,19 @@ class WrittenPages:
 class WriteNotes:
     """The table of one server."""
 
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, slots: int = SLOTS) -> None:
         """Create the table. The server's user has to be able to enter the folder of `file`."""
+        self._slots, self._bits = slots, _KEYS + 8 * slots
+        size = self._bits + _WORD * slots
         file.unlink(missing_ok=True)
         with file.open("xb+") as created:
-            created.truncate(_BITS + _WORD * SLOTS)
+            created.truncate(size)
+            if slots < SLOTS and DiskSpace.of(file.parent).spare > _AMPLE * size:
+                os.posix_fallocate(created.fileno(), 0, size)  # on a full disk, a mark in a hole would end the server
             self._table = mmap.mmap(created.fileno(), 0)
         file.chmod(0o666)
         self._file = file
-        _HEAD.pack_into(self._table, 0, MAGIC, SLOTS, 0, 0)
+        _HEAD.pack_into(self._table, 0, MAGIC, slots, 0, 0)
 
     @property
     def environment(self) -> Mapping[str, str]:
@@ -77,22 +83,22 @@ class WriteNotes:
 
     def read(self) -> WrittenPages:
         """Return the marks since the last `clear`."""
-        marks = {
-            key: int.from_bytes(self._table[_BITS + slot * _WORD : _BITS + (slot + 1) * _WORD], "little")
-            for slot, key in self._marked()
-        }
+        marks = {key: int.from_bytes(self._table[self._find_bits(slot)], "little") for slot, key in self._marked()}
         return WrittenPages(marks, full=bool(_HEAD.unpack_from(self._table)[2]))
 
     def clear(self) -> None:
         """Forget all marks. The server must not write into files of an image meanwhile. It may write log."""
         for slot, _ in self._marked():
-            self._table[_BITS + slot * _WORD : _BITS + (slot + 1) * _WORD] = bytes(_WORD)
+            self._table[self._find_bits(slot)] = bytes(_WORD)
             struct.pack_into("=Q", self._table, _KEYS + 8 * slot, 0)
         struct.pack_into("=Q", self._table, 24, 0)
 
+    def _find_bits(self, slot: int) -> slice:
+        return slice(self._bits + slot * _WORD, self._bits + (slot + 1) * _WORD)
+
     def _marked(self) -> Iterator[tuple[int, int]]:
         """Yield the slots in use with their keys. Most are free, and are skipped _RUN at a time."""
-        for run in range(0, SLOTS, _RUN):
+        for run in range(0, self._slots, _RUN):
             keys = self._table[_KEYS + 8 * run : _KEYS + 8 * (run + _RUN)]
             if keys != _FREE:
                 yield from ((run + at, key) for at, (key,) in enumerate(struct.iter_unpack("=Q", keys)) if key)

@@ -8,8 +8,8 @@ from borealis_engine.agent.instance import Instance
 from borealis_engine.client.members import Members
 from borealis_engine.contract import names
 from borealis_engine.contract.engines import DEFAULT_ENGINE
-from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, PromotionRequest, Turn
-from borealis_engine.contract.volume import Epoch
+from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, PromotionRequest, ResyncRequest, Turn
+from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.control.server import Reply
 from borealis_engine.host.errors import InstanceError, SpecInvalid
 from borealis_engine.main.instance_program import ENVIRONMENT, Commands, InstanceConfiguration, InstanceProgram, tune
@@ -76,6 +76,12 @@ def commands(instance: Instance) -> Commands:
         except (AttributeError, TypeError, ValueError) as error:
             return Reply(status=400, body={"error": str(error)})
 
+    async def resync(body: bytes) -> Reply:
+        try:
+            return Reply(status=202 if instance.want_resync(Lsn(int(ResyncRequest.from_json(body).lsn))) else 409)
+        except (AttributeError, TypeError, ValueError) as error:
+            return Reply(status=400, body={"error": str(error)})
+
     async def database(body: bytes) -> Reply:
         try:
             done = await instance.apply(DatabaseSpec.from_json(body))
@@ -89,6 +95,7 @@ def commands(instance: Instance) -> Commands:
         ("POST", names.PROMOTE): promote,
         ("POST", names.RESIGN): partial(resign, instance),
         ("POST", names.BACKTRACK): backtrack,
+        ("POST", names.RESYNC): resync,
         ("PUT", names.DATABASE): database,
         ("PUT", names.SETTINGS): partial(tune, instance),
         ("PUT", names.TURN): partial(set_turn, instance),

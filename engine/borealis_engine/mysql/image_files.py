@@ -75,6 +75,12 @@ def drop_redo(data: Path) -> None:
         file.unlink()
 
 
+def is_of_other_version(data: Path, version: str) -> bool:
+    """Return whether a mysqld of this version has never opened a data directory, and so upgrades it at its start."""
+    history = data / "mysql_upgrade_history"
+    return history.exists() and f'"{version}"' not in history.read_text()
+
+
 def has_room_for_all(data: Path) -> bool:
     """Return whether the missing pages of all tables would take a small part of the free disk. This blocks."""
     missing = 0

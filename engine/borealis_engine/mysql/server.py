@@ -27,9 +27,11 @@ from borealis_engine.mysql import settings
 from borealis_engine.mysql.binaries import MysqlBinaries
 from borealis_engine.mysql.creation import read_creation_options
 from borealis_engine.mysql.formats.binlog import FEED_ID
-from borealis_engine.mysql.image_files import drop_redo, has_room_for_all
+from borealis_engine.mysql.image_files import drop_redo, has_room_for_all, is_of_other_version
 from borealis_engine.mysql.log.comparison import ReplicaComparison
+from borealis_engine.mysql.log.doubts import Doubts
 from borealis_engine.mysql.log.feed import BinlogFeed
+from borealis_engine.mysql.log.mender import Mender
 from borealis_engine.mysql.log.promotion import MysqlPromotion
 from borealis_engine.mysql.log.purge import purge_logs
 from borealis_engine.mysql.log.replay import observe_replay
@@ -52,6 +54,7 @@ from borealis_engine.transport.tasks import start_task, stop_tasks
 
 START_S: Final = 600.0  # seconds until it must admit a session: it reads a page of each table first
 SHUT_DOWN_S: Final = 600.0
+UPGRADE_S: Final = 86400.0  # as which an upgrade of the data dictionary counts, so that an image is due at once
 POLL_S: Final = 0.01
 LAST_PIECES: Final = 20  # of its log, which explain a failed start
 RESERVED: Final = 5  # sessions of the agent on a server with clients
@@ -75,6 +78,7 @@ class MysqlServer:
         self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
         self.working_space = settings.measure_working_space(setup.place, self._purpose)
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
+        self.replay_failure = ""  # mysqld outlives a transaction that fails
         self._folder = setup.run / "mysql"  # its sockets; the run directory may be a volume that all can enter
         self._sessions = sessions = Sessions(self._folder / "sql")
         self._variables = Variables(sessions, configuration, settings.choose_defaults(setup.place))
@@ -87,6 +91,7 @@ class MysqlServer:
             version=binaries.version,
             window=settings.bound_log(WINDOW[self._purpose], self._disk),
             comparison=None if self._purpose is Purpose.RECOVERY else comparison,
+            mender=Mender(records, sessions, configuration.leniency, Doubts(sessions, binaries, self._folder)),
         )
         self._plugin = PluginHost(binaries, setup, self._folder, sessions)
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
@@ -125,9 +130,12 @@ class MysqlServer:
         shutil.rmtree(self._folder, ignore_errors=True)
         make_private(self._folder, setup.account)
         (self._data / settings.TEMPORARY).mkdir()
+        if is_of_other_version(self._data, self._binaries.version):
+            self._feed.applier.worked_s = UPGRADE_S
         created = self._variables.created = read_creation_options(self._data)
         self._options = {
             **settings.choose_options(setup.place, self._purpose, configuration.parameters, created),
+            **(settings.WITHOUT_WAITS if configuration.leniency else {}),
             **self._plugin.install(),
             **({"ssl_cert": CERTIFICATE, "ssl_key": KEY} if self._certificate.install() else {}),
             "require_secure_transport": "ON" if self.tls and configuration.admission.tls_required else "OFF",
@@ -232,7 +240,7 @@ class MysqlServer:
         """Run CHECK TABLE on every table."""
         await require_intact(self._sessions, tell)
 
-    async def shut_down(self) -> Lsn:
+    async def shut_down(self, *, is_current: bool = False) -> Lsn:
         """End mysqld cleanly. Its pages have InnoDB's own LSNs, so the log may go on anywhere."""
         await self._sessions.aclose()
         await self.process.shut_down(SHUT_DOWN_S)

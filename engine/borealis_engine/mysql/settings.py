@@ -81,6 +81,14 @@ REPLICATION: Final[Mapping[str, str]] = {
     "log_error_suppression_list": "MY-010075,MY-013595,MY-010069,MY-010284,MY-011810,MY-013600,MY-013601",
     "tmpdir": TEMPORARY,
 }
+WITHOUT_WAITS: Final[
+    Mapping[str, str]
+] = {  # a lenient replay fails at the locks of a prepared transaction, and goes on
+    "replica_parallel_workers": "1",
+    "replica_transaction_retries": "0",
+    "innodb_lock_wait_timeout": "1",
+    "lock_wait_timeout": "2",
+}
 _WITHOUT_CLIENTS: Final[Mapping[str, str]] = {
     "skip_networking": "ON",
     "performance_schema": "OFF",

@@ -13,19 +13,23 @@ from borealis_engine.postgres.sql.session import SqlAddress, session
 SHUT_DOWN_S: Final = 600.0  # seconds for the last checkpoint
 
 
-async def shut_down(address: SqlAddress, process: ServerProcess, data: Path) -> Lsn:
-    """Disable all subscriptions and shut PostgreSQL down. Return the LSN of its checkpoint: no page has a higher one.
-
-    The publishers have gone on, so a subscription would skip the changes that were sent to it after the point. Raise
-    ServerDied if the shutdown is not clean.
-    """
+async def disable_subscriptions(address: SqlAddress) -> None:
+    """Disable all subscriptions. The publishers have gone on, so each would skip what was sent after the point."""
     async with session(address) as connection:
         await connection.execute(
             "set synchronous_commit = off; set allow_system_table_mods = on; set lock_timeout = '5s'"
         )
         await connection.execute("update pg_subscription set subenabled = false")
+
+
+async def shut_down(process: ServerProcess, data: Path) -> Lsn:
+    """Shut PostgreSQL down, and return the LSN of its checkpoint: no page has a higher one.
+
+    Raise ServerDied without that checkpoint. The exit status does not count: a writer is halted as soon as its last WAL
+    has reached the volume.
+    """
     await process.shut_down(SHUT_DOWN_S)
-    if process.alive or process.died.result():
+    if process.alive:
         raise ServerDied("PostgreSQL did not shut down cleanly at the point")
     try:
         return find_checkpoint((data / CONTROL).read_bytes())

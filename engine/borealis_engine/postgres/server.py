@@ -33,7 +33,7 @@ from borealis_engine.postgres.log.replay import observe_replay
 from borealis_engine.postgres.log.restartpoint import quiesced
 from borealis_engine.postgres.log.standby_feedback import tell_feedback
 from borealis_engine.postgres.postmaster import START_S, Postmaster, clear_sockets, explain_shortage, is_ready
-from borealis_engine.postgres.serverlog import STALE_PLAN
+from borealis_engine.postgres.serverlog import STALE_PLAN, RedoFailure
 from borealis_engine.postgres.settings import PostgresConfiguration, command_line
 from borealis_engine.postgres.sql.active_sessions import observe_sessions
 from borealis_engine.postgres.sql.backend_stats import count_backends
@@ -73,6 +73,7 @@ class PostgresServer:
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)
         self.slots = Slots(self.sql_address, lambda: self.file.current)
         self.stale_plan = asyncio.Event()
+        self.replay_failure = ""
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._binaries, self._setup, self._data, self._consistent = binaries, setup, data, image.end
         self._postmaster: Postmaster | None = None  # None until `start`
@@ -140,8 +141,12 @@ class PostgresServer:
         setup, tail, loop = self._setup, deque[str](maxlen=LAST_LINES), asyncio.get_running_loop()
         arguments = command_line(self._binaries.major, has_clients=bool(setup.place.addresses))
 
+        redo_failure = RedoFailure()
+
         def pass_on(text: str) -> None:
             on_text(text)
+            redo_failure.read(text)
+            self.replay_failure = redo_failure.reason
             if STALE_PLAN in text and not self.stale_plan.is_set():
                 loop.call_soon_threadsafe(self.stale_plan.set)
             report_plaintext(text, self.file.current.admission)
@@ -220,10 +225,12 @@ class PostgresServer:
         with sql_errors():
             await require_intact(self.sql_address, tell=tell)
 
-    async def shut_down(self) -> Lsn:
+    async def shut_down(self, *, is_current: bool = False) -> Lsn:
         """End PostgreSQL with a shutdown checkpoint, and return where that begins."""
-        with sql_errors():
-            return await recovery.shut_down(self.sql_address, self.process, self._data)
+        if not is_current:
+            with sql_errors():
+                await recovery.disable_subscriptions(self.sql_address)
+        return await recovery.shut_down(self.process, self._data)
 
     async def _reload_certificate(self) -> None:
         with sql_errors():

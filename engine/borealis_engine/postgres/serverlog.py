@@ -19,6 +19,11 @@ from borealis_engine.host.log_reader import TextLog
 GIVEN_UP: Final = b"\nLOCATION:  SyncRepWaitForLSN, syncrep.c:"
 # "cached plan must not change result type". A user who forges it only has the proxy prepare its statements again.
 STALE_PLAN: Final = "LOCATION:  RevalidateCachedQuery, plancache.c:"
+# rm_redo_error_callback (xlogrecovery.c), and RmgrNotFound (rmgr.c) for a record of an extension that is not loaded
+_REDO: Final = re.compile(r"CONTEXT:  (WAL redo at \S+ for [\w/]+)|FATAL:  \w+: (resource manager with ID \d+ not \w+)")
+_FATAL: Final = re.compile(r"(?:FATAL|PANIC):  (\w{5}): ")
+_OF_THE_MACHINE: Final = ("53", "57", "58030")  # SQLSTATEs: insufficient resources, a shutdown, an I/O error
+_STARTUP_ENDED: Final = re.compile(r"LOG:  \w+: startup process \(PID \d+\) (exited with exit code 1|.* signal 6:)")
 _PASSWORD: Final = re.compile(
     r"""(?xi)
     ( password \s+ (?=e?'|\$\w*\$) | password \s*=\s*  # what stays: in SQL, in a connection string, in a URI
@@ -42,6 +47,26 @@ def may_have_password(text: str) -> bool:
 def hide_passwords(text: str) -> str:
     """Return a piece of the log without passwords and verifiers. PostgreSQL logs users' statements that fail."""
     return _PASSWORD.sub(r"\1[hidden]", text) if may_have_password(text) else text
+
+
+class RedoFailure:
+    """Finds the WAL record at which the startup process has failed. The result quotes no row."""
+
+    def __init__(self) -> None:
+        self.reason = ""  # empty unless that process has ended at a record
+        self._record = self._code = ""  # the last record that the log has named, and the last fatal error's SQLSTATE
+
+    def read(self, text: str) -> None:
+        """Take the next lines of the log."""
+        if not any(word in text for word in ("FATAL:", "PANIC:", "WAL redo", "startup process")):
+            return
+        for line in text.splitlines():
+            if fatal := _FATAL.match(line):
+                self._code = fatal[1]
+            if (redo := _REDO.match(line)) and self._code and not self._code.startswith(_OF_THE_MACHINE):
+                self._record = redo[1] or redo[2]
+            if self._record and _STARTUP_ENDED.match(line):
+                self.reason = f"PostgreSQL cannot replay the WAL ({self._record}): see the log of its pod"
 
 
 class ServerLog(TextLog):

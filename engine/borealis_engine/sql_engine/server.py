@@ -57,6 +57,10 @@ class Server(Protocol):
     def stale_plan(self) -> asyncio.Event:
         """Set when a prepared statement fails because its result type has changed. The agent clears it."""
 
+    @property
+    def replay_failure(self) -> str:
+        """The record at which replay has ended the server, and why; else empty. The text is the same at each start."""
+
     def complete_directory(self) -> None:
         """Add to the extracted image all that a replica needs on this machine, such as its configuration. This blocks.
 
@@ -120,5 +124,8 @@ class Server(Protocol):
     async def check_integrity(self, tell: Callable[[str], None]) -> None:
         """Check all tables and indexes after `Promotion.end_recovery`. Raise CommandFailed with the first finding."""
 
-    async def shut_down(self) -> Lsn:
-        """End a recovered server so that its files need no log. Return the lowest LSN at which their log may go on."""
+    async def shut_down(self, *, is_current: bool = False) -> Lsn:
+        """End a recovered server so that its files need no log. Return the lowest LSN at which their log may go on.
+
+        With `is_current` it is the writer: its sessions are ended, and the database is not taken back in time.
+        """

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from borealis_engine.contract.names import ENV_DATA_DIR, ENV_RUN_DIR
+from borealis_engine.contract.status import Leniency
 from borealis_engine.host.account import Account, make_private, own_name, require_reachable
 from borealis_engine.host.directories import spread
 from borealis_engine.host.errors import PlaceUnusable
@@ -100,6 +101,7 @@ class ServerConfiguration:
     parameters: Mapping[str, str] = field(default_factory=dict)  # those of the user's that the engine has accepted
     read_only: bool = False  # new transactions cannot write, except the agent's
     admission: Admission = BY_PASSWORD
+    leniency: Leniency = Leniency.NONE  # only for the purpose RECOVERY
 
 
 def listen_addresses(pod_ip: str) -> tuple[str, ...]:

@@ -28,6 +28,8 @@ class ReplayProgress:
     connected: bool  # the server is connected to its feed
     wait: Wait = Wait.OTHER  # needs to be known only while replay stands still below the durable LSN
     effort: ReplayEffort | None = None  # None unless the server's purpose is IMAGES
+    # Seconds that every new replica would spend again, however little log they took: for long statements, or an upgrade
+    repeated_s: float = 0.0
     # Only a logical log can fail to apply, or give other rows. `InstanceStatus` describes these three
     error: str = ""
     differing: tuple[str, ...] = ()

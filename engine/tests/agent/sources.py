@@ -91,8 +91,11 @@ async def restore_rows(
         return await read_numbers(agent, NEW)
 
 
-async def find_refusal(place: BackupPlace, folder: Path, point: str = "latest") -> str:
+async def find_refusal(
+    place: BackupPlace, folder: Path, point: str = "latest", *, key_of: StorageNodes | None = None
+) -> str:
     """Return why a new volume cannot begin with a point of the backup."""
-    async with running(RestoredNodes(folder, place, point)) as agent:
+    nodes = RestoredNodes(folder, place, point)
+    async with running(nodes.encrypt(source=key_of) if key_of else nodes) as agent:
         await ask_to_lead(agent)
         return (await agent.until(lambda status: status.reason == StatusReason.RESTORE_FAILED)).message

@@ -47,12 +47,12 @@ class Copying:
 
     def __init__(self, backup: FakeBackup) -> None:
         self.feed, self.contents, self.end, self.told = Feed(), backup.contents, Lsn(0), 0.0
-        self.answers = asyncio.Event()
+        self.answers, self.replayed = asyncio.Event(), Lsn(1 << 62)
         self.answers.set()
 
     @asynccontextmanager
     async def at_work(self) -> AsyncIterator[None]:
-        copier = LogCopier(self.contents, self.feed, Lsn(SIZE))
+        copier = LogCopier(self.contents, self.feed, Lsn(SIZE), replayed=lambda: self.replayed)
         tasks = [asyncio.create_task(copier.run(self._tell)), asyncio.create_task(copier.look_ahead(self._find_end))]
         try:
             yield
@@ -119,6 +119,20 @@ async def test_nothing_is_told_while_nobody_knows_where_the_commits_end(copying:
         await asyncio.sleep(1)
         assert 0 < copying.told < cut_off
         assert await copying.find_completion() < cut_off
+
+
+async def test_log_that_is_not_replayed_is_copied_and_not_called_restorable(copying: Copying) -> None:
+    async with copying.at_work():
+        await copying.reaches_now()
+        copying.replayed = copying.end
+        copying.commit()
+        committed = time.time()
+        for _ in range(5):
+            copying.commit()
+            await eventually(lambda: copying.contents.end == copying.end, seconds=DEADLINE_S)
+        assert max(copying.told, await copying.find_completion()) < committed
+        copying.replayed = copying.end
+        await copying.reaches_now()
 
 
 async def test_an_end_that_an_election_has_cut_off_is_not_waited_for(copying: Copying) -> None:

@@ -186,13 +186,17 @@ def test_a_position_counts_as_applied_only_with_its_transaction(monkeypatch):
     assert progress.committed_at == 6
 
 
-@pytest.mark.parametrize(("error", "remedy"), [(1032, "backtrack"), (1114, "spec.instance.scratch")])
+@pytest.mark.parametrize(("error", "remedy"), [(1032, "DELETE of a row"), (1114, "spec.instance.scratch")])
 async def test_a_full_disk_is_not_blamed_on_the_transaction(monkeypatch, error, remedy):
     async def rows(query):
         return [("",)] if "gtid_executed" in query else [(error, "a:1")]
 
+    async def mend(applied, failed):
+        return "DELETE of a row"
+
     monkeypatch.setattr(applier, "STANDING_S", -1)
-    watched = applier.Applier(SimpleNamespace(rows=rows), Lsn(5))
+    watched = applier.Applier(SimpleNamespace(rows=rows), Lsn(5), SimpleNamespace(mend=mend))
     watched.marks.note_sent(Lsn(10), binlog.parse_gtid(transaction(1)))
     await watched.look()
+    await watched.look()  # takes the result of the attempt
     assert remedy in watched.error

@@ -71,7 +71,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A replica of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has stopped at a transaction"
+          summary: "A replica of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has stopped replay"
           description: It cannot become the writer. If all replicas stop there, no failover is possible; condition ReplayRunning has the error.
           runbook_url: RUNBOOKS/BorealisReplayStopped.md
       - alert: BorealisCopiesDiffer

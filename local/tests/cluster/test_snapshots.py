@@ -83,14 +83,14 @@ def newest_image(statuses: StatusReader) -> int:
 
 
 def test_an_idle_cluster_makes_no_images(local: LocalCluster) -> None:
-    assert not [name for name in local.names("pods") if "materializer" in name]
-    assert local.status()["materializer"] == ""
+    local.until(lambda: local.status()["materializer"], "no materializer replays the log")
+    assert not newest_image(StatusReader.of(local.client(), "quickstart"))
 
 
 def test_a_snapshot_holds_the_log_until_it_is_deleted(local: LocalCluster) -> None:
     statuses = StatusReader.of(local.client(), "quickstart")
     local.patch({"storage": {"replayTarget": "1s"}})
-    fill(local, 80)  # the first materializer comes after 64 MiB
+    fill(local, 80)
     local.until(lambda: newest_image(statuses), "no image is made")
     take(local, "before")
     local.until(lambda: snapshots(local)["before"].get("status") == "available", "it is not taken")

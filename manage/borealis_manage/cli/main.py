@@ -31,6 +31,9 @@ class Borealis(RootCommand):
         "start": LateCommand("borealis_manage.cli.maintenance:start"),
         "delete": LateCommand("borealis_manage.cli.clusters:delete"),
         "backtrack": LateCommand("borealis_manage.cli.time_travel:backtrack"),
+        "recover": LateCommand(
+            "borealis_manage.cli.recovery:recover", "Bring back a MySQL cluster whose replay has stopped."
+        ),
         "clone": LateCommand("borealis_manage.cli.time_travel:clone"),
         "report": LateCommand("borealis_manage.cli.report:report"),
         "completion": LateCommand("borealis_manage.cli.completion:completion"),

@@ -18,10 +18,23 @@ def plan_backtrack(client: ApiClient, cluster: Object, point: Mapping[str, str])
 
     CommandError if one is under way, or if the point is a Snapshot of another cluster.
     """
-    clusters.require_running(cluster)
-    clusters.require_primary(cluster, "take the database back")
+    earlier = require_none_running(client, cluster)
     if "snapshot" in point:
         snapshots.require_own(client, cluster, point["snapshot"])
+    if point:
+        return dict(point)
+    if done := [(status["leftTime"], name) for name, status in earlier.items() if "leftTime" in status]:
+        return {"undo": max(done)[1]}
+    raise InvalidState(
+        f"{cluster['metadata']['name']} has no completed Backtrack",
+        remedy=("name a time from before it with ", Argument("to")),
+    )
+
+
+def require_none_running(client: ApiClient, cluster: Object) -> dict[str, Object]:
+    """Return the statuses of a cluster's Backtracks by name; CommandError unless another one could begin."""
+    clusters.require_running(cluster)
+    clusters.require_primary(cluster, "take the database back")
     listed = client.items(clusters.object_path("backtracks", client.namespace))
     earlier = {
         each["metadata"]["name"]: each.get("status") or {} for each in listed if clusters.belongs_to(each, cluster)
@@ -32,14 +45,7 @@ def plan_backtrack(client: ApiClient, cluster: Object, point: Mapping[str, str])
             reason="BacktrackRunning",
             remedy="see `kubectl get backtracks -o wide`",
         )
-    if point:
-        return dict(point)
-    if done := [(status["leftTime"], name) for name, status in earlier.items() if "leftTime" in status]:
-        return {"undo": max(done)[1]}
-    raise InvalidState(
-        f"{cluster['metadata']['name']} has no completed Backtrack",
-        remedy=("name a time from before it with ", Argument("to")),
-    )
+    return earlier
 
 
 def begin_backtrack(client: ApiClient, namespace: str, cluster: str, target: Mapping[str, str]) -> str:

@@ -7,7 +7,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 Object = Mapping[str, Any]
-HOLDS: Final = ("SnapshotsExist", "ClonesExist", "BackupIncomplete", "ReplicationIncomplete")  # of a deletion
+HOLDS: Final = (
+    "SnapshotsExist",
+    "ClonesExist",
+    "BackupIncomplete",
+    "ReplicationIncomplete",
+    "OnlyCopy",
+)  # of a deletion
 NOTICES: Final = (*HOLDS, "NameReserved", "StorageReplacement")
 IN_ORDER: Final = (  # reasons that are no problem
     "NotCompared",  # of an Unknown that a sound cluster has for up to a day

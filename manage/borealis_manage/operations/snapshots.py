@@ -77,11 +77,14 @@ def find_source_spec(client: ApiClient, name: str) -> Object:
     return {field: value for field, value in known.items() if value}
 
 
-def begin_snapshot(client: ApiClient, cluster: Object, name: str = "", *, retain: bool = True) -> tuple[Object, bool]:
+def begin_snapshot(
+    client: ApiClient, cluster: Object, name: str = "", *, retain: bool = True, last_replayed: bool = False
+) -> tuple[Object, bool]:
     """Ask for a Snapshot. Return it, and whether it is new: a name that the cluster has used keeps its old point."""
     clusters.require_running(cluster)
     owner = cluster["metadata"]["name"]
-    spec = {"clusterName": owner, "deletionPolicy": "Retain" if retain else "Delete"}
+    spec: Object = {"clusterName": owner, "deletionPolicy": "Retain" if retain else "Delete"}
+    spec |= {"lastReplayed": True} if last_replayed else {}
     manifest = clusters.render_object("Snapshot", name or invent_name(owner), spec)
     try:
         return client.create(snapshot_path(client), manifest), True

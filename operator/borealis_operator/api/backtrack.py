@@ -8,7 +8,7 @@ from typing import Final
 from borealis_operator.api.fields import Raw, section, timestamp
 
 PENDING, APPLYING, COMPLETED, FAILED = "pending", "applying", "completed", "failed"  # as RDS calls them
-TARGETS: Final = ("time", "lsn", "snapshot", "undo")
+TARGETS: Final = ("time", "lsn", "snapshot", "undo", "recover")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -32,10 +32,14 @@ from borealis_operator.api.fields import (
 )
 from borealis_operator.api.iam import IamSpec, parse_iam
 from borealis_operator.api.log_export import parse_log_export
-from borealis_operator.api.names import INSTANCE, READER, STORAGE, WRITER
+from borealis_operator.api.names import INSTANCE, READER, SKIP_BACKUP, STORAGE, WRITER
 from borealis_operator.api.pods.classes import CLASS_NAME
 from borealis_operator.api.pods.gateway import GlobalSpec, parse_global
-from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY, MaintenanceWindow, parse_maintenance_window
+from borealis_operator.api.pods.maintenance import (
+    ANNOTATION_APPLY,
+    MaintenanceWindow,
+    parse_maintenance_window,
+)
 from borealis_operator.api.pods.memory import describe_shortage
 from borealis_operator.api.pods.placement import Placement, parse_placement, parse_zones
 from borealis_operator.api.pods.proxy import ProxySpec, parse_proxy
@@ -189,6 +193,7 @@ class Cluster:
     wrong_fields: tuple[str, ...] = ()  # of the spec; `api.forgiving` has left them out
     version: str = ""  # resourceVersion
     applies_maintenance: bool = False  # a user has asked for all pending restarts now
+    gives_up_commits: bool = False  # a user has said that a deletion need not wait for the last commits
 
     @property
     def name(self) -> str:
@@ -228,6 +233,7 @@ def parse_cluster(raw: Raw, catalogue: Catalogue) -> Cluster:
         created=created,
         version=meta.get("resourceVersion", ""),
         applies_maintenance=section(meta, "annotations").get(ANNOTATION_APPLY) == "true",
+        gives_up_commits=section(meta, "annotations").get(SKIP_BACKUP) == "true",
     )
 
 

@@ -27,6 +27,7 @@ class Snapshot:
     created: float = 0.0  # seconds since 1970
     deleting: bool = False
     retained: bool = True  # False: it is deleted with its cluster
+    last_replayed: bool = False  # without a writer, it is taken where replay has stopped
     shared_with: tuple[str, ...] = ()  # namespaces
     scheduled: float = 0.0  # when a schedule made it, in seconds since 1970; 0 if it belongs to none
 
@@ -109,6 +110,7 @@ def parse_snapshot(raw: Raw) -> Snapshot:
         created=timestamp(meta.get("creationTimestamp")),
         deleting=bool(meta.get("deletionTimestamp")),
         retained=spec.get("deletionPolicy") != "Delete",
+        last_replayed=spec.get("lastReplayed") is True,
         shared_with=tuple(shared) if isinstance(shared, list) else (),
         scheduled=_parse_scheduled(meta, cluster),
     )

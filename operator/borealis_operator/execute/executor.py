@@ -44,7 +44,7 @@ from borealis_operator.render.policies import POLICY
 from borealis_operator.render.secrets import render_master
 
 log = logging.getLogger(__name__)
-Ask: TypeAlias = do.AskPromotion | do.AskResignation | do.AskBacktrack | do.AskFinalBackup
+Ask: TypeAlias = do.AskPromotion | do.AskResignation | do.AskBacktrack | do.AskResync | do.AskFinalBackup
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,7 +94,7 @@ class Executor:
                 await self._announce(cluster, action, now)
             case do.PushVolume() | do.SetClaim() | do.SetDatabase() | do.SetProxySettings():
                 await self._ask(action)
-            case do.AskPromotion() | do.AskResignation() | do.AskBacktrack() | do.AskFinalBackup():
+            case do.AskPromotion() | do.AskResignation() | do.AskBacktrack() | do.AskResync() | do.AskFinalBackup():
                 await self._ask(action)
             case do.InOrder():
                 for part in action.parts:
@@ -161,6 +161,8 @@ class Executor:
                     await self.agents.resign(action.pod.uid)
                 case do.AskBacktrack():
                     await self.agents.backtrack(action.pod.uid, action.request)
+                case do.AskResync():
+                    await self.agents.resync(action.pod.uid, action.request)
                 case do.AskFinalBackup():
                     await self.agents.finish_backup(action.pod.uid)
                 case do.SetDatabase():
@@ -246,7 +248,14 @@ def log_action(cluster: ClusterReference, action: do.Action) -> None:
             log.info("delete %s %s", action.kind, action.name, extra=extra)
         case do.Announce():
             log.info("%s: %s", action.reason, action.message, extra=extra)
-        case do.AskPromotion() | do.AskResignation() | do.AskBacktrack() | do.AskFinalBackup() | do.SetDatabase():
+        case (
+            do.AskPromotion()
+            | do.AskResignation()
+            | do.AskBacktrack()
+            | do.AskResync()
+            | do.AskFinalBackup()
+            | do.SetDatabase()
+        ):
             log.info("%s %s", type(action).__name__, action.pod.name, extra={**extra, "node": action.pod.name})
         case do.Patch(kind="Snapshot"):
             log.info("Snapshot %s is %s", action.name, action.body["status"].get("status", "kept"), extra=extra)

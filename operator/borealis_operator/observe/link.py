@@ -242,7 +242,15 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
         parameters = (status.extensions, status.keyless, status.settings, status.refused, status.pending_restart)
         security = (status.tls, status.certificates, status.login_faults, status.key, status.password)
         backup = status.backup and (status.backup.snapshots, status.backup.verified_at, status.backup.key_version)
-        copy = (status.fetch_error, status.replay_error, status.differing, status.compared_at > 0, status.warming)
+        replay = (
+            status.replay_error,
+            status.stranded,
+            status.replay_stalled,
+            status.resync,
+            status.differing,
+            status.compared_at > 0,
+        )
+        copy = (status.fetch_error, replay, status.warming)
         regions = (status.held, WRITING in status.faults, status.gateway and _of_gateway(status.gateway))
         return (status.role, status.ready, status.backtrack, copy, backup, regions, *known, *parameters, *security)
     if isinstance(status, StorageStatus):

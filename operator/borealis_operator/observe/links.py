@@ -17,6 +17,7 @@ from borealis_engine.contract.names import (
     FINISH,
     PROMOTE,
     RESIGN,
+    RESYNC,
     SETTINGS,
     STATUS,
     TURN,
@@ -30,6 +31,7 @@ from borealis_engine.contract.status import (
     DatabaseSpec,
     InstanceStatus,
     PromotionRequest,
+    ResyncRequest,
     StorageStatus,
     Turn,
 )
@@ -161,6 +163,10 @@ class AgentLinks:
     async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
         """Ask the writer for a backtrack; its status answers."""
         await self._command("POST", uid, BACKTRACK, request.to_json(), COMMAND_S)
+
+    async def resync(self, uid: str, request: ResyncRequest) -> None:
+        """Ask the writer to resynchronize the replicas; its status answers."""
+        await self._command("POST", uid, RESYNC, request.to_json(), COMMAND_S)
 
     async def set_database(self, uid: str, database: DatabaseSpec) -> None:
         """Have the writer set up roles, password, first database and extensions."""

@@ -9,7 +9,15 @@ from typing import Protocol
 
 from borealis_engine.contract.proxy import PauseRequest, PauseResult, ProxySettings
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import BacktrackRequest, Claim, DatabaseSpec, InstanceStatus, StorageStatus, Turn
+from borealis_engine.contract.status import (
+    BacktrackRequest,
+    Claim,
+    DatabaseSpec,
+    InstanceStatus,
+    ResyncRequest,
+    StorageStatus,
+    Turn,
+)
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -103,6 +111,10 @@ class Agents(Protocol):
 
     async def backtrack(self, uid: str, request: BacktrackRequest) -> None:
         """Ask the writer for a backtrack; its status answers."""
+        ...
+
+    async def resync(self, uid: str, request: ResyncRequest) -> None:
+        """Ask the writer to resynchronize the replicas; its status answers."""
         ...
 
     async def finish_backup(self, uid: str) -> None:

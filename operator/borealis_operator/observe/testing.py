@@ -21,6 +21,8 @@ from borealis_engine.contract.status import (
     InstanceStatus,
     PasswordCheck,
     PromotionTimes,
+    ResyncRequest,
+    ResyncStatus,
     Role,
     StorageState,
     StorageStatus,
@@ -127,7 +129,7 @@ class FakeWorld:
         status = self.statuses[uid]
         assert isinstance(status, InstanceStatus)
         fresh = replace(status, role=Role.ATTACHING, ready=False, epoch=0, database="", access="")
-        self.statuses[uid] = self._configured(fresh, self._started[uid], self._started[uid])
+        self.statuses[uid] = _configured(self, fresh, self._started[uid], self._started[uid])
 
     def writers(self) -> list[str]:
         """Return the names of the pods that claim to be the writer."""
@@ -212,6 +214,12 @@ class FakeWorld:
         begun = BacktrackStatus(uid=request.uid, stage=BacktrackStage.RESTORING, message="replaying")
         self.statuses[uid] = replace(status, backtrack=begun)
 
+    async def resync(self, uid: str, request: ResyncRequest) -> None:
+        """Ask the writer to resynchronize the replicas; its status answers."""
+        status = self._hear(uid)
+        assert isinstance(status, InstanceStatus)
+        self.statuses[uid] = replace(status, resync=ResyncStatus(running=False, message="it is about to begin"))
+
     async def finish_backup(self, uid: str) -> None:
         """Ask a materializer to complete the backup; a test says when it has."""
         status = self._hear(uid)
@@ -247,7 +255,7 @@ class FakeWorld:
         assert isinstance(status, InstanceStatus)
         if not status.ready:
             self._started[uid] = settings
-        self.statuses[uid] = self._configured(status, settings, self._started[uid])
+        self.statuses[uid] = _configured(self, status, settings, self._started[uid])
 
     async def set_turn(self, uid: str, turn: Turn) -> None:
         """Tell an instance whether and when it may campaign unasked."""
@@ -291,7 +299,7 @@ class FakeWorld:
             )
             settings = Settings.from_json(env.get(names.ENV_SETTINGS, "{}"))
             self._started[uid] = settings
-            self.statuses[uid] = self._configured(fresh, settings, settings)
+            self.statuses[uid] = _configured(self, fresh, settings, settings)
             return
         member = env[names.ENV_MEMBER_ID]
         state = _mount(self, pod, member, may_format=env[names.ENV_FORMAT] == "true")
@@ -306,12 +314,6 @@ class FakeWorld:
             pages_revision=revision,
             protocol=names.PROTOCOL,
         )
-
-    def _configured(self, status: InstanceStatus, settings: Settings, started: Settings) -> InstanceStatus:
-        """Return the status of an instance that has `settings` and whose PostgreSQL was started with `started`."""
-        differs = {n for n in self.restart_only if settings.parameters.get(n) != started.parameters.get(n)}
-        refused = {n: why for n, why in self.unknown.items() if n in settings.parameters}
-        return replace(status, settings=settings.digest, refused=refused, pending_restart=tuple(sorted(differs)))
 
     def _place(self, pod: Object) -> str:
         """Return the node of a disk that exists, else the emptiest one of the zone; empty if there is none."""
@@ -347,7 +349,10 @@ class FakeWorld:
                 self.statuses[uid] = replace(status, state=StorageState.CURRENT)
             if not isinstance(status, InstanceStatus) or uid in self.unplugged:
                 continue
-            if status.role is Role.PROMOTING and status.epoch == epoch:
+            if status.role is Role.MATERIALIZER and not (status.replay_error or status.replay_stalled):
+                written = (each.durable_lsn for each in self.statuses.values())
+                self.statuses[uid] = replace(status, replay_lsn=max(self.lsn, *written))
+            elif status.role is Role.PROMOTING and status.epoch == epoch:
                 self.statuses[uid] = replace(
                     status, role=Role.WRITER, ready=True, durable_lsn=self.lsn, promoted=PROMOTION
                 )
@@ -455,3 +460,10 @@ def _count_pods(kube: FakeKube, pod: Object, node: str) -> int:
     part = pod["metadata"]["labels"][LABEL_COMPONENT]
     pods = [o for (kind, _, _), o in kube.objects.items() if kind == "Pod" and o["spec"].get("nodeName") == node]
     return sum(1 for p in pods if p["metadata"]["labels"][LABEL_COMPONENT] == part)
+
+
+def _configured(world: FakeWorld, status: InstanceStatus, settings: Settings, started: Settings) -> InstanceStatus:
+    """Return the status of an instance that has `settings` and whose PostgreSQL was started with `started`."""
+    differs = {n for n in world.restart_only if settings.parameters.get(n) != started.parameters.get(n)}
+    refused = {n: why for n, why in world.unknown.items() if n in settings.parameters}
+    return replace(status, settings=settings.digest, refused=refused, pending_restart=tuple(sorted(differs)))

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 from borealis_engine.contract.proxy import ProxySettings
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, Turn
+from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, ResyncRequest, Turn
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import Cluster
@@ -139,10 +139,18 @@ class AskResignation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AskBacktrack:
-    """Ask the writer to take the database back to an earlier point."""
+    """Ask the writer, or a stranded instance, to take the database back to an earlier point."""
 
     pod: Pod
     request: BacktrackRequest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskResync:
+    """Ask the writer to make its own files the next page image."""
+
+    pod: Pod
+    request: ResyncRequest
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -209,6 +217,7 @@ Action: TypeAlias = (
     | AskPromotion
     | AskResignation
     | AskBacktrack
+    | AskResync
     | AskFinalBackup
     | SetDatabase
     | SetSettings

@@ -276,6 +276,20 @@ class Facts:
         return tuple(p for p in self.pods if p.component == MATERIALIZER)
 
     @property
+    def replicas(self) -> Mapping[str, InstanceStatus]:
+        """The last status of each reader and materializer, in the order of their names. A silent pod counts too."""
+        pods = (p for p in self.pods if p.component in (INSTANCE, MATERIALIZER) and not p.terminating)
+        told = ((pod.name, pod.agent.status) for pod in sorted(pods, key=lambda pod: pod.name))
+        return {name: it for name, it in told if isinstance(it, InstanceStatus) and not _has_written(it)}
+
+    @property
+    def has_stopped_replay(self) -> bool:
+        """Whether a replica reports that replay has stopped, or one did and none has caught up since."""
+        replicas, written = self.replicas.values(), self.cluster.status.condition("ReplayRunning")
+        is_unrefuted = written.get("reason") == "ReplayStopped" and not any(each.ready for each in replicas)
+        return is_unrefuted or any(each.replay_error for each in replicas)
+
+    @property
     def gateway_pods(self) -> tuple[Pod, ...]:
         """Pods that talk with other regions."""
         return tuple(p for p in self.pods if p.component == GATEWAY)
@@ -382,3 +396,7 @@ def _find_writer(pods: tuple[Pod, ...], known: int) -> Pod | None:
     claims = [(status.epoch, p) for p in pods if (status := p.instance_status) and status.role is Role.WRITER]
     epoch, writer = max(claims, key=lambda claim: claim[0], default=(0, None))
     return writer if epoch >= known else None
+
+
+def _has_written(status: InstanceStatus) -> bool:
+    return status.role is Role.WRITER or status.resync is not None

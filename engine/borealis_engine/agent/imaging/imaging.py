@@ -36,6 +36,7 @@ Quiesced: TypeAlias = Callable[[], AbstractAsyncContextManager[StillPoint | None
 log = logging.getLogger(__name__)
 RETRY_S: Final = 2.0  # seconds between two attempts while an image is due and the server cannot be quiesced yet
 FAILED_S: Final = 10.0  # seconds after an attempt that failed
+LONG_STATEMENT_S: Final = 5.0  # seconds of such statements that make no image due, whatever the target of replay is
 NAMED: Final = 10  # differences that are logged one by one
 
 
@@ -87,6 +88,7 @@ class Imaging:
         self._own = image.name  # the image that this directory came from, or the last that it has published
         self._lost = False  # the last publication failed, because storage nodes have lost blobs
         self._early = False  # `early` of the last `make_if_due`
+        self._repeated_s = self._imaged_s = 0.0  # likewise, and its value at the last capture
         self._image, self._images, self._rate = image, images, rate
         self._config, self._history, self._counters = config, history, counters
         self._capture = capture
@@ -106,13 +108,17 @@ class Imaging:
         """Return whether an image is being published."""
         return self._publishing is not None
 
-    async def make_if_due(self, quiesced: Quiesced, replayed: Lsn, *, early: bool = False) -> None:
+    async def make_if_due(
+        self, quiesced: Quiesced, replayed: Lsn, *, early: bool = False, repeated_s: float = 0.0
+    ) -> None:
         """Capture an image if one is due, or with `early` as soon as possible. It is published in the background.
+
+        `repeated_s` is that of `ReplayProgress`.
 
         Raise ImageVoid if the volume can never accept the last image, DirectoryDamaged if a page has rotted here, and
         BlobUnavailable if a missing page cannot be read. Then the instance has to attach again.
         """
-        self._early = early
+        self._early, self._repeated_s = early, repeated_s
         self._rests = self._rest.observe(time.monotonic(), replayed)
         if self._publishing is not None:
             if self._publishing.done():
@@ -174,6 +180,8 @@ class Imaging:
 
         An image that begins less than one alignment after the last one would free no log.
         """
+        if self._repeated_s - self._imaged_s > max(self._config().replay_target, LONG_STATEMENT_S):
+            return replayed > self.redo + 1  # the replay of a logical log begins one byte before the image's end
         most = 0 if self._early else most_log(self._config(), self._cold_rate)
         if self._rests:
             most = min(most, self._rate.worthwhile_log)
@@ -197,6 +205,7 @@ class Imaging:
                 image = CapturedImage(point=point, captured=captured, size=size, paused=time.monotonic() - began)
                 self._publishing, self.trouble = asyncio.create_task(self._publish(image)), ""
                 self.saved = self.overflowed = False
+                self._imaged_s = self._repeated_s
         finally:
             self._rate.interrupt()
 

@@ -55,8 +55,8 @@ class Backup(Protocol):
     def status(self) -> BackupStatus:
         """Return how far the backup reaches."""
 
-    async def run(self, is_ready: Callable[[], bool]) -> None:
-        """Make the backup until cancelled. `is_ready` says whether the materializer has taken its space on disk."""
+    async def run(self, replay: Attachment) -> None:
+        """Make the backup until cancelled. `replay` is the materializer's, and proves what can be restored."""
 
     def finish(self) -> None:
         """End the volume's log for good, and copy all of it."""
@@ -121,7 +121,7 @@ class Materializer:
         """Make images, and the backup if there is to be one."""
         if self.backup is None:
             return await Supervisor(self).run(stopping)
-        backing_up = start_task(self.backup.run(lambda: self._state.fit), "the backup")
+        backing_up = start_task(self.backup.run(self.attachment), "the backup")
         try:
             if not await Supervisor(self).run(stopping) and self.backup.status.finishing:
                 await stopping.wait()  # a new process would have to begin again, and no more images are needed
@@ -137,7 +137,7 @@ class Materializer:
         async with aclosing(attachment.observe_replay(replica)) as reports:
             async for progress in reports:
                 self._measure_rate(replica, progress)
-                await self._step(replica, progress.replay)
+                await self._step(replica, progress)
                 await attachment.pause(seconds=WATCH_S if self._state.fit else OBSERVE_S)
                 replica.require_following()
 
@@ -184,7 +184,7 @@ class Materializer:
         )
         return notes
 
-    async def _step(self, replica: Replica, replayed: Lsn) -> None:
+    async def _step(self, replica: Replica, progress: ReplayProgress) -> None:
         """Become ready once replay has caught up, and make an image if one is due."""
         attachment, state, imaging = self.attachment, self._state, self._imaging
         assert imaging is not None
@@ -200,7 +200,9 @@ class Materializer:
         is_behind = time.monotonic() - self._began > BEHIND_S
         if state.fit or early or is_behind or imaging.is_publishing:
             with expect_within(IMAGING, IMAGE_S):
-                await imaging.make_if_due(replica.server.quiesced, replayed, early=early)
+                await imaging.make_if_due(
+                    replica.server.quiesced, progress.replay, early=early, repeated_s=progress.repeated_s
+                )
 
     def _measure_rate(self, replica: Replica, progress: ReplayProgress) -> None:
         """Note the work of replay. While pages are missing, only its CPU time counts.

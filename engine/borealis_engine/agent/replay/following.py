@@ -4,6 +4,7 @@ from typing import Final
 
 from borealis_engine.agent.replay.lag import Lag
 from borealis_engine.agent.replay.stall import ReplayState, Stall
+from borealis_engine.agent.replay.standstill import Standstill
 from borealis_engine.agent.replay.watch import Watch, sight
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -21,7 +22,8 @@ class Following:
     def __init__(self) -> None:
         self.progress = UNKNOWN  # as of the last `observe`
         self.lag_seconds: float | None = None  # None while unknown
-        self.stall = Stall()
+        self.stall, self.standstill = Stall(), Standstill()
+        self.proven = Lsn(0)  # every commit below it was replayed, or is in the image, and no difference was known then
         # (epoch, D) above all commits from before the replica's start; None while the storage nodes are asked for it
         self.last_commit: tuple[Epoch, Lsn] | None = Epoch(0), Lsn(0)
         self._begun: tuple[Epoch, Lsn] | None = None  # (epoch, D) at `begin`
@@ -60,19 +62,21 @@ class Following:
         follows = self.caught_up and progress.connected and progress.epoch == timeline_of(records.begun)
         is_done = follows and not progress.error and progress.replay >= max(records.whole, records.durable)
         self._replayed = (_find_end(records), now) if is_done else None
-        self.stall.observe(
-            ReplayState(
-                at=now,
-                durable=records.durable,
-                scanned=records.scanned,
-                whole=records.whole,
-                receive=progress.receive,
-                replay=progress.replay,
-                connected=progress.connected,
-                wait=progress.wait,
-                error=progress.error,
-            )
+        if not progress.differing:
+            self.proven = progress.replay
+        state = ReplayState(
+            at=now,
+            durable=records.durable,
+            scanned=records.scanned,
+            whole=records.whole,
+            receive=progress.receive,
+            replay=progress.replay,
+            connected=progress.connected,
+            wait=progress.wait,
+            error=progress.error,
         )
+        self.stall.observe(state)
+        self.standstill.observe(state)
 
 
 def _find_end(records: RecordStream) -> tuple[Epoch, Lsn, Lsn]:

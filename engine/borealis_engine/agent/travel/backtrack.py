@@ -1,43 +1,36 @@
 """Takes a volume back to an earlier point, in place (decision 044).
 
 The log is never cut. The writer restores the point beside its own server, which serves meanwhile. Then it resigns,
-and is elected for an epoch that is marked as a backtrack. That epoch writes one record: the checkpoint of an image
-with the restored files. Every instance attaches anew from that image.
+and the restored files begin a new branch of the log (`branching`). If replay has stopped and no instance can become the
+writer, one of them leads the volume without a server, and does the same.
 
-Invariants:
-- The image counts before its record is written. The backtrack has happened if the next election finds the record.
-  Otherwise the epoch wrote nothing and leaves the history, and the database is as before.
-- The epoch follows directly on that of the writer which was asked, and the history keeps the backtrack's name. So a
-  backtrack happens once at most, and never after another writer has served.
+Invariant: the history keeps the backtrack's name, so a backtrack happens once at most.
 """
 
 import asyncio
 import logging
-import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeAlias
 
 from borealis_engine.agent.attachment import InstanceIdentity
 from borealis_engine.agent.takeover import campaign, unless_ended
+from borealis_engine.agent.travel.branching import Branching, append_durably
 from borealis_engine.agent.travel.origin import VolumeOrigin
 from borealis_engine.agent.travel.restoration import FAILURES, INTERRUPTIONS, Restored, Tell, restore_point
 from borealis_engine.client.errors import Cause, ImageNotMade, LeadershipEnded
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.members import Members
-from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus
-from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
-from borealis_engine.core.journal import NOBODY
-from borealis_engine.core.messages import BacktrackMark, History
-from borealis_engine.core.placement import largest_blob
+from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus, Leniency
+from borealis_engine.contract.volume import Epoch, format_lsn
+from borealis_engine.core.history import STRANDED
+from borealis_engine.core.messages import History
 from borealis_engine.core.point import Point
 from borealis_engine.host.disk_space import LEAST, DiskSpace
-from borealis_engine.images.capture import Captured
-from borealis_engine.proto.image import Image
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.sql_engine.writer import Writer
@@ -47,8 +40,8 @@ log = logging.getLogger(__name__)
 ATTEMPTS: Final = 3  # writers that may try one backtrack: each attempt can cost clients a failover
 SWITCH_S: Final = 30.0  # seconds without a writer, after which the attempt is given up
 LOOK_S: Final = 0.1  # seconds between two looks at the disk
-DRAFT: Final = Lsn(1 << 62)  # position of the unfinished image that keeps the uploaded blobs: above all other images
 UPLOAD_S: Final = 600.0  # seconds for the storage nodes to take the restored pages
+Pad: TypeAlias = Callable[[Restored], Awaitable[None]]  # extends the log up to `Restored.lowest`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,13 +63,16 @@ class Backtracker:
         identity: InstanceIdentity,
         members: Members,
         images: ImageClient,
+        branching: Branching,
         on_change: Callable[[], None],
     ) -> None:
         self.status: BacktrackStatus | None = None  # answers the last request; `abandon` resets it
         self._engine, self._setup, self._identity, self._members = engine, setup, identity, members
-        self._images, self._on_change = images, on_change
+        self._images, self._branching, self._on_change = images, branching, on_change
         self._preparing: asyncio.Task[None] | None = None
         self._asked: BacktrackRequest | None = None  # the last request that was begun
+        self._alone: tuple[BacktrackRequest, Point] | None = None  # until `prepare_alone`
+        self._is_final = False  # `status` is a failure without a writer, which outlives the next incarnations
         self._prepared: _Prepared | None = None  # from the end of the leadership until `switch`
         self._stack = AsyncExitStack()  # deletes the restored directory, and unpins its image
 
@@ -85,46 +81,76 @@ class Backtracker:
         """Return whether `switch` is due."""
         return self._prepared is not None
 
+    @property
+    def is_busy(self) -> bool:
+        """Return whether a backtrack is under way."""
+        return self.is_prepared or self._alone is not None or bool(self._preparing and not self._preparing.done())
+
     def request(self, request: BacktrackRequest, leadership: Leadership, writer: Writer) -> None:
         """Begin a backtrack on the writer, unless one is under way, or this one has ended.
 
         Raise ValueError if the request's point cannot be parsed.
         """
-        point, history = Point.parse(request.point), leadership.elected.result().history
-        if self.is_prepared or (self._preparing is not None and not self._preparing.done()):
+        point = Point.parse(request.point)
+        if self.is_busy or not self._admit(request, leadership.elected.result().history):
             return
-        if done := _find_done(request, history):
-            self._report(done)
-        elif sum(entry.epoch > request.epoch for entry in history) >= ATTEMPTS:
-            self._tell(request.uid, BacktrackStage.FAILED, f"{ATTEMPTS} writers ended meanwhile: see their logs")
-        elif self.status is None or self.status.uid != request.uid:
-            self._tell(request.uid, BacktrackStage.RESTORING, "choosing an image")
-            self._asked = request
-            self._preparing = start_task(self._prepare(request, point, leadership, writer), "the backtrack")
+        if request.leniency:
+            self._tell(request.uid, BacktrackStage.FAILED, "the cluster has a writer again, so nothing needs recovery")
+            return
+
+        async def pad(restored: Restored) -> None:
+            await writer.pad_log(restored.lowest - leadership.durable)
+
+        async def prepare() -> None:
+            if await self._prepare(request, point, request.name, leadership, pad):
+                leadership.end(f"backtrack {request.name} to {request.point}", Cause.BACKTRACK)
+
+        self._tell(request.uid, BacktrackStage.RESTORING, "choosing an image")
+        self._preparing = start_task(prepare(), "the backtrack")
+
+    def request_alone(self, request: BacktrackRequest) -> bool:
+        """Ask for a backtrack without a writer. Return whether `prepare_alone` has become due."""
+        point = Point.parse(request.point)
+        if self.is_busy or (self.status is not None and self.status.uid == request.uid):
+            return False
+        self._alone = request, point
+        self._tell(request.uid, BacktrackStage.RESTORING, "asking the storage nodes")
+        return True
+
+    async def prepare_alone(self) -> None:
+        """Restore the point of `request_alone`, if there is one. A leadership keeps other candidates away meanwhile."""
+        if self._alone is None:
+            return
+        (request, point), leadership = self._alone, self._branching.new_leadership(self._engine.log)
+        try:
+            elected = await campaign(leadership, lease=self._identity.lease)
+
+            async def pad(restored: Restored) -> None:
+                await append_durably(leadership, elected.end, restored.render_padding(elected.end, elected.epoch))
+
+            if self._admit(request, elected.history):
+                await unless_ended(leadership, self._prepare(request, point, STRANDED + request.name, leadership, pad))
+            self._is_final = not self.is_prepared
+        except LeadershipEnded as error:
+            log.warning("backtrack %s is interrupted: %s", request.name, error)
+            self._alone = None
+            await self.abandon()
+        finally:
+            self._alone = None
+            await leadership.aclose(resign=True)
 
     async def switch(self) -> None:
         """Write the prepared backtrack into the log. The next election shows whether that has worked."""
         prepared, self._prepared = self._prepared, None
         assert prepared is not None
-        mark = BacktrackMark(name=prepared.name, at=time.time())  # after the last commit: the server has stopped
-        leadership = Leadership(
-            config=self._members.config,
-            tls=self._identity.tls,
-            lease=self._identity.lease,
-            known=prepared.epoch,
-            log=prepared.restored.log,
-            make_image=_refuse_creation,
-            backtrack=mark,
-            keys=self._members.keys,
-        )
         try:
             async with asyncio.timeout(SWITCH_S):
-                await campaign(leadership, lease=self._identity.lease)
-                await unless_ended(leadership, self._write(prepared, leadership, mark))
+                await self._branching.switch(prepared.restored, prepared.name, after=prepared.epoch)
         except FAILURES as error:
-            log.warning("backtrack %s is interrupted: %s", mark.name, str(error) or "the storage nodes are too slow")
+            reason = str(error) or "the storage nodes are too slow"
+            log.warning("backtrack %s is interrupted: %s", prepared.name, reason)
         finally:
-            await asyncio.gather(leadership.aclose(resign=True), self._stack.pop_all().aclose())
+            await self._stack.pop_all().aclose()
 
     async def abandon(self, history: History = ()) -> None:
         """Stop whatever is under way, and delete what it has left.
@@ -135,12 +161,26 @@ class Backtracker:
         if preparing is not None:
             await stop_tasks(preparing)
         self._prepared = None
-        self._report(_find_done(self._asked, history) if self._asked else None)
+        if self._alone is None and not self._is_final:
+            self._report(_find_done(self._asked, history) if self._asked else None)
         await self._stack.pop_all().aclose()
 
-    async def _prepare(self, request: BacktrackRequest, point: Point, leadership: Leadership, writer: Writer) -> None:
-        """Restore the point, and then end the leadership. Clients notice no failure before that."""
-        name = request.name
+    def _admit(self, request: BacktrackRequest, history: History) -> bool:
+        """Return whether a backtrack is to begin. If it has ended, the status says so."""
+        self._is_final = False
+        if done := _find_done(request, history):
+            self._report(done)
+        elif sum(entry.epoch > request.epoch for entry in history) >= ATTEMPTS:
+            self._tell(request.uid, BacktrackStage.FAILED, f"{ATTEMPTS} writers ended meanwhile: see their logs")
+        elif self._alone is not None or self.status is None or self.status.uid != request.uid:
+            self._asked = request
+            return True
+        return False
+
+    async def _prepare(
+        self, request: BacktrackRequest, point: Point, name: str, leadership: Leadership, pad: Pad
+    ) -> bool:
+        """Restore the point and upload its pages. Return whether `switch` is due. Clients notice no failure."""
 
         def tell(step: str) -> None:
             self._tell(request.uid, BacktrackStage.RESTORING, step)
@@ -149,55 +189,37 @@ class Backtracker:
             origin = VolumeOrigin(point, self._members, zone=self._identity.zone, connections=self._images.connections)
             await self._stack.enter_async_context(aclosing(origin))
             async with sparing_disk(self._setup.data):
-                restored = await self._restore(origin, tell)
+                restored = await self._restore(origin, tell, request.leniency)
                 tell("bringing the restored pages to the storage nodes")
-                await self._upload(restored, leadership, writer)
+                await self._upload(restored, leadership, pad)
         except Exception as error:
             log.warning("backtrack %s has failed: %s", name, error, exc_info=not isinstance(error, FAILURES))
             await self._stack.pop_all().aclose()
             self._tell(request.uid, BacktrackStage.FAILED, str(error) or type(error).__name__)
-            return
+            return False
+        log.info("backtrack %s has restored the database as of %s", name, format_lsn(restored.reached))
         self._prepared = _Prepared(name=name, restored=restored, epoch=leadership.epoch)
         self._tell(request.uid, BacktrackStage.SWITCHING, "the instances start anew")
-        leadership.end(f"backtrack {name} to {format_lsn(restored.reached)}", Cause.BACKTRACK)
+        return True
 
-    async def _restore(self, origin: VolumeOrigin, tell: Tell) -> Restored:
-        restore = partial(restore_point, origin, self._engine, self._setup, keys=self._members.keys, tell=tell)
+    async def _restore(self, origin: VolumeOrigin, tell: Tell, leniency: Leniency) -> Restored:
+        keys = self._members.keys
+        restore = partial(restore_point, origin, self._engine, self._setup, keys=keys, tell=tell, leniency=leniency)
         try:
             return await self._stack.enter_async_context(restore())
         except INTERRUPTIONS as error:
             log.warning("the restoration was interrupted, and begins again: %s", error)
         return await self._stack.enter_async_context(restore())
 
-    async def _upload(self, restored: Restored, leadership: Leadership, writer: Writer) -> None:
+    async def _upload(self, restored: Restored, leadership: Leadership, pad: Pad) -> None:
         """Upload the restored pages while clients are still served, so that the switch is short."""
         try:
             async with asyncio.timeout(UPLOAD_S):
-                if (gap := restored.lowest - leadership.durable) > 0:  # the restoration has written some log of its own
-                    await writer.pad_log(gap)
-                draft, _ = await self._make_image(restored, DRAFT, NOBODY, time.time())
-                await self._images.upload(draft.manifest, draft.blobs)
+                await self._branching.upload(restored)
+                if restored.lowest > leadership.durable:  # the restoration has written some log of its own
+                    await pad(restored)
         except TimeoutError as error:
             raise ImageNotMade("the storage nodes do not take the restored pages: see spec.storage.size") from error
-
-    async def _write(self, prepared: _Prepared, leadership: Leadership, mark: BacktrackMark) -> None:
-        elected = leadership.elected.result()
-        if elected.history[-2].epoch != prepared.epoch:
-            raise LeadershipEnded("another instance has been the writer meanwhile")
-        image, record = await self._make_image(prepared.restored, elected.end, elected.epoch, mark.at)
-        await self._images.publish(image.manifest, image.blobs)
-        log.info("published the image of backtrack %s", mark.name)
-        advanced = asyncio.Event()
-        leadership.on_durable = lambda _: advanced.set()
-        leadership.append_wal(elected.end, record)
-        while leadership.durable < elected.end + len(record):
-            await advanced.wait()
-            advanced.clear()
-        log.info("wrote backtrack %s", mark.name, extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)})
-
-    async def _make_image(self, restored: Restored, start: Lsn, epoch: Epoch, at: float) -> tuple[Captured, bytes]:
-        identifier, largest = restored.image.system_identifier, largest_blob(self._members.config)
-        return await restored.make_image(start, epoch, system_identifier=identifier, made_at=at, largest_blob=largest)
 
     def _tell(self, uid: str, stage: BacktrackStage, message: str) -> None:
         self._report(BacktrackStatus(uid=uid, stage=stage, message=message))
@@ -211,7 +233,7 @@ class Backtracker:
 def _find_done(request: BacktrackRequest, history: History) -> BacktrackStatus | None:
     """Return the answer to a request that the history has carried out; None if it has not."""
     for entry in history:
-        if entry.backtrack is not None and entry.backtrack.name == request.name:
+        if entry.backtrack is not None and entry.backtrack.name.removeprefix(STRANDED) == request.name:
             stage = BacktrackStage.DONE
             return BacktrackStatus(uid=request.uid, stage=stage, left_lsn=entry.start, at=entry.backtrack.at)
     return None
@@ -241,7 +263,3 @@ async def sparing_disk(folder: Path) -> AsyncIterator[None]:
         ) from error
     finally:
         watching.cancel()
-
-
-async def _refuse_creation() -> Image:
-    raise ImageNotMade("a backtrack makes no new volume")

@@ -22,6 +22,7 @@ from borealis_engine.client.errors import ImageNotMade, VolumeError
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.log_until import LogUntil
 from borealis_engine.client.log.record_stream import RecordStream
+from borealis_engine.contract.status import Leniency
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.core.history import branch_start, epoch_of, timeline_of
 from borealis_engine.encryption.errors import EncryptionError
@@ -64,6 +65,13 @@ class Restored:
     data: Path
     capture: Capture
 
+    def render_padding(self, start: Lsn, epoch: Epoch) -> bytes:
+        """Return records from `start` up to `lowest`, which no replay passes. They extend a log that has no writer."""
+        padding, identifier = bytearray(), self.image.system_identifier
+        while (end := Lsn(start + len(padding))) < self.lowest:
+            padding += self.engine.relocate(self.data, end, epoch, system_identifier=identifier, log=self.log).log
+        return bytes(padding)
+
     async def make_image(
         self, start: Lsn, epoch: Epoch, *, system_identifier: int, made_at: float, largest_blob: int
     ) -> tuple[Captured, bytes]:
@@ -91,7 +99,14 @@ class Restored:
 
 @asynccontextmanager
 async def restore_point(
-    origin: Origin, engine: SqlEngine, setup: InstanceSetup, *, keys: KeyRing | None, tell: Tell, check: bool = False
+    origin: Origin,
+    engine: SqlEngine,
+    setup: InstanceSetup,
+    *,
+    keys: KeyRing | None,
+    tell: Tell,
+    check: bool = False,
+    leniency: Leniency = Leniency.NONE,
 ) -> AsyncIterator[Restored]:
     """Restore the origin's point for the time of the block. Raise one of FAILURES if it cannot be reached.
 
@@ -107,7 +122,7 @@ async def restore_point(
         source,
         history=source.history,
         durable=source.end,
-        configuration=ServerConfiguration(purpose=Purpose.RECOVERY),
+        configuration=ServerConfiguration(purpose=Purpose.RECOVERY, leniency=leniency),
         on_progress=lambda done, size: tell(f"reading the source: {done // STEP * STEP // MIB} of {size // MIB} MiB"),
     )
     try:
@@ -234,6 +249,8 @@ async def _reach(replica: Replica, environment: Mapping[str, str], end: Lsn, tel
             raise ImageNotMade(f"{records.gone}; name a Snapshot or another time") from error
         if replica.faults and replica.faults.error:
             raise ImageNotMade(replica.faults.error) from error
+        if server.replay_failure:
+            raise ImageNotMade(f"{server.replay_failure}; name another point") from error
         raise
     await server.promotion.end_recovery(epoch, reached)
 
@@ -243,10 +260,13 @@ async def _replay(replica: Replica, end: Lsn, tell: Tell) -> Lsn:
     records, seen, since = replica.records, Lsn(0), time.monotonic()
     async with aclosing(replica.server.observe_replay()) as looks:
         while True:
-            reached = (await anext(looks)).replay
+            progress = await anext(looks)
+            reached = progress.replay
             if records.scanned >= end and reached >= records.whole:
                 return reached
             replica.require_following()
+            if progress.error:
+                raise ImageNotMade(f"the log cannot be replayed beyond {format_lsn(reached)}; name another point")
             if reached != seen:
                 seen, since = reached, time.monotonic()
             elif time.monotonic() - since > (SOURCE_S if reached >= records.whole else REPLAY_S):

@@ -17,7 +17,7 @@ from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.backup.store.stored_log import TAIL, StoredLog
 from borealis_engine.contract.formats import parse_value
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.core.history import backtracks, branch_start, epoch_of
+from borealis_engine.core.history import STRANDED, backtracks, branch_start, epoch_of
 from borealis_engine.core.messages import History
 from borealis_engine.proto.backup import (
     BLOBS,
@@ -82,7 +82,8 @@ class Restorable:
 
     image: BackupImage
     end: Lsn  # of the log
-    left_at: float = 0.0  # when a backtrack left the branch that ends there, in seconds since 1970; 0 if none did
+    # When a backtrack left the branch that ends there, in seconds since 1970; 0 if none did, or replay stopped earlier
+    left_at: float = 0.0
 
 
 class Contents:
@@ -243,7 +244,8 @@ class Contents:
     def find_restorable(self) -> list[Restorable]:
         """Return all images whose log reaches the point where they are consistent, the oldest first."""
         stretches, found = self.log.stretches, list[Restorable]()
-        left = [(entry.start, entry.backtrack.at) for entry in backtracks(self._history) if entry.backtrack]
+        marks = [(entry.start, entry.backtrack) for entry in backtracks(self._history) if entry.backtrack]
+        left = [(start, 0.0 if mark.name.startswith(STRANDED) else mark.at) for start, mark in marks]
         for image in self.images.values():
             index = bisect_right(stretches, image.log_start, key=lambda stretch: stretch.start) - 1
             if index >= 0 and stretches[index].end >= image.end:

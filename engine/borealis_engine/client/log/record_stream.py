@@ -52,6 +52,10 @@ class RecordStream:
         """Return the epochs that a replica may enter."""
         return self.log.begun_epochs(self.history, self.durable)
 
+    def fork(self) -> "RecordStream":
+        """Return a stream of the same log for another reader."""
+        return RecordStream(self._source, self.log, history=self.history, durable=self.durable)
+
     def expect(self, end: Lsn) -> None:
         """Leave each storage node whose D stays below `end`, which is E during a promotion. 0 ends that."""
         self._goal = end

@@ -47,13 +47,16 @@ class PageEviction:
 
     async def run(self) -> None:
         """Keep space free until cancelled, or until the server has written so much that it has to stop."""
-        # Two rounds, because the first one only clears the marks of pages that were read
-        while not self._is_full() or self._fruitless <= 2 * len(self._extents):
-            if self._find_spare() < 1:
-                await self._free_space(self._find_spare)
-            await asyncio.sleep(POLL_S)
-        log.error("the disk is full of changed pages; the instance begins anew from a newer image")
-        await self._halt()
+        try:
+            # Two rounds, because the first one only clears the marks of pages that were read
+            while not self._is_full() or self._fruitless <= 2 * len(self._extents):
+                if self._find_spare() < 1:
+                    await self._free_space(self._find_spare)
+                await asyncio.sleep(POLL_S)
+            log.error("the disk is full of changed pages; the instance begins anew from a newer image")
+            await self._halt()
+        finally:
+            self._faults.before_each_fetch(None)
 
     async def await_space(self) -> None:
         """Return once there is space for more pages. Raise OSError if there is none within PATIENCE_S."""

@@ -91,8 +91,8 @@ class PageFaults:
         """Return whether something evicts pages, so that a page that is here now may be missing later."""
         return self._await_space is not None
 
-    def before_each_fetch(self, await_space: Callable[[], Awaitable[None]]) -> None:
-        """Have each fetch wait for `await_space`, which raises OSError if the disk stays full."""
+    def before_each_fetch(self, await_space: Callable[[], Awaitable[None]] | None) -> None:
+        """Have each fetch wait for `await_space`, which raises OSError if the disk stays full. None ends that."""
         self._await_space = await_space
 
     @asynccontextmanager

@@ -5,7 +5,8 @@ import zlib
 from typing import Final, NamedTuple
 from uuid import UUID
 
-FIRST_EVENT: Final = 4  # offset in a file, behind its magic number
+MAGIC: Final = b"\xfebin"
+FIRST_EVENT: Final = len(MAGIC)  # offset in a file
 EVENT_HEAD: Final = struct.Struct("<IBIIIH")  # time, type, server id, size, end position, flags
 ROTATE, FORMAT_DESCRIPTION, GTID = 4, 15, 33
 BETWEEN_TRANSACTIONS: Final = frozenset({3, ROTATE, FORMAT_DESCRIPTION, 35})  # 3: stop, 35: previous GTIDs
@@ -16,7 +17,7 @@ _HAS_ORIGINAL: Final = 1 << 55  # in the commit time: the time of the first serv
 _MAY_HAVE_STATEMENTS: Final = 1
 _ARTIFICIAL: Final = 0x20
 _CREATED: Final = slice(52, 56)  # in the body of a format description
-_CHECKSUM: Final = 4
+CHECKSUM: Final = 4  # bytes at the end of each event
 _PACKED_SIZES: Final = {0xFC: 2, 0xFD: 3, 0xFE: 8}  # bytes of a number that follow its first one
 
 
@@ -39,9 +40,14 @@ def parse_gtid(event: bytes | memoryview) -> Gtid:
     flags, server, number, sequence, time = _GTID.unpack_from(event)
     committed = int.from_bytes(time, "little")
     at = _GTID.size + (7 if committed & _HAS_ORIGINAL else 0)
-    more = _PACKED_SIZES.get(event[at])
-    size = int.from_bytes(event[at + 1 : at + 1 + more], "little") if more else event[at]
+    size, _ = read_packed(event, at)
     return Gtid(server, number, sequence, committed & ~_HAS_ORIGINAL, size, bool(flags & _MAY_HAVE_STATEMENTS))
+
+
+def read_packed(event: bytes | memoryview, at: int) -> tuple[int, int]:
+    """Return the packed number that begins at `at`, and where it ends."""
+    more = _PACKED_SIZES.get(event[at], 0)
+    return int.from_bytes(event[at + 1 : at + 1 + more], "little") if more else event[at], at + 1 + more
 
 
 def is_executed(gtid: Gtid, executed: str) -> bool:
@@ -51,19 +57,24 @@ def is_executed(gtid: Gtid, executed: str) -> bool:
     return any(int(first) <= gtid.number <= int(last or first) for first, _, last in spans)
 
 
-def render_new_file(number: int, own_binlog: bytes) -> bytes:
-    """Return the two events by which a source begins another file. `own_binlog` is the beginning of the replica's.
+def render_description(own_binlog: bytes) -> bytes:
+    """Return the format description of a source. `own_binlog` is the beginning of the replica's binlog.
 
-    The format description is the replica's own, which is that of each server of its series. A time of creation in it
-    would mean that the source has restarted.
+    It is the replica's own, which is that of each server of its series. A time of creation in it would mean that the
+    source has restarted.
     """
     size = EVENT_HEAD.unpack_from(own_binlog, FIRST_EVENT)[3]
-    description = bytearray(own_binlog[FIRST_EVENT + EVENT_HEAD.size : FIRST_EVENT + size - _CHECKSUM])
+    description = bytearray(own_binlog[FIRST_EVENT + EVENT_HEAD.size : FIRST_EVENT + size - CHECKSUM])
     description[_CREATED] = bytes(4)
+    return _render_event(FORMAT_DESCRIPTION, bytes(description), 0)
+
+
+def render_new_file(number: int, own_binlog: bytes) -> bytes:
+    """Return the two events by which a source begins another file."""
     rotation = struct.pack("<Q", FIRST_EVENT) + f"volume.{number:06}".encode()
-    return _render_event(ROTATE, rotation, _ARTIFICIAL) + _render_event(FORMAT_DESCRIPTION, bytes(description), 0)
+    return _render_event(ROTATE, rotation, _ARTIFICIAL) + render_description(own_binlog)
 
 
 def _render_event(kind: int, body: bytes, flags: int) -> bytes:
-    event = EVENT_HEAD.pack(0, kind, FEED_ID, EVENT_HEAD.size + len(body) + _CHECKSUM, 0, flags) + body
-    return event + zlib.crc32(event).to_bytes(_CHECKSUM, "little")
+    event = EVENT_HEAD.pack(0, kind, FEED_ID, EVENT_HEAD.size + len(body) + CHECKSUM, 0, flags) + body
+    return event + zlib.crc32(event).to_bytes(CHECKSUM, "little")

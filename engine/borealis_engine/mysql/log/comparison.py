@@ -1,4 +1,4 @@
-"""Compares the rows of every replica with the writer's, a few tables at a time, while all of them serve.
+"""Compares the rows and definitions of every replica with the writer's, a part at a time, while all of them serve.
 
 The writer holds the gate for a moment, takes a snapshot, and writes a CHECK record. So the snapshot has exactly the
 transactions before that record. Each replica takes its own snapshot there. The writer's checksums follow in the log.
@@ -19,13 +19,15 @@ from typing import Final
 from borealis_engine.host.errors import ServerDied, StatementFailed
 from borealis_engine.mysql.formats.records import Kind
 from borealis_engine.mysql.log.gate import Gate
-from borealis_engine.mysql.sql.checksums import SNAPSHOT, Table, checksum_tables, list_tables
+from borealis_engine.mysql.sql.checksums import DEFINITIONS, SNAPSHOT, Table, checksum_tables, list_tables
 from borealis_engine.mysql.sql.session import Session, Sessions
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 FIRST_S: Final = 600.0  # seconds after a promotion until the first round, unless rounds are more frequent
 LOOK_S: Final = 1.0
+AFTER_DDL_S: Final = 10.0  # seconds between two comparisons of the definitions, and at least REST times their duration
+REST: Final = 50
 HOLD_S: Final = 0.02  # seconds for which commits wait for the snapshot at most
 ATTEMPTS: Final = 50  # at a snapshot, which needs a moment without a commit half done
 REPEATS: Final = 3  # checks of a table within a round, if DDL interrupts them
@@ -36,17 +38,24 @@ NAMED: Final = 20  # tables in the status
 
 
 async def compare_rounds(sessions: Sessions, gate: Gate, every_s: Callable[[], int]) -> None:
-    """Have all tables compared every so many seconds, until cancelled. 0 means never."""
-    began, first = time.monotonic(), True
+    """Have all tables compared every so many seconds, and the definitions also soon after DDL. 0 means never."""
+    began, first, statements, rests_until = time.monotonic(), True, gate.tail.statements, 0.0
     while True:
         await asyncio.sleep(LOOK_S)
-        if (seconds := every_s()) and time.monotonic() - began >= (min(seconds, FIRST_S) if first else seconds):
-            began, first = time.monotonic(), False
-            try:
+        if not (seconds := every_s()):
+            continue
+        is_due = time.monotonic() - began >= (min(seconds, FIRST_S) if first else seconds)
+        try:
+            if is_due:
+                began, first = time.monotonic(), False
                 for part in _divide(await list_tables(sessions)):
                     await _publish_part(sessions, gate, part)
-            except (ServerDied, StatementFailed) as error:
-                log.warning("the tables are not compared in this round: %s", error)
+            if is_due or (gate.tail.statements != statements and time.monotonic() > rests_until):
+                statements, since = gate.tail.statements, time.monotonic()
+                await _publish_part(sessions, gate, DEFINITIONS)
+                rests_until = time.monotonic() + max(AFTER_DDL_S, REST * (time.monotonic() - since))
+        except (ServerDied, StatementFailed) as error:
+            log.warning("the tables are not compared in this round: %s", error)
 
 
 def _divide(sizes: Mapping[Table, int]) -> Iterator[list[Table]]:
@@ -103,7 +112,7 @@ class ReplicaComparison:
     @property
     def differing(self) -> tuple[str, ...]:
         """Return some of the tables that differed when they were last compared."""
-        return tuple(".".join(table) for table in sorted(self._differing)[:NAMED])
+        return tuple(map(str, sorted(self._differing)[:NAMED]))
 
     async def begin(self, body: bytes, count_statements: Callable[[], int]) -> None:
         """Take a snapshot for a CHECK record, up to which all is applied. The work goes on in the background."""
@@ -137,7 +146,7 @@ class ReplicaComparison:
     ) -> None:
         sessions, before = self._sessions, count_statements()
         with suppress(ServerDied):  # the agent notices that by itself
-            if not await asyncio.to_thread(self._is_affordable):
+            if any(table.database for table in tables) and not await asyncio.to_thread(self._is_affordable):
                 return
             async with sessions.open() as session:
                 await session.rows(SNAPSHOT)
@@ -145,12 +154,12 @@ class ReplicaComparison:
                 ours = await checksum_tables(sessions, session, tables, lambda: count_statements() == before)
             self._judge(ours, await theirs, empty=not tables)
             if self._differing:
-                self._differing &= (await list_tables(sessions)).keys()
+                self._differing &= {*await list_tables(sessions), *DEFINITIONS}
 
     def _judge(self, ours: Mapping[Table, int], theirs: Mapping[Table, int], *, empty: bool) -> None:
         both = ours.keys() & theirs.keys()
         differing = {table for table in both if ours[table] != theirs[table]}
         for table in sorted(differing - self._differing):
-            log.error("the rows of table %s.%s differ from the writer's", *table)
+            log.error("%s differs from the writer's", table)
         self._differing = self._differing - both | differing
-        self.compared_at = time.time() if both or empty else self.compared_at
+        self.compared_at = time.time() if empty or both.difference(DEFINITIONS) else self.compared_at

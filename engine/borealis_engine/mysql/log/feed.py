@@ -14,12 +14,14 @@ from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.history import timeline_of
 from borealis_engine.host.errors import InstanceError, ServerDied
-from borealis_engine.mysql.formats.binlog import GTID_BYTES, Gtid, parse_gtid, render_new_file
+from borealis_engine.mysql.formats.binlog import GTID_BYTES, Gtid, parse_gtid, render_description, render_new_file
 from borealis_engine.mysql.formats.records import SKIPPABLE, Kind, LogMalformed, RecordParser, RecordPart
 from borealis_engine.mysql.log.applier import Applier
 from borealis_engine.mysql.log.channel import DumpChannel
 from borealis_engine.mysql.log.comparison import ReplicaComparison
+from borealis_engine.mysql.log.mender import Mender
 from borealis_engine.mysql.sql.session import Sessions
+from borealis_engine.sql_engine.values import Wait
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 BACKTRACKED: Final = "a backtrack has taken the database to another point"
@@ -37,9 +39,11 @@ class BinlogFeed:
         version: str,
         window: int,
         comparison: ReplicaComparison | None,
+        mender: Mender,
     ) -> None:
         """The feed waits while mysqld has `window` bytes to apply, which lie on its disk."""
-        self.records, self.comparison, self.applier = records, comparison, Applier(sessions, start)
+        self.records, self.comparison, self.applier = records, comparison, Applier(sessions, start, mender)
+        self._mender = mender
         self.received = start  # end of what was sent, which may lie within a transaction
         self.epoch = Epoch(0)  # the newest timeline when a storage node last answered; 0 before that
         self._sessions, self._version, self._window = sessions, version, window
@@ -60,7 +64,7 @@ class BinlogFeed:
 
     async def start(self, own_binlog: bytes) -> None:
         """Have mysqld connect, and begin to send. `own_binlog` is the beginning of its binlog."""
-        self._own_binlog = own_binlog
+        self._own_binlog, self._mender.description = own_binlog, render_description(own_binlog)
         await self._connect()
         self._pump = start_task(self._run(), "the feed of log")
 
@@ -68,14 +72,11 @@ class BinlogFeed:
     async def interrupted(self) -> AsyncIterator[None]:
         """Have mysqld apply all that was sent, and be no replica during the block.
 
-        Raise TimeoutError if the applier has stopped.
+        Raise TimeoutError if the applier has stopped, or waits for a lock.
         """
         async with self._between:
-            applier = self.applier
-            while applier.marks.applied < applier.marks.sent:
-                await applier.wait_a_little(applier.marks.sent)
-                if applier.error:
-                    raise TimeoutError(applier.error)
+            if not await self._apply_all():
+                raise TimeoutError(self.applier.error)
             try:
                 await self._disconnect()
                 yield
@@ -90,8 +91,18 @@ class BinlogFeed:
     async def aclose(self) -> None:
         """Stop all tasks, after mysqld has ended."""
         await self._stop_pump()
+        await self.applier.aclose()
         if self._channel is not None:
             self._channel.abort()
+
+    async def _apply_all(self) -> bool:
+        """Wait until all that was sent is applied. Return False as soon as the applier fails or waits for a lock."""
+        applier = self.applier
+        while applier.marks.applied < applier.marks.sent:
+            await applier.wait_a_little(applier.marks.sent)
+            if applier.error or applier.wait is Wait.QUERY:
+                return False
+        return True
 
     async def _stop_pump(self) -> None:
         pump, self._pump = self._pump, None
@@ -196,8 +207,8 @@ class BinlogFeed:
             self.comparison.note_checksums(bytes(self._head))
         elif part.end is not None:
             await self._flush()
-            await self.applier.await_applied(part.end)
-            await self.comparison.begin(bytes(self._head), lambda: self._statements)
+            if await self._apply_all():
+                await self.comparison.begin(bytes(self._head), lambda: self._statements)
 
     def _require_channel(self) -> DumpChannel:
         if self._channel is None:

@@ -23,6 +23,7 @@ async def observe_replay(
             connected=feed.connected,
             wait=applier.wait,
             effort=await _measure(sessions, process) if measure else None,
+            repeated_s=applier.worked_s,
             error=applier.error,
             differing=comparison.differing if comparison else (),
             compared_at=comparison.compared_at if comparison else 0,

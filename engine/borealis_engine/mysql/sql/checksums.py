@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from borealis_engine.host.errors import CommandFailed, ServerDied
 from borealis_engine.mysql.sql.blockers import find_blockers
+from borealis_engine.mysql.sql.definitions import KINDS, checksum_definitions
 from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions, quote_name
 from borealis_engine.transport.tasks import stop_tasks
 
@@ -24,10 +25,16 @@ _TABLES: Final = """
 
 
 class Table(NamedTuple):
-    """A table of users."""
+    """A table of users. Without a database, it stands for one of `definitions.KINDS`."""
 
     database: str
     name: str
+
+    def __str__(self) -> str:
+        return ".".join(self) if self.database else f"({self.name})"
+
+
+DEFINITIONS: Final = tuple(Table("", kind) for kind in KINDS)
 
 
 async def list_tables(sessions: Sessions) -> dict[Table, int]:
@@ -43,7 +50,10 @@ async def checksum_tables(
     await session.rows("savepoint unlocked")
     for table in tables:
         with suppress(MysqlRefusal):  # it gave way, or DDL holds the table
-            [(_, checksum)] = await _giving_way(sessions, session, f"checksum table {quote_name(*table)}")
+            if table.database:
+                [(_, checksum)] = await _giving_way(sessions, session, f"checksum table {quote_name(*table)}")
+            else:
+                checksum = await checksum_definitions(session, table.name)
             if checksum is not None and is_valid():
                 found[table] = int(checksum)
         if table not in found:

@@ -83,13 +83,19 @@ class Sessions:
         self._closed = False
 
     @asynccontextmanager
-    async def open(self, *, logged: bool = False) -> AsyncIterator[Session]:
-        """Lend a session for a block, which must end its transaction. With `logged`, its changes reach the volume."""
-        session = self._idle.pop() if self._idle else await self._connect()
+    async def open(self, *, logged: bool = False, reused: bool = True) -> AsyncIterator[Session]:
+        """Lend a session for a block, which must end its transaction. With `logged`, its changes reach the binlog.
+
+        A session that is not `reused` is a new one, and is closed afterwards.
+        """
+        session = self._idle.pop() if self._idle and reused else await self._connect()
         try:
             if logged:
                 await session.rows("set sql_log_bin = 1")
             yield session
+            if not reused:
+                session.close()
+                return
             if logged:
                 await session.rows("set sql_log_bin = 0")
         except BaseException:

@@ -173,4 +173,7 @@ def find_notes(source: ImportSession, target: ImportSession, databases: Sequence
         if old.get(name, new[name]) != new[name]:
             yield f"{name} is '{new[name]}', and on the source '{old[name]}': see spec.parameters"
     if old["lower_case_table_names"] != new["lower_case_table_names"]:
-        yield "WARNING: the source ignores the case in names of tables, and the cluster does not"
+        yield (
+            "WARNING: only one of source and cluster ignores the case in names of tables: create the cluster with "
+            f"spec.parameters.lower_case_table_names {min(1, int(old['lower_case_table_names']))}"
+        )

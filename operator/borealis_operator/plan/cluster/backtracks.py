@@ -1,15 +1,18 @@
 """Carry out Backtracks, one at a time and the oldest first: fix the point, ask the writer, and report its answer.
 
 The operator asks whichever instance is the writer, until one says that it is done or has failed. The volume remembers
-each backtrack, so a request that is repeated changes nothing (decision 044).
+each backtrack, so a request that is repeated changes nothing (decision 044). If no instance can become the writer
+because replay has stopped, one of those is asked.
 """
 
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final
 
+from borealis_engine.contract.engines import MYSQL
+from borealis_engine.contract.mysql_parameters import DOUBTS
 from borealis_engine.contract.operations import Operation, WaitReason
-from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus, Role
+from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus, Leniency, Role
 from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import format_lsn
 
@@ -21,11 +24,14 @@ from borealis_operator.plan.actions import Action, Announce, AskBacktrack, Patch
 from borealis_operator.plan.cluster.snapshots import AVAILABLE
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import condition, stamp_conditions
-from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
 from borealis_operator.plan.storage.pins import pin_name
 from borealis_operator.plan.storage.window import find_earliest
 from borealis_operator.render.objects import rfc3339
+
+LATEST: Final = "latest"  # the point of a recovery
 
 
 def backtrack_steps(facts: Facts, agenda: Agenda) -> Iterator[Action]:
@@ -60,18 +66,21 @@ def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
     if facts.is_secondary:
         yield from _fail(backtrack, "this cluster is a secondary: make the Backtrack in the primary region", facts)
         return
-    if facts.writer is None or facts.writer.instance_status is None:
+    writer = facts.writer.instance_status if facts.writer else None
+    if writer is None and find_stranded_instance(facts) is None:
         yield from _write(backtrack, PENDING, "it begins once the cluster has a writer", now=facts.now)
         return
-    epoch = facts.writer.instance_status.epoch
-    yield from _write(backtrack, APPLYING, "asking the writer", now=facts.now, point=point, epoch=epoch)
+    epoch, asked = (writer.epoch, "the writer") if writer else (facts.cluster.status.epoch, "an instance")
+    yield from _write(backtrack, APPLYING, f"asking {asked}", now=facts.now, point=point, epoch=epoch)
     yield Announce(reason="BacktrackStarted", message=f"Backtrack {backtrack.name} takes the database to {point}")
 
 
 def _require_possible(backtrack: Backtrack, facts: Facts) -> None:
     if backtrack.created < facts.cluster.created:
         raise ConfigInvalid("spec.clusterName", "names a DBCluster that was made later", "make another Backtrack")
-    if not facts.cluster.spec.window_s:
+    if "recover" in backtrack.target:
+        _require_recoverable(backtrack, facts)
+    elif not facts.cluster.spec.window_s:
         remedy = "set it to a number of hours, and make another Backtrack"
         raise ConfigInvalid(f"{WINDOW} of the DBCluster", "is 0, so a backtrack could not be undone", remedy)
     if old := find_older(facts.pods, Level.TIME_TRAVEL):
@@ -79,11 +88,23 @@ def _require_possible(backtrack: Backtrack, facts: Facts) -> None:
         raise ConfigInvalid("spec.clusterName", f"{', '.join(old)} are of a release without backtrack", remedy)
 
 
+def _require_recoverable(backtrack: Backtrack, facts: Facts) -> None:
+    if backtrack.target["recover"] not in (Leniency.APPLY, Leniency.SKIP):
+        raise ConfigInvalid("spec.recover", "is neither apply nor skip", "give one of them")
+    if facts.cluster.spec.engine is not MYSQL:
+        raise ConfigInvalid("spec.recover", "a record of the WAL cannot be left out", "name a time before it")
+    if facts.writer is not None:
+        remedy = "see its condition ReplayRunning"
+        raise ConfigInvalid("spec.recover", "the cluster has a writer, so it needs no recovery", remedy)
+
+
 def _find_point(backtrack: Backtrack, facts: Facts) -> str:
     """Return the LSN or the time that a Backtrack names; ConfigInvalid if there is no such point."""
     target = backtrack.target
     if len(target) != 1:
         raise ConfigInvalid("spec", "names not exactly one point", f"give one of {', '.join(TARGETS)}")
+    if "recover" in target:
+        return LATEST
     if name := target.get("snapshot"):
         return _find_snapshot(str(name), facts)
     if name := target.get("undo"):
@@ -117,13 +138,11 @@ def _apply(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
         yield from _fail(backtrack, "another region has become the primary", facts, reason="Interrupted")
         return
     if writer is None or writer.instance_status is None or not writer.serves(Role.WRITER):
-        yield from _write(backtrack, APPLYING, "the instances start anew", now=facts.now)
+        yield from _apply_without_writer(backtrack, facts)
         return
     answer = writer.instance_status.backtrack
     if answer is None or answer.uid != backtrack.uid:
-        point, epoch = str(known.get("point")), int(known.get("epoch") or 0)
-        request = BacktrackRequest(uid=backtrack.uid, name=backtrack.identity, point=point, epoch=epoch)
-        yield AskBacktrack(pod=writer, request=request)
+        yield _ask(backtrack, writer)
     elif answer.stage is BacktrackStage.FAILED:
         yield from _fail(backtrack, answer.message, facts)
     elif answer.stage is BacktrackStage.DONE:
@@ -132,8 +151,32 @@ def _apply(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
         yield from _write(backtrack, APPLYING, answer.message, now=facts.now)
 
 
+def _apply_without_writer(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
+    told = (pod.instance_status.backtrack for pod in facts.instance_pods if pod.instance_status)
+    answer = next((each for each in told if each and each.uid == backtrack.uid), None)
+    if answer is None and (stranded := find_stranded_instance(facts)) is not None:
+        yield _ask(backtrack, stranded)
+    elif answer is not None and answer.stage is BacktrackStage.FAILED:
+        yield from _fail(backtrack, answer.message, facts)
+    else:
+        yield from _write(backtrack, APPLYING, (answer and answer.message) or "the instances start anew", now=facts.now)
+
+
+def _ask(backtrack: Backtrack, pod: Pod) -> AskBacktrack:
+    request = BacktrackRequest(
+        uid=backtrack.uid,
+        name=backtrack.identity,
+        point=str(backtrack.status.get("point")),
+        epoch=int(backtrack.status.get("epoch") or 0),
+        leniency=Leniency(backtrack.target.get("recover", Leniency.NONE)),
+    )
+    return AskBacktrack(pod=pod, request=request)
+
+
 def _complete(backtrack: Backtrack, answer: BacktrackStatus, facts: Facts, *, repeated: bool) -> Iterator[Action]:
     message = f"the database is as it was at {backtrack.status.get('point')}"
+    if "recover" in backtrack.target:
+        message = f"the log was replayed to its end; the table {DOUBTS} lists the rows in doubt, if there are any"
     at = f"{datetime.fromtimestamp(answer.at, UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
     if repeated:
         message = f"a Backtrack of this name and target was done at {at}, and is not repeated; use another name"

@@ -88,7 +88,7 @@ def allow_instance_evictions(a: InstancesAssessment) -> Allowance:
     """
     pods = [pod for pod in a.facts.instance_pods if not pod.terminating]
     count = max(sum(1 for each in a.entitlements if each.gets_pod), len(pods))
-    if a.facts.writer and (only_copy := find_only_copy(a.facts, Removed.WRITER)):
+    if only_copy := find_only_copy(a.facts, Removed.WRITER):
         return Allowance(min_available=count, evicts_unready=True, waits_for=only_copy.message)
     if count < 2:
         return Allowance(min_available=0)

@@ -21,6 +21,7 @@ from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.encryption import key_secret_steps
 from borealis_operator.plan.cluster.last_failover import last_failover_steps
 from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, begin_failover, failover_events
+from borealis_operator.plan.cluster.resync import resync_steps
 from borealis_operator.plan.cluster.snapshot_schedule import schedule_steps
 from borealis_operator.plan.cluster.snapshots import log_start_steps
 from borealis_operator.plan.cluster.status import render_status, status_steps
@@ -102,6 +103,7 @@ def plan_report(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action
         *database_steps(a.access),
         *turn_steps(a),
         *backtrack_steps(a.facts, a.storage.agenda),
+        *resync_steps(a.facts),
     )
 
 

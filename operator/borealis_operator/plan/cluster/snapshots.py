@@ -7,7 +7,7 @@ covers all earlier epochs. In a secondary the relay stands for the writer.
 
 The position is written into the Snapshot's status first. The configuration's pins follow the statuses
 (`plan.storage.pins`). The Snapshot is available once four members know the pin and none has given up what it needs;
-decision 036 says why that is enough.
+decision 036 says why that is enough. A reader or the materializer must also have replayed the log up to it.
 """
 
 from collections.abc import Iterator, Sequence
@@ -22,6 +22,7 @@ from borealis_operator.api.snapshot import Snapshot, pinned_position
 from borealis_operator.plan.actions import Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Volume
+from borealis_operator.plan.lifecycle.stranded import find_stranded_instance, find_stranded_position
 from borealis_operator.plan.storage.pins import pin_name
 from borealis_operator.render.objects import rfc3339
 
@@ -97,8 +98,16 @@ def snapshot_steps(facts: Facts, writer: InstanceStatus | None, storage: Sequenc
     """Write the statuses of the Snapshots that wait to be taken, by what writer and members have answered just now."""
     for snapshot in due_snapshots(facts.snapshots):
         judged = _judge(snapshot, facts, storage)
-        found = decide_position(writer, storage) if isinstance(judged, Passed) else judged
+        found = _choose_position(snapshot, facts, writer, storage) if isinstance(judged, Passed) else judged
         yield from write_snapshot_status(snapshot, _render(snapshot, found, facts))
+
+
+def _choose_position(
+    snapshot: Snapshot, facts: Facts, writer: InstanceStatus | None, storage: Sequence[StorageStatus]
+) -> Position | Unpinned:
+    if snapshot.last_replayed and find_stranded_instance(facts) and (lsn := find_stranded_position(facts)):
+        return Position(lsn=lsn, epoch=facts.cluster.status.epoch)
+    return decide_position(writer, storage)
 
 
 def lacks_pins(facts: Facts) -> bool:
@@ -115,7 +124,17 @@ def _judge(snapshot: Snapshot, facts: Facts, storage: Sequence[StorageStatus]) -
     pin = Pin(name=pin_name(snapshot.name), lsn=position)
     if facts.volume is None or not _has_pin(facts.volume, snapshot):
         return Unpinned(reason="Pinning", message=_await_members(pin.lsn))
-    return judge_pin(pin, facts.volume.config, storage)
+    judged = judge_pin(pin, facts.volume.config, storage)
+    if isinstance(judged, Kept) and not _is_replayed(facts, position):
+        message = f"it is taken once a replica has replayed up to {format_lsn(pin.lsn)}; see condition ReplayRunning"
+        return Unpinned(reason="Replaying", message=message)
+    return judged
+
+
+def _is_replayed(facts: Facts, lsn: int) -> bool:
+    """Whether a replica has reached a position, and no replica is known to have other rows than the writer."""
+    replicas = facts.replicas.values()
+    return any(each.replay_lsn >= lsn for each in replicas) and not any(each.differing for each in replicas)
 
 
 def _has_pin(volume: Volume | None, snapshot: Snapshot) -> bool:

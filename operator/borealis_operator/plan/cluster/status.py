@@ -109,6 +109,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "AutoscalingActive",
     "StorageReplacement",
     "SnapshotsExist",
+    "OnlyCopy",
     "ClonesExist",
     "Reconciled",
 )

@@ -11,14 +11,15 @@ from borealis_engine.contract.status import Role, Turn
 from borealis_operator.plan.actions import SetTurns
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.phase import FAILING_OVER, name_outage
+from borealis_operator.plan.cluster.resync import find_resync
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.readers import is_sound_reader
 
 
 def turn_steps(a: Assessment) -> Iterator[SetTurns]:
-    """Bring the turns up to date. They stay as they are during a failover. These steps come before a backtrack's."""
+    """Bring the turns up to date. They stay as they are during a failover. These steps come before a new branch."""
     facts = a.facts
-    if name_outage(facts) != FAILING_OVER or facts.open_backtracks or facts.is_secondary:
+    if name_outage(facts) != FAILING_OVER or facts.open_backtracks or facts.is_secondary or find_resync(facts):
         yield from revoke_turns(facts)
     elif facts.writer is not None and facts.writer.serves(Role.WRITER):
         yield from _send(facts, _order(a))

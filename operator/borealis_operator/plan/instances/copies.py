@@ -1,7 +1,8 @@
 """Report replicas whose rows are not the writer's, and replicas whose replay has stopped.
 
-MySQL's log is logical: a replica repeats the writer's work, and may come to other rows or to an error. The writer then
-has the only true copy. A pod that has stopped answering counts with its last status, so that no alarm ends by silence.
+MySQL's log is logical: a replica repeats the writer's work, and may come to other rows or to an error. PostgreSQL fails
+at a record that only an extension knows. The writer then has the only true copy. A pod that has stopped answering
+counts with its last status, so that no alarm ends by silence.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -10,48 +11,72 @@ from typing import Final
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.mysql_parameters import COMPARE_SECONDS
 from borealis_engine.contract.status import InstanceStatus
+from borealis_engine.contract.versions import Level
 
-from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.lifecycle.stranded import find_resyncing, find_stranded_position
 
 COPIES_EQUAL: Final = "CopiesEqual"
 REPLAY_RUNNING: Final = "ReplayRunning"
 NOT_COMPARED: Final = "NotCompared"
 SHOWN: Final = 5  # pods in a message
+_WITHOUT_WRITER: Final = {  # by whether the log is logical
+    True: "`borealis recover {}` with --apply or --skip keeps the later commits",
+    False: "use an engine image that can replay the record, or name an earlier time to `borealis backtrack {}`",
+}
 
 
 def copy_conditions(facts: Facts) -> Iterator[Condition]:
-    """Say whether all replicas replay, and have the writer's rows; nothing for an engine whose log is physical."""
+    """Say whether all replicas replay, and for a logical log whether they have the writer's rows."""
+    yield _recall_stop(facts) or _replay_condition(facts.replicas, _advise(facts))
     if facts.cluster.spec.engine is MYSQL:
-        statuses = _read_statuses(facts)
-        yield _replay_condition(statuses)
-        yield _equal_condition(statuses)
+        yield _equal_condition(facts.replicas, _advise(facts))
 
 
-def _read_statuses(facts: Facts) -> Mapping[str, InstanceStatus]:
-    """Return the last status of each instance and materializer, in the order of their names."""
-    pods = sorted((pod for pod in facts.pods if not pod.terminating), key=lambda pod: pod.name)
-    return {pod.name: status for pod in pods if isinstance(status := pod.agent.status, InstanceStatus)}
+def _advise(facts: Facts) -> str:
+    """Say what happens about replicas that have stopped or differ, or what a user can do."""
+    holder, name = find_resyncing(facts) or facts.writer, facts.cluster.name
+    status = holder.instance_status if holder else None
+    if status is not None and status.resync is not None:
+        return f"keep {status.name}, from which the replicas are resynchronized: {status.resync.message}"
+    if facts.is_secondary:
+        return "this ends when the primary resynchronizes its replicas; if it reports no problem, delete these pods"
+    if find_stranded_position(facts) is None and not any(each.differing for each in facts.replicas.values()):
+        return "see the logs and the disks of these pods, and delete them"
+    if status is None:
+        return f"no instance can become the writer; {_WITHOUT_WRITER[facts.cluster.spec.engine is MYSQL].format(name)}"
+    if status.protocol < Level.RECOVERY:
+        return f"keep {status.name}: only it has every commit, and its release cannot resynchronize; dump the database"
+    return f"keep {status.name}, from which the replicas are resynchronized"
 
 
-def _replay_condition(statuses: Mapping[str, InstanceStatus]) -> Condition:
+def _recall_stop(facts: Facts) -> Condition | None:
+    """Return what holds while no replica has a result: the successors of stopped pods are likely to stop too."""
+    if facts.has_stopped_replay and not any(each.replay_error for each in facts.replicas.values()):
+        message = "replay had stopped, and no reader or materializer has caught up since"
+        return condition(REPLAY_RUNNING, False, "ReplayStopped", message)
+    if not facts.replicas:
+        return condition(REPLAY_RUNNING, None, NO_EVIDENCE, "no reader or materializer is reachable")
+    return None
+
+
+def _replay_condition(statuses: Mapping[str, InstanceStatus], remedy: str) -> Condition:
     stopped = [f"{name} has stopped: {s.replay_error[:700]}" for name, s in statuses.items() if s.replay_error]
+    stalled = [f"{name}: {s.replay_stalled[:700]}" for name, s in statuses.items() if s.replay_stalled]
+    if stalled and not stopped:
+        advice = "if that lasts, see condition PagesAvailable and the logs of these pods, and delete them"
+        return condition(REPLAY_RUNNING, False, "ReplayStalled", _join(stalled, advice))
     if not stopped:
         return condition(REPLAY_RUNNING, True, "Running", "no replica has stopped at a transaction")
-    remedy = (
-        "no transaction is skipped: delete these pods; if new ones stop too, no failover is possible, so do not "
-        "restart the writer, and copy its data by mysqldump into a new DBCluster"
-    )
     return condition(REPLAY_RUNNING, False, "ReplayStopped", _join(stopped, remedy))
 
 
-def _equal_condition(statuses: Mapping[str, InstanceStatus]) -> Condition:
-    differing = [f"{name} has other rows in {', '.join(s.differing)}" for name, s in statuses.items() if s.differing]
+def _equal_condition(statuses: Mapping[str, InstanceStatus], remedy: str) -> Condition:
+    differing = [
+        f"{name} differs from the writer in {', '.join(s.differing)}" for name, s in statuses.items() if s.differing
+    ]
     if differing:
-        remedy = (
-            "a failover would make such rows the truth, so do not restart the writer: replace each of these tables "
-            "there by a copy (CREATE TABLE ... LIKE, INSERT ... SELECT, RENAME TABLE), then delete these pods"
-        )
         return condition(COPIES_EQUAL, False, "CopiesDiffer", _join(differing, remedy))
     if compared := [name for name, status in statuses.items() if status.compared_at]:
         return condition(

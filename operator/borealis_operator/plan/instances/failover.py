@@ -11,9 +11,11 @@ from typing import Final
 from borealis_engine.contract.mandates import find_highest_mandate
 from borealis_engine.contract.status import BacktrackStage, Role
 
+from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.failover import IN_PROGRESS, read_last_failover
 from borealis_operator.plan.facts import Asked, Facts, Pod
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
+from borealis_operator.plan.lifecycle.stranded import find_resyncing, find_stranded_instance
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
 ASKED_S: Final = 3.0  # time for an asked pod to show in its status that it is promoting
@@ -45,12 +47,23 @@ def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
     unheard = [p.name for p in facts.instance_pods if p.ip and p.runs_unheard]
     if unheard:
         return Hold(reason=f"{unheard[0]} has not been heard yet", lost=False)
+    if busy := find_resyncing(facts) or _find_backtracking(facts):
+        return Hold(reason=f"{busy.name} begins a new branch of the log")
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
     decision = decide_promotion(facts.instance_pods, tiers, asked=facts.memory.asked, due=due)
     if isinstance(decision, Hold):
         return decision
     doubt = _doubt_mandate(facts, decision.pod) or _doubt_fitness(facts, decision.pod, tiers.keys())
     return Hold(reason=doubt) if doubt else decision
+
+
+def _find_backtracking(facts: Facts) -> Pod | None:
+    """Return the instance that carries out a Backtrack without a writer, or is about to. That may take minutes."""
+    if not any(each.phase == APPLYING for each in facts.open_backtracks):
+        return None
+    told = ((pod, pod.instance_status.backtrack) for pod in facts.instance_pods if pod.instance_status)
+    restoring = (pod for pod, it in told if it and it.stage is BacktrackStage.RESTORING and not pod.plays(Role.READER))
+    return next(restoring, None) or find_stranded_instance(facts)
 
 
 def _doubt_fitness(facts: Facts, successor: Pod, instances: Collection[str]) -> str:

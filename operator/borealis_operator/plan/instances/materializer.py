@@ -1,4 +1,6 @@
-"""Keep one pod that makes images and the backup of the volume, from when there is something to do for it.
+"""Keep one pod that makes images and the backup of the volume, from the first writer on.
+
+It also proves that each commit can be replayed, so it runs on a quiet database too.
 
 It is disposable: whatever becomes of it, another one goes on from the newest image, and two at once do no harm. So this
 module needs no memory, and a new engine image simply makes the pod anew: at once, or in its turn if all pods take it.
@@ -15,7 +17,8 @@ from borealis_operator.api.names import materializer_name
 from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import PodRequest
 from borealis_operator.api.pods.scratch import Scratch, read_scratch
-from borealis_operator.plan.actions import Action, Announce, Create, Delete
+from borealis_operator.plan.actions import Action, Announce, Create, Delete, InOrder
+from borealis_operator.plan.compatibility import find_incompatible
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.architecture import choose_architecture
 from borealis_operator.plan.instances.assessment import InstancesAssessment
@@ -35,7 +38,7 @@ GIB: Final = 1 << 30
 
 
 def materializer_steps(a: InstancesAssessment, *, final: bool = False) -> Iterator[Action]:
-    """Delete a lost or outdated pod, and make one if there is none and images are due, or a database to back up.
+    """Delete a lost or outdated pod, and make one if there is none and the volume has a database.
 
     `final` means that the backup is to be finished.
     """
@@ -47,14 +50,17 @@ def materializer_steps(a: InstancesAssessment, *, final: bool = False) -> Iterat
     present = sorted((p for p in facts.materializer_pods if not p.terminating), key=_worth)
     judged = {pod.name: _judge(a, pod, final=final) for pod in present}
     good = [pod for pod in present if not judged[pod.name]]
+    parts = list[Create | Delete | Announce]()
     for pod in present:
         reason = judged[pod.name] or ("" if pod is good[-1] else "there is another one")
         if reason:
-            yield Delete(kind="Pod", name=pod.name, uid=pod.uid)
-            yield Announce(reason="MaterializerReplaced", message=f"{pod.name} is deleted: {reason}")
-    backed_up = facts.cluster.spec.backup is not None and facts.cluster.status.epoch > 0
-    if not good and (present or a.storage.pages.due or backed_up):
-        yield Create(manifest=_render(facts, config, lost=present))
+            parts.append(Delete(kind="Pod", name=pod.name, uid=pod.uid))
+            parts.append(Announce(reason="MaterializerReplaced", message=f"{pod.name} is deleted: {reason}"))
+    pages = a.storage.pages
+    is_needed = facts.cluster.status.epoch > 0 and (pages.can_be_kept or facts.cluster.spec.backup is not None)
+    if not good and (present or pages.due or is_needed):
+        parts.append(Create(manifest=_render(facts, config, lost=present)))
+    yield from [InOrder(parts=tuple(parts))] if len(parts) > 1 else parts  # a refusal must not end the pass
 
 
 def _worth(pod: Pod) -> tuple[bool, float]:
@@ -72,7 +78,7 @@ def _judge(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
         return reason
     if pod.agent.suspect and pod.agent.silent_for > SILENT_S:
         return f"it has not answered for {SILENT_S:.0f} s"
-    if find_wrong_fields(facts):
+    if find_wrong_fields(facts) or (find_incompatible(facts) and not facts.cluster.deleting):
         return ""
     live = facts.live("Pod", pod.name) or {}
     request = request_beside_instances(facts)

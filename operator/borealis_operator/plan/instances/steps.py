@@ -5,6 +5,7 @@ A user's DBInstance that asks for the impossible gets no pod, and holds up nothi
 
 from collections.abc import Iterator
 
+from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import WRITE_QUORUM, VolumeConfig
 
 from borealis_operator.api.cluster import Cluster
@@ -19,7 +20,7 @@ from borealis_operator.api.names import (
     tls_name,
 )
 from borealis_operator.plan.actions import Action, Announce, Create, Delete, Patch
-from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.architecture import choose_architecture
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.instance_set import is_offered
@@ -28,6 +29,8 @@ from borealis_operator.plan.instances.pod_replacement import plan_replacement, p
 from borealis_operator.plan.instances.quota import Entitlement
 from borealis_operator.plan.instances.settings import withhold_secrets
 from borealis_operator.plan.instances.source_key import source_key_steps
+from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.stranded import find_resyncing
 from borealis_operator.plan.rollout.instances import rollout_steps
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.clients import equip_pod
@@ -48,7 +51,7 @@ def instance_steps(a: InstancesAssessment) -> Iterator[Action]:
     yield from _keep_instances(a)
     if config.regions and not config.regions.seeded:
         return  # no server could start
-    pods = list(source_key_steps(a.facts)) or list(_keep_pods(a, config))
+    pods = list(source_key_steps(a.facts)) or list(_keep_pods(a, config)) or list(_replace_unable(a))
     yield from pods or rollout_steps(a.facts, a.rollout)
     yield from _label_roles(a.facts)
 
@@ -86,7 +89,7 @@ def _keep_pods(a: InstancesAssessment, config: VolumeConfig) -> Iterator[Action]
         in_service=bool(facts.cluster.status.epoch),
     )
     image = bool(facts.cluster.spec.image)
-    losses = [loss for loss in plan.losses if image or not loss.replaced]
+    losses = [loss for loss in plan.losses if (image if loss.replaced else not _has_only_copy(facts, loss.pod))]
     for loss in losses:
         if not loss.replaced and is_offered(facts, loss.pod):
             continue  # this pass takes it out of the endpoint, a later one deletes it
@@ -97,6 +100,27 @@ def _keep_pods(a: InstancesAssessment, config: VolumeConfig) -> Iterator[Action]
     for instance in plan.bare if image else ():
         if entitled[instance.name].gets_pod:
             yield _make_pod(a, config, entitled[instance.name], ground)
+
+
+def _replace_unable(a: InstancesAssessment) -> Iterator[Action]:
+    """Delete the instances of an older release whose replay has stopped. Their rollout would wait for a writer."""
+    for pod in a.facts.instance_pods if a.facts.writer is None else ():
+        status = pod.instance_status
+        if (
+            status
+            and status.replay_error
+            and status.protocol < Level.RECOVERY
+            and pod.name in a.due
+            and not pod.terminating
+        ):
+            yield Delete(kind="Pod", name=pod.name, uid=pod.uid)
+            yield Announce(
+                reason="InstanceReplaced", message=f"{pod.name} is deleted: its release cannot resume replay"
+            )
+
+
+def _has_only_copy(facts: Facts, pod: Pod) -> bool:
+    return (pod is facts.writer or pod is find_resyncing(facts)) and find_only_copy(facts, Removed.WRITER) is not None
 
 
 def _make_pod(a: InstancesAssessment, config: VolumeConfig, entitlement: Entitlement, ground: Ground) -> Create:

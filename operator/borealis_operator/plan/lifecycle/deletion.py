@@ -14,20 +14,21 @@ from typing import Final
 
 from borealis_operator.api.clone import Clone
 from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import DELETING, GROUP
+from borealis_operator.api.names import DELETING, SKIP_BACKUP
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Announce, Delete
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy, wants_backup
 
 WAITS: Final = "SnapshotsExist"
 CLONES: Final = "ClonesExist"
 INCOMPLETE: Final = "BackupIncomplete"
 UNREPLICATED: Final = "ReplicationIncomplete"
-HOLDS: Final = (WAITS, CLONES, INCOMPLETE, UNREPLICATED)  # the disks stay while one of these conditions is True
+ONLY_COPY: Final = "OnlyCopy"
+HOLDS: Final = (WAITS, CLONES, INCOMPLETE, UNREPLICATED, ONLY_COPY)  # the disks stay while one of these is True
 NOT_CAUGHT_UP: Final = "NotCaughtUp"  # a reason of `UNREPLICATED`: a secondary has stopped waiting for its primary
 REMOVING: Final = "removing"  # the last step
-SKIP_BACKUP: Final = f"{GROUP}/skip-final-backup"  # on a DBCluster, by a user: `true` deletes commits that have no copy
 SHOWN: Final = 10  # names in a message
 
 
@@ -99,7 +100,20 @@ def clone_conditions(facts: Facts) -> Iterator[Condition]:
 
 
 def deletion_conditions(facts: Facts) -> Iterator[Condition]:
-    """Say for which Snapshots the deletion waits; nothing unless one does."""
+    """Say for what the deletion waits while the database is still served; nothing unless it does."""
+    yield from _snapshot_conditions(facts)
+    cluster = facts.cluster
+    is_outlived = wants_backup(facts) or bool(facts.regions and facts.regions.peers)
+    waits = cluster.deleting and is_outlived and not (cluster.gives_up_commits or service_ended(cluster.status.raw))
+    if waits and (only_copy := find_only_copy(facts, Removed.WRITER)):
+        message = (
+            f"the deletion waits until the backup and other regions can get every commit, because {only_copy.message}; "
+            f"to give those commits up: {describe_skip(facts)}"
+        )
+        yield condition(ONLY_COPY, True, ONLY_COPY, message)
+
+
+def _snapshot_conditions(facts: Facts) -> Iterator[Condition]:
     cluster = facts.cluster
     names = holding_snapshots(facts.snapshots, cluster.status.raw) if cluster.deleting else ()
     if not names:

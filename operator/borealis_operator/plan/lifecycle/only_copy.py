@@ -10,11 +10,12 @@ from typing import Final, assert_never
 from borealis_engine.contract.mandates import has_whole_log
 from borealis_engine.contract.operations import WaitReason
 from borealis_engine.contract.regions import RelayState, UnfitReason, read_unfit_reason
-from borealis_engine.contract.status import BackupStatus, InstanceStatus
+from borealis_engine.contract.status import BackupStatus
 
 from borealis_operator.api.snapshot import pinned_position
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Wait
+from borealis_operator.plan.lifecycle.stranded import find_resyncing
 
 # Such a secondary may have all of the log, and yet be unable to take over without its primary
 UNUSABLE: Final = (UnfitReason.NOT_SEEDED, UnfitReason.STORAGE_FULL, UnfitReason.NO_QUORUM)
@@ -46,12 +47,22 @@ def find_only_copy(facts: Facts, removed: Removed, *, backup: BackupStatus | Non
 
 def _check_replicas(facts: Facts) -> Wait | None:
     """Only the writer has a commit that replay does not reproduce. A silent pod counts with its last status."""
-    for pod in sorted(facts.pods, key=lambda pod: pod.name):
-        if isinstance(status := pod.agent.status, InstanceStatus) and not pod.terminating:
-            if status.replay_error:
-                return Wait(WaitReason.ONLY_COPY, f"{pod.name} has stopped replay (condition ReplayRunning)")
-            if status.differing:
-                return Wait(WaitReason.ONLY_COPY, f"{pod.name} has other rows than the writer (condition CopiesEqual)")
+    if (resyncing := find_resyncing(facts)) is not None:
+        return Wait(WaitReason.ONLY_COPY, f"{resyncing.name} resynchronizes the replicas (condition ReplayRunning)")
+    return _find_failed_replica(facts) if facts.writer else None
+
+
+def _find_failed_replica(facts: Facts) -> Wait | None:
+    replicas = facts.replicas
+    for name, status in replicas.items():
+        if status.replay_error:
+            return Wait(WaitReason.ONLY_COPY, f"{name} has stopped replay (condition ReplayRunning)")
+        if status.differing:
+            return Wait(WaitReason.ONLY_COPY, f"{name} has other rows than the writer (condition CopiesEqual)")
+    if facts.has_stopped_replay:
+        return Wait(WaitReason.ONLY_COPY, "no replica has caught up since replay stopped (condition ReplayRunning)")
+    if replicas and all(each.replay_stalled for each in replicas.values()):
+        return Wait(WaitReason.ONLY_COPY, "replay makes no progress (condition ReplayRunning)")
     return None
 
 

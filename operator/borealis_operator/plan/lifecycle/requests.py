@@ -27,6 +27,7 @@ from borealis_operator.plan.lifecycle.deletion import (
 )
 from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
+from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
 from borealis_operator.plan.restarts import SCHEDULED
 
 REPLICATING, BACKING_UP, TERMINATING = "replicating", "backing-up", "terminating"  # steps of a deletion or a stop
@@ -88,7 +89,8 @@ def _find_backtrack(facts: Facts) -> OperationRequest | None:
     request = partial(OperationRequest, kind=Operation.BACKTRACK, title=f"Backtrack {first.name}")
     if first.phase == APPLYING:
         return request(step=APPLYING)
-    return request(blocker=None if facts.writer else Wait(WaitReason.NO_WRITER, "the cluster has no writer"))
+    can_begin = facts.writer is not None or find_stranded_instance(facts) is not None
+    return request(blocker=None if can_begin else Wait(WaitReason.NO_WRITER, "the cluster has no writer"))
 
 
 def _find_region_switchover(facts: Facts, known: GlobalConfig) -> OperationRequest | None:
@@ -110,7 +112,7 @@ def _find_region_switchover(facts: Facts, known: GlobalConfig) -> OperationReque
         return None
     target, obstacle = seen.find_peer(asked.request.primary), find_obstacle(known, asked.request.primary, seen)
     reason = _OF_PEER.get(read_unfit_reason(target.report if target else None), WaitReason.PEER_NOT_READY)
-    return request(blocker=Wait(reason, obstacle) if obstacle else None)
+    return request(blocker=Wait(reason, obstacle) if obstacle else find_only_copy(facts, Removed.WRITER))
 
 
 def _find_rebuild(facts: Facts) -> OperationRequest | None:
@@ -162,7 +164,7 @@ def _find_stop(facts: Facts) -> OperationRequest | None:
     can_take = facts.leader is not None and facts.leader.serves(Role.WRITER, Role.GATEWAY) and not facts.awaits_seed
     if due := [each.name for each in facts.snapshots if each.is_due and can_take]:
         return request(blocker=Wait(WaitReason.SNAPSHOT_PENDING, f"it waits for Snapshot {due[0]}"))
-    return request(blocker=find_only_copy(facts, Removed.WRITER) if facts.writer else None)
+    return request(blocker=find_only_copy(facts, Removed.WRITER))
 
 
 def _find_deletion(facts: Facts) -> OperationRequest | None:

@@ -53,8 +53,13 @@ class KeptPages:
 
     @property
     def due(self) -> bool:
-        """Whether there is something to do for a materializer: log, and four members that keep what it makes."""
-        return self.backlog > self.worthwhile and len(self.unfit) <= MEMBERS - WRITE_QUORUM
+        """Whether there is enough log for an image, and the members would keep one."""
+        return self.backlog > self.worthwhile and self.can_be_kept
+
+    @property
+    def can_be_kept(self) -> bool:
+        """Whether four members are of a release that keeps images."""
+        return len(self.unfit) <= MEMBERS - WRITE_QUORUM
 
 
 def judge_pages(facts: Facts) -> KeptPages:

@@ -47,9 +47,11 @@ def render_volume_status(facts: Facts, pages: KeptPages) -> dict[str, Any]:
 def _describe_past(facts: Facts, pages: KeptPages) -> dict[str, str]:
     """Say how far back the volume reaches, and what it shares with other clusters; empty where there is nothing."""
     earliest = find_earliest(facts) if facts.cluster.spec.window_s else None
+    written = (facts.cluster.status.raw.get("volume") or {}).get("latestRestorableTime", "")
+    latest = written if facts.has_stopped_replay else rfc3339(facts.now)
     return {
         "earliestRestorableTime": rfc3339(earliest) if earliest else "",
-        "latestRestorableTime": rfc3339(facts.now) if earliest else "",
+        "latestRestorableTime": latest if earliest else "",
         "borrowed": format_size(pages.borrowed) if pages.borrowed else "",
     }
 

@@ -284,7 +284,7 @@ async def test_instances_show_the_certificate_and_only_they_hold_it(running: Sta
             assert secrets["orders-tls-server"] == 0o440
             assert mounts[env[ENV_SERVER_TLS_DIR] or ""]["readOnly"]
         else:
-            assert set(secrets) == {"orders-tls-storage"}
+            assert set(secrets) == {"orders-tls-instance" if "materializer" in name else "orders-tls-storage"}
 
 
 async def test_an_existing_cluster_gets_a_certificate_and_goes_on_without_meanwhile(running: Stage) -> None:

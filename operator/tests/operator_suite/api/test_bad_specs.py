@@ -169,7 +169,7 @@ async def test_without_an_engine_image_no_pod_is_made_and_failover_goes_on(runni
     assert "engine.images" in message
     running.reconciler.catalogue = Catalogue(images={"17": "engine:17"})
     await running.settle()
-    assert len(running.named("Pod")) == 9
+    assert len(running.named("Pod")) == 10
     assert told(running)["Reconciled"]["status"] == "True"
 
 

@@ -142,8 +142,8 @@ async def test_only_agents_mount_the_key_and_they_do_whatever_becomes_of_the_spe
     await stage.settle()
     assert "spec.kmsKeyId: the volume is encrypted" in told(stage)["Reconciled"]["message"]
     mounting = [name for name in stage.named("Pod") if names.ENV_KMS_SECRET_DIR in json.dumps(stage.pod(name))]
-    assert mounting == [name for name in stage.named("Pod") if "-instance-" in name]
-    assert len(mounting) == 3
+    assert mounting == [name for name in stage.named("Pod") if "-storage-" not in name]
+    assert len(mounting) == 3 + 1  # instances and the materializer
 
 
 async def test_a_release_that_cannot_encrypt_finds_no_uid_in_the_configuration(stage):

@@ -45,7 +45,7 @@ async def test_pods_endpoints_and_secret_are_those_of_mysql(mysql: Stage) -> Non
 
 async def test_pods_of_postgresql_name_no_engine_and_compare_nothing(running: Stage) -> None:
     assert {read_variable(running.pod(name), ENV_ENGINE) for name in running.named("Pod")} == {""}
-    assert not {"CopiesEqual", "ReplayRunning"} & set(told(running))
+    assert "CopiesEqual" not in told(running)
 
 
 def find_readers(stage: Stage) -> list[str]:
@@ -91,8 +91,8 @@ async def test_copies_are_unknown_then_equal_then_differ(mysql: Stage) -> None:
     await report(mysql, reader, differing=("app.items", "app.orders"))
     assert state(mysql, "CopiesEqual") == ("False", "CopiesDiffer")
     message = told(mysql)["CopiesEqual"]["message"]
-    assert message.startswith(f"{reader} has other rows in app.items, app.orders; ")
-    assert "RENAME TABLE" in message
+    assert message.startswith(f"{reader} differs from the writer in app.items, app.orders; ")
+    assert "from which the replicas are resynchronized" in message
     assert [each for each in mysql.events() if "Compared" in each or "Copies" in each] == [
         "CopiesEqual",
         "CopiesDiffer",

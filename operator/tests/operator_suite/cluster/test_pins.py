@@ -243,6 +243,7 @@ async def test_a_snapshot_waits_for_four_members_that_know_its_pin(
     waits = said(running, "one")
     assert (waits["status"], waits["conditions"][0]["reason"]) == ("creating", "Pinning")
     unaware.uids = set(sorted(unaware.uids)[:2])
+    running.world.run()  # the materializer replays the commit
     await running.reconciler.once(KEY)
     assert said(running, "one")["status"] == "available"
 

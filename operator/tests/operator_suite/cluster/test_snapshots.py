@@ -283,7 +283,7 @@ async def test_the_handler_serves_a_held_cluster_and_then_removes_it(running: St
         running.kube.remove("Pod", KEY.namespace, next(n for n in running.named("Pod") if "storage" in n))
         assert await remove_once(wiring, KEY) is not None
         running.world.run()
-    assert len(running.named("Pod")) == 9
+    assert len(running.named("Pod")) == 10
     running.kube.remove("Snapshot", KEY.namespace, "before")
     delays = [await remove_once(wiring, KEY) for _ in range(4)]
     assert delays[0] is not None

@@ -234,7 +234,7 @@ async def test_a_restored_cluster_reads_the_store_until_every_storage_node_has_i
     report_storage(stage, images=(first,), bytes_borrowed=9)
     await stage.settle()
     assert stage.status["source"] == {"backup": BACKUP["url"], "state": "copying", "images": ["theirs"]}
-    assert secrets() == [True, True], "the reader came after the volume had begun"
+    assert secrets() == [True] * 3, "reader and materializer came after the volume had begun"
     assert not stage.status.get("clones"), "the cluster that was backed up had the same name"
     report_storage(stage, bytes_borrowed=0)
     await stage.settle()

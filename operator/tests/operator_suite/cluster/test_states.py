@@ -98,7 +98,7 @@ SPEC = {
     "readerAutoscaling": {"minReaders": 1, "maxReaders": 2},
 }
 BY_ENGINE = {"postgresql": {"proxy": {"enabled": True}, "extensions": [{"name": "citext"}]}, "mysql": {}}
-LACKS = {"postgresql": ("ReplayRunning", "CopiesEqual"), "mysql": ("ProxyReady", "ExtensionsReady")}
+LACKS = {"postgresql": ("CopiesEqual",), "mysql": ("ProxyReady", "ExtensionsReady")}
 JOINED: dict[str, Linked] = {}
 
 

@@ -41,7 +41,7 @@ async def test_those_beyond_the_limit_get_no_pod_and_are_told(running: Stage) ->
     for number in range(17):
         add(running, f"mine-{number}", created=number)
     await running.settle()
-    assert sum(1 for n in running.named("Pod") if "storage" not in n) == 16
+    assert sum(1 for n in running.named("Pod") if "storage" not in n and "materializer" not in n) == 16
     late = [n for n in running.named("DBInstance") if conditions(running, n)["Ready"]["reason"] == "LimitExceeded"]
     assert late == ["mine-15", "mine-16"]
     assert status(running, "mine-16")["status"] == "waiting"
@@ -146,12 +146,12 @@ async def test_a_class_that_becomes_unknown_changes_no_pod_and_stops_no_failover
 
 async def test_a_changed_class_rolls_readers_first_one_at_a_time(running: Stage) -> None:
     before = {p["metadata"]["name"] for n in running.named("DBInstance") for p in pods_of(running, n)}
-    first = running.status["writer"]
+    first, materializer = running.status["writer"], running.status["materializer"]
     deleted: list[str] = []
     running.kube.on_write = lambda verb, kind, name: deleted.append(name) if (verb, kind) == ("delete", "Pod") else None
     change(running, instance={"dbInstanceClass": "db.medium"})
     await running.settle(80)
-    assert set(deleted) == before
+    assert set(deleted) == before | {materializer}
     assert deleted[-1] == first
     assert running.status["status"] == "available"
     assert {resources(running, n)["requests"]["memory"] for n in running.named("DBInstance")} == {"4Gi"}

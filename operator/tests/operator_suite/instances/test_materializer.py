@@ -1,4 +1,4 @@
-"""The pod that makes images: there is one from when it has work, and it is nobody's instance."""
+"""The pod that makes images: there is one from the first writer on, and it is nobody's instance."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -43,22 +43,14 @@ async def busy(running: Stage) -> Stage:
     return running
 
 
-async def test_a_small_volume_has_none(running: Stage) -> None:
-    write(running, DUE)
-    await running.settle()
-    assert makers(running) == []
-
-
-async def test_mysql_needs_one_sooner(stage: Stage) -> None:
-    stage.declare({"engine": "mysql"})
+@pytest.mark.parametrize("engine", ["postgresql", "mysql"])
+async def test_a_volume_without_log_has_one_too(stage: Stage, engine: str) -> None:
+    stage.declare({"engine": engine})
     await stage.settle()
-    for size, wanted in ((8 << 20, 0), ((8 << 20) + 1, 1)):
-        write(stage, size)
-        await stage.settle()
-        assert len(makers(stage)) == wanted
+    assert len(makers(stage)) == 1
 
 
-async def test_it_comes_when_images_are_due_and_stays(running: Stage) -> None:
+async def test_it_stays_after_an_image(running: Stage) -> None:
     write(running, DUE + 1)
     await running.settle()
     (pod,) = makers(running)
@@ -68,13 +60,6 @@ async def test_it_comes_when_images_are_due_and_stays(running: Stage) -> None:
     write(running, DUE + 1, image)
     await running.settle()
     assert makers(running) == [pod]
-
-
-async def test_log_since_the_newest_image_counts(running: Stage) -> None:
-    image = ImageStatus(name="a", redo_lsn=START + DUE, end_lsn=START + DUE, made_at=1.0, size=1, complete=True)
-    write(running, 2 * DUE, replace(image, name="b", redo_lsn=START + 3, complete=False), image)
-    await running.settle()
-    assert makers(running) == []
 
 
 async def test_it_is_no_instance(busy: Stage) -> None:
@@ -198,7 +183,7 @@ async def test_it_goes_with_its_cluster(busy: Stage) -> None:
 
 
 async def test_a_pod_that_is_refused_holds_up_nothing(running: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    write(running, DUE + 1)
+    running.kube.remove("Pod", KEY.namespace, running.status["materializer"])
     create = FakeKube.create
 
     async def refuse(self: FakeKube, manifest: Any) -> Any:

@@ -27,7 +27,9 @@ def instance_pods(stage: Stage) -> list[str]:
 
 
 def deleted(stage: Stage) -> list[str]:
-    return [name for verb, kind, name in stage.kube.writes if (verb, kind) == ("delete", "Pod")]
+    """Return the deleted pods but for the materializer's, which is replaced at once."""
+    pods = (name for verb, kind, name in stage.kube.writes if (verb, kind) == ("delete", "Pod"))
+    return [name for name in pods if "materializer" not in name]
 
 
 def watch_readiness(stage: Stage) -> list[int]:
@@ -35,9 +37,9 @@ def watch_readiness(stage: Stage) -> list[int]:
     ready: list[int] = []
 
     def note(verb: str, kind: str, name: str) -> None:
-        if (verb, kind) == ("delete", "Pod"):
+        if (verb, kind) == ("delete", "Pod") and "materializer" not in name:
             statuses = [s for s in stage.world.statuses.values() if isinstance(s, InstanceStatus)]
-            ready.append(sum(1 for s in statuses if s.ready))
+            ready.append(sum(1 for s in statuses if s.ready and s.role is not Role.MATERIALIZER))
 
     stage.kube.on_write = note
     return ready

@@ -22,7 +22,7 @@ def ask(stage: Stage, parameters: dict[str, str | int]) -> None:
 
 
 def instances(stage: Stage) -> list[InstanceStatus]:
-    return [s for s in stage.world.statuses.values() if isinstance(s, InstanceStatus)]
+    return [s for s in stage.world.statuses.values() if isinstance(s, InstanceStatus) and "-instance-" in s.name]
 
 
 def test_the_digest_tells_settings_apart_and_is_empty_for_none() -> None:

@@ -15,7 +15,8 @@ from .test_switchover import assert_one_writer, readers, report
 
 
 def turns(stage: Stage) -> dict[str, Turn | None]:
-    return {s.name: s.turn for s in stage.world.statuses.values() if isinstance(s, InstanceStatus)}
+    told = (s for s in stage.world.statuses.values() if isinstance(s, InstanceStatus))
+    return {s.name: s.turn for s in told if "-materializer-" not in s.name}
 
 
 def order(stage: Stage) -> list[str]:

@@ -153,6 +153,7 @@ async def test_a_pod_of_the_proven_image_that_is_not_ready_stays(running: Stage)
     (reader, *_) = (name for name in running.named("Pod") if "instance" in name and name != running.status["writer"])
     uid = running.pod(reader)["metadata"]["uid"]
     running.world.statuses[uid] = replace(running.world.statuses[uid], ready=False)
+    materializer = running.status["materializer"]
     upgrade_chart(running)
     await passes(running)
-    assert deleted(running) == []
+    assert deleted(running) == [materializer]

@@ -269,4 +269,4 @@ async def test_a_crash_after_each_action_converges(stage: Stage, scenario: str) 
     assert stage.status["status"] == "available"
     assert stage.status["readers"] == 2
     assert len(stage.world.writers()) == 1
-    assert len(stage.named("Pod")) == 9
+    assert len(stage.named("Pod")) == 10

@@ -69,7 +69,7 @@ async def test_a_secondary_is_upgraded_in_its_window_storage_nodes_first(us: Sta
     ask_to_apply(us)
     await us.settle(80)
     assert (images(us), us.status["engineImage"], is_asked(us), us.world.asked) == ({NEW}, NEW, False, [])
-    assert ["storage" in name for name in deleted(us)] == [True] * 6 + [False] * 3
+    assert ["storage" in name for name in deleted(us)] == [True] * 6 + [False] * 4
 
 
 async def test_a_secondary_takes_its_snapshot_stops_and_starts(us: Stage) -> None:

@@ -155,6 +155,7 @@ async def test_images_that_do_not_come_are_reported(running: Stage) -> None:
 
 async def test_storage_nodes_of_an_older_release_are_to_be_restarted_first(running: Stage) -> None:
     """A materializer could publish nothing: four members must know an image."""
+    running.kube.remove("Pod", KEY.namespace, running.status["materializer"])
     for uid, status in running.world.statuses.items():
         if isinstance(status, StorageStatus) and status.name < "orders-storage-3":
             running.world.statuses[uid] = replace(status, pages_revision=0)

@@ -1,0 +1,101 @@
+"""Makes a data directory that was shut down the present database of its volume (decision 044).
+
+An epoch that is marked as a backtrack publishes the directory as a page image, and writes one record that no replay
+passes. Every instance then attaches anew from that image.
+
+Invariants:
+- The image counts before its record is written. The branch has begun if the next election finds the record. Otherwise
+  the epoch wrote nothing and leaves the history, and the database is as before.
+- A branch never begins after another writer has served.
+"""
+
+import asyncio
+import logging
+import time
+from typing import Final
+
+from borealis_engine.agent.attachment import InstanceIdentity
+from borealis_engine.agent.takeover import campaign, unless_ended
+from borealis_engine.agent.travel.restoration import Restored
+from borealis_engine.client.errors import ImageNotMade, LeadershipEnded
+from borealis_engine.client.images import ImageClient
+from borealis_engine.client.log.leadership import Leadership
+from borealis_engine.client.log.log_format import LogFormat
+from borealis_engine.client.members import Members
+from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
+from borealis_engine.core.journal import NOBODY
+from borealis_engine.core.messages import BacktrackMark
+from borealis_engine.core.placement import largest_blob
+from borealis_engine.images.capture import Captured
+from borealis_engine.proto.image import Image
+
+log = logging.getLogger(__name__)
+DRAFT: Final = Lsn(1 << 62)  # position of the unfinished image that keeps the uploaded blobs: above all other images
+
+
+class Overtaken(LeadershipEnded):
+    """A later epoch has written log, so the directory is outdated. It may be an earlier attempt at the same branch."""
+
+
+class Branching:
+    """The steps of an instance that leads the volume without a server."""
+
+    def __init__(self, identity: InstanceIdentity, members: Members, images: ImageClient) -> None:
+        self._identity, self._members, self._images = identity, members, images
+
+    def new_leadership(self, log: LogFormat, *, known: Epoch = NOBODY, mark: BacktrackMark | None = None) -> Leadership:
+        """Return a candidacy on a volume that exists. The writer of epoch `known` has ended."""
+        return Leadership(
+            config=self._members.config,
+            tls=self._identity.tls,
+            lease=self._identity.lease,
+            known=known,
+            log=log,
+            make_image=_refuse_creation,
+            backtrack=mark,
+            keys=self._members.keys,
+        )
+
+    async def upload(self, restored: Restored) -> None:
+        """Upload the pages ahead of `switch`, which is then short."""
+        draft, _ = await self._make_image(restored, DRAFT, NOBODY, time.time())
+        await self._images.upload(draft.manifest, draft.blobs)
+
+    async def switch(self, restored: Restored, name: str, *, after: Epoch) -> None:
+        """Begin the branch. `after` is the last epoch that may have log, and its leader has ended.
+
+        Raise Overtaken if a later one has log, and another of `restoration.FAILURES` if the outcome is unknown.
+        """
+        if self._members.config.is_secondary:
+            raise Overtaken("another region has become the primary")
+        mark = BacktrackMark(name=name, at=time.time())  # after the last commit: the server has stopped
+        leadership = self.new_leadership(restored.log, known=after, mark=mark)
+        try:
+            elected = await campaign(leadership, lease=self._identity.lease)
+            if elected.history[-2].epoch > after:
+                raise Overtaken("another instance has been the writer meanwhile")
+            image, record = await self._make_image(restored, elected.end, elected.epoch, mark.at)
+            await unless_ended(leadership, self._images.publish(image.manifest, image.blobs))
+            log.info("published the image of backtrack %s", name)
+            await unless_ended(leadership, append_durably(leadership, elected.end, record))
+            log.info("wrote backtrack %s", name, extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)})
+        finally:
+            await leadership.aclose(resign=True)
+
+    async def _make_image(self, restored: Restored, start: Lsn, epoch: Epoch, at: float) -> tuple[Captured, bytes]:
+        identifier, largest = restored.image.system_identifier, largest_blob(self._members.config)
+        return await restored.make_image(start, epoch, system_identifier=identifier, made_at=at, largest_blob=largest)
+
+
+async def append_durably(leadership: Leadership, start: Lsn, records: bytes) -> None:
+    """Append a little log in an epoch that has no server, and wait until it is durable."""
+    advanced = asyncio.Event()
+    leadership.on_durable = lambda _: advanced.set()
+    leadership.append_wal(start, records)
+    while leadership.durable < start + len(records):
+        await advanced.wait()
+        advanced.clear()
+
+
+async def _refuse_creation() -> Image:
+    raise ImageNotMade("a backtrack makes no new volume")

@@ -1,0 +1,160 @@
+"""Transactions at which mysqld's applier fails: applied row by row where that is exact, and else on a user's word."""
+
+import asyncio
+import json
+
+import pytest
+from borealis_engine.contract.mysql_parameters import DOUBTS
+from borealis_engine.contract.status import BacktrackStage, Leniency, Role
+from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.agents import Agent, ask
+from borealis_engine.testing.forked import ENV_CONSTANTS
+
+from ..sources import SPEC, Backup, restore_rows, writing
+from ..tables import read_numbers, require_equal
+from ..unreplayable import backtrack_alone, resync, run_unlogged
+
+pytestmark = [pytest.mark.engine("mysql"), pytest.mark.usefixtures("hurried"), pytest.mark.long]
+EVERY_TYPE = """
+    a tinyint, b smallint, c mediumint, d bigint, e float, f double, g decimal(23, 11), h bit(11), i year, j date,
+    k time(3), l datetime(6), m timestamp(1) null, n char(3), o char(200), p varchar(5), q varchar(300), r tinytext,
+    s blob, t longtext, u json, v point, w enum('x', 'y'), x set('x', 'y'), y binary(255), z int as (a + 1)
+"""
+VALUES = """
+    1, 2, 3, 4, 5.5, 6.5, -7.25, 8, 2009, '2010-01-01', '11:00:00.5', now(6), now(1), 'n', 'ö', 'p', 'q', 'r', 's', 't',
+    '{"u": 1}', point(1, 2), 'y', 'x,y', 'y', default
+"""
+CASCADE = (
+    "create table orders (id int primary key)",
+    f"""create table items (id int primary key, of_order int, {EVERY_TYPE},
+        foreign key (of_order) references orders (id) on delete cascade)""",
+    "insert into orders values (1), (2), (3), (4)",
+    *(f"insert into items values ({item}, {item // 2}, {VALUES})" for item in range(2, 10)),
+    "update items set c = null, q = null where id % 2",
+)
+DELETE = "delete o, i from orders o left join items i on i.of_order = o.id where o.id = {}"
+PROVABLE = (
+    (DELETE.format(1),),
+    ("begin", "insert into t values (2)", "savepoint s", DELETE.format(2), "update items set a = 9", "commit"),
+    ("xa start 'x'", DELETE.format(3), "xa end 'x'", "xa prepare 'x'", "xa commit 'x'"),
+    (
+        "create table stock (sku int unique, n int)",
+        "alter table stock drop my_row_id",
+        "insert into stock values (1, 10)",
+        "insert into stock values (1, -1), (1, 1), (1, -2) as new on duplicate key update n = stock.n + new.n",
+    ),
+)
+
+
+@pytest.fixture
+async def pods(folder):
+    async with writing(StorageNodes(folder, cluster="shop", lease_s=3.0)) as writer:
+        reader = Agent(writer.nodes, folder, 2)
+        try:
+            await reader.start()
+            await ask(writer, SPEC, "create table t(i int primary key)", "insert into t values (1)")
+            yield writer, reader
+            assert '"trace"' not in writer.log() + reader.log()
+        finally:
+            await reader.kill()
+
+
+async def test_replay_goes_on_by_itself_where_each_row_has_the_outcome_of_the_writer(pods, folder):
+    (writer, reader), backup = pods, Backup(pods[0].nodes, folder)
+    try:
+        await asyncio.gather(backup.start(), ask(writer, SPEC, *CASCADE))
+        for statements in PROVABLE:
+            await ask(writer, SPEC, *statements)
+        await require_equal(pods, SPEC)
+        assert reader.log().count("was applied row by row") == len(PROVABLE)
+        assert await ask(reader, SPEC, "select @@super_read_only") == [(1,)]
+        await ask(writer, SPEC, DELETE.format(4), "insert into t values (3)")
+        await writer.kill()
+        await reader.take_over()
+        assert await ask(reader, SPEC, "select count(*), (select n from stock) from items") == [(0, 8)]
+        await backup.reaches_now()
+        assert "replay has stopped" not in reader.log() + backup.maker.log()
+    finally:
+        await backup.maker.kill()
+    assert await restore_rows(backup.place, folder / "restored") == [1, 2, 3]
+
+
+async def test_a_missing_row_that_no_cascade_explains_stops_replay(pods):
+    writer, reader = pods
+    await run_unlogged(writer, "insert into app.t values (7)")
+    await ask(writer, SPEC, "delete from t")
+    error = (await reader.until(lambda status: status.stranded)).replay_error
+    assert "DELETE of a row in app.t" in error
+    assert await read_numbers(reader, SPEC) == [1]
+
+
+@pytest.mark.parametrize("leniency", [Leniency.APPLY, Leniency.SKIP])
+async def test_a_recovery_keeps_all_later_commits_and_lists_the_rows_in_doubt(pods, leniency):
+    writer, reader = pods
+    await ask(writer, SPEC, "create table u(i int primary key, s text)", "insert into u values (1, 'old')")
+    for statement in ("insert into app.u values (2, '')", "delete from app.u where i = 1", "create table app.v(i int key)"):
+        await run_unlogged(writer, statement)
+    mixed = ("begin", "insert into t values (2)", "update u set s = 'two'", "insert into u values (1, 'one')", "commit")
+    await ask(writer, SPEC, *mixed, "alter table v add j int", "insert into t values (3)")
+    await writer.kill()
+    assert (await backtrack_alone(reader, "recovery", "latest", leniency)).stage is BacktrackStage.DONE
+    await asyncio.gather(writer.start(), reader.ready(Role.WRITER))
+    await require_equal(pods, SPEC)
+    found = await read_numbers(reader, SPEC), await ask(reader, SPEC, "select * from u order by i")
+    doubts = await ask(reader, SPEC, f"select table_name, outcome, changes from {DOUBTS} order by id")
+    assert doubts.pop() == ("", "skipped", "alter table v add j int")
+    if leniency is Leniency.APPLY:
+        assert found == ([1, 2, 3], [(1, "one"), (2, "two")])
+        assert [each[:2] for each in doubts] == [
+            ("app.u", "inserted after error 1032"),
+            ("app.u", "overwritten after error 1062"),
+        ]
+    else:
+        assert found == ([1, 3], [(1, "old")])
+        assert [each[:2] for each in doubts] == [("app.t", "skipped"), ("app.u", "skipped"), ("app.u", "skipped")]
+    assert doubts[-1][2] == "INSERT INTO `app`.`u`\nSET\n  @1=1\n  @2='one'"
+
+
+async def test_a_recovery_gets_past_the_locks_of_a_prepared_transaction(pods):
+    writer, reader = pods
+    await ask(writer, SPEC, "create table keyless (i int, n int)", "alter table keyless drop my_row_id")
+    await ask(writer, SPEC, "insert into keyless values (1, 0), (2, 0)")
+    weak = "set transaction_isolation = 'READ-COMMITTED'"
+    await ask(
+        writer, SPEC, weak, "xa start 'x'", "update keyless set n = 1 where i = 1", "xa end 'x'", "xa prepare 'x'"
+    )
+    await ask(writer, SPEC, weak, "update keyless set n = 2 where i = 2", "xa commit 'x'", "insert into t values (2)")
+    await writer.kill()
+    assert (await backtrack_alone(reader, "recovery", "latest", Leniency.APPLY)).stage is BacktrackStage.DONE
+    await reader.ready(Role.WRITER)
+    assert await read_numbers(reader, SPEC) == [1, 2]
+    assert await ask(reader, SPEC, "select n from keyless order by i") == [(1,), (0,)]
+    assert await ask(reader, SPEC, f"select outcome from {DOUBTS}") == [("left out after error 1205",)]
+
+
+async def test_definitions_are_compared_after_ddl_and_a_long_alter_table_makes_an_image_due(pods, folder):
+    (writer, reader), maker = pods, Agent(pods[0].nodes, folder, 1, program="materializer")
+    await ask(writer, SPEC, "create table notes (i int primary key, s text, fulltext (s))", "create user u")
+    await reader.ready(Role.READER)
+    for statement in (
+        "alter table app.t add hidden int",
+        "create procedure app.p() do 0",
+        "create event app.e on schedule every 1 day disable do do 0",
+        "alter user u account lock",
+    ):
+        await run_unlogged(writer, statement)
+    await run_unlogged(writer, "set global innodb_ft_enable_stopword = off")
+    await ask(writer, SPEC, "create table words (i int primary key, s text, fulltext (s))")
+    expected = ("(accounts)", "(definitions)", "(events)", "(full-text stopwords)", "(routines)")
+    status = await reader.until(lambda status: status.differing == expected)
+    await resync(writer, status.replay_lsn)
+    await require_equal(pods, SPEC)
+    try:
+        constants = {"agent.imaging.imaging.LONG_STATEMENT_S": 0.0}
+        await maker.start({ENV_CONSTANTS: json.dumps(constants)})
+        before = (await maker.ready(Role.MATERIALIZER)).image_lsn
+        await ask(writer, SPEC, f"insert into t (i) select i from {writer.dialect.series(2, 400)}")
+        await ask(writer, SPEC, "alter table t add s char(128) as (sha2(repeat(i, 200000), 512)) stored")
+        await maker.until(lambda status: status.image_lsn > before)
+    finally:
+        await maker.kill()

@@ -1,0 +1,45 @@
+"""Recovery of a MySQL cluster that has lost its writer while replay had stopped at a transaction."""
+
+from typing import Final
+
+from borealis_engine.contract.engines import MYSQL
+from borealis_engine.contract.mysql_parameters import DOUBTS
+
+from borealis_manage.errors import InvalidState
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations import backtracks
+from borealis_manage.operations.sql.session import Answer, SqlSession
+from borealis_manage.operations.waiting import conditions_of
+from borealis_manage.phrases import see
+
+SHOWN: Final = 100  # entries of the table of doubts
+_IS_THERE: Final = f"select 1 from information_schema.tables where concat(table_schema, '.', table_name) = '{DOUBTS}'"
+_DOUBTS: Final = f"""
+    select committed_at, table_name, outcome, changes from {DOUBTS}
+    where recovered_at >= '{{since}}' order by id limit {SHOWN + 1}
+"""
+
+
+def describe_stop(client: ApiClient, cluster: Object) -> str:
+    """Return what the replicas say about the transaction. InvalidState unless the cluster can be recovered now."""
+    name, conditions = cluster["metadata"]["name"], conditions_of(cluster)
+    backtracks.require_none_running(client, cluster)
+    replay, status = conditions.get("ReplayRunning", {}), see(f"status {name}")
+    if replay.get("reason") != "ReplayStopped":
+        raise InvalidState(f"replay has not stopped in {name}", reason="ReplayRunning", remedy=status)
+    if conditions.get("WriterAvailable", {}).get("status") == "True":
+        problem = f"{name} has a writer, from which the replicas are resynchronized without any loss"
+        raise InvalidState(problem, reason="WriterAvailable", remedy=status)
+    if cluster["spec"].get("engine") != MYSQL.name:
+        raise InvalidState(
+            f"a record of PostgreSQL's WAL cannot be left out: {replay['message']}",
+            reason="PhysicalLog",
+            remedy=see("backtrack --help"),
+        )
+    return replay["message"]
+
+
+def list_doubts(session: SqlSession, backtrack: Object) -> Answer | None:
+    """Return up to SHOWN + 1 entries of the rows that a recovery has left in doubt; None if none has left any."""
+    since = backtrack["metadata"]["creationTimestamp"].removesuffix("Z")
+    return session.run(_DOUBTS.format(since=since))[0] if session.run(_IS_THERE)[0].rows else None

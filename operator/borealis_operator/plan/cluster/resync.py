@@ -1,0 +1,34 @@
+"""Ask the writer to resynchronize the replicas from its own files, if replay has stopped or gives other rows.
+
+This is a repair, so it waits for no operation but a Backtrack, which also begins a new branch of the log. The writer
+decides when it begins, and ignores replicas of a branch that was left (decision 107).
+"""
+
+from collections.abc import Iterator
+
+from borealis_engine.contract.status import ResyncRequest, Role
+from borealis_engine.contract.versions import Level
+
+from borealis_operator.plan.actions import Action, Announce, AskResync
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.lifecycle.stranded import find_stranded_position
+
+
+def find_resync(facts: Facts) -> AskResync | None:
+    """Return the request that the writer is to have; None if none is needed, or no writer could carry it out."""
+    writer, positions = facts.writer, [each.replay_lsn for each in facts.replicas.values() if each.differing]
+    if (stopped_at := find_stranded_position(facts)) is not None:
+        positions.append(stopped_at)
+    if not positions or facts.open_backtracks or writer is None or not writer.serves(Role.WRITER):
+        return None
+    is_able = writer.instance_status is not None and writer.instance_status.protocol >= Level.RECOVERY
+    return AskResync(pod=writer, request=ResyncRequest(lsn=max(positions))) if is_able else None
+
+
+def resync_steps(facts: Facts) -> Iterator[Action]:
+    """Ask the writer until it answers. This comes after the turns were taken back."""
+    ask = find_resync(facts)
+    if ask is not None and ask.pod.instance_status is not None and ask.pod.instance_status.resync is None:
+        yield ask
+        message = f"{ask.pod.name} is asked to make its own files the next page image; clients see a failover"
+        yield Announce(reason="ResyncRequested", message=message, warning=True)

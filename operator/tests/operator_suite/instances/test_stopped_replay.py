@@ -1,0 +1,145 @@
+"""Some server always replays. While none can, nothing planned ends the writer, and nothing new counts as restorable."""
+
+from dataclasses import replace
+
+import pytest
+from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
+from borealis_operator.render.objects import rfc3339
+
+from ..cluster.test_snapshots import commit, declare, ready, said
+from ..stage import KEY, Stage, change, told
+
+
+async def report(stage: Stage, pod: str, **changes: object) -> None:
+    uid = stage.pod(pod)["metadata"]["uid"]
+    stage.world.statuses[uid] = replace(stage.world.statuses[uid], **changes)
+    await stage.settle()
+
+
+async def run_alone(stage: Stage) -> tuple[str, str]:
+    """Run a cluster without readers, and return the names of its writer and its materializer."""
+    stage.declare({"readers": 0})
+    await stage.settle()
+    return stage.status["writer"], stage.status["materializer"]
+
+
+def state(stage: Stage) -> tuple[str, str]:
+    return told(stage)["ReplayRunning"]["status"], told(stage)["ReplayRunning"]["reason"]
+
+
+async def test_a_quiet_cluster_without_readers_has_a_materializer_whose_standstill_shows(stage: Stage) -> None:
+    writer, materializer = await run_alone(stage)
+    assert state(stage) == ("True", "Running")
+    await report(stage, materializer, replay_stalled="replay makes no progress")
+    assert state(stage) == ("False", "ReplayStalled")
+    change(stage, stopped=True)
+    await stage.settle()
+    assert (told(stage)["Stopped"]["reason"], stage.world.writers()) == ("Waiting", [writer])
+    await report(stage, materializer, replay_stalled="")
+    assert not stage.named("Pod")
+
+
+async def test_a_new_materializer_does_not_release_the_writer_before_it_has_caught_up(stage: Stage) -> None:
+    writer, materializer = await run_alone(stage)
+    await report(stage, materializer, replay_error="error 1032")
+    change(stage, instance={"dbInstanceClass": "db.medium"})
+    for _ in range(10):
+        await stage.reconciler.once(KEY)
+        stage.world.run()
+        for uid, status in stage.world.statuses.items():
+            if getattr(status, "role", None) is Role.MATERIALIZER:
+                stage.world.statuses[uid] = replace(status, ready=False)
+    assert stage.status["materializer"] != materializer
+    assert (state(stage), stage.world.writers()) == (("False", "ReplayStopped"), [writer])
+    await report(stage, stage.status["materializer"], ready=True)
+    assert (state(stage), writer in stage.named("Pod")) == (("True", "Running"), False)
+
+
+async def test_the_writer_outlives_its_dbinstance_while_it_has_the_only_copy(running: Stage) -> None:
+    writer = running.status["writer"]
+    await report(running, running.status["materializer"], replay_error="error 1032")
+    running.kube.remove("DBInstance", KEY.namespace, writer.rpartition("-")[0])
+    await running.settle()
+    assert running.world.writers() == [writer]
+
+
+async def test_a_snapshot_is_available_once_it_was_replayed(stage: Stage) -> None:
+    _, materializer = await run_alone(stage)
+    await report(stage, materializer, replay_error="error 1032")
+    commit(stage, 0x5000000)
+    declare(stage)
+    await stage.settle()
+    assert (said(stage)["restorable"], ready(stage)["reason"]) == (False, "Replaying")
+    await report(stage, materializer, replay_error="")
+    await stage.settle()
+    assert (said(stage)["restorable"], said(stage)["lsn"]) == (True, "0/5000000")
+
+
+async def strand(stage: Stage, lsn: int = 0x4000000) -> None:
+    """Have every replica stop at one record."""
+    for uid, status in stage.world.statuses.items():
+        if getattr(status, "role", None) in (Role.READER, Role.MATERIALIZER):
+            stopped = {"replay_error": "error 1032", "stranded": True, "replay_lsn": lsn, "ready": False}
+            stage.world.statuses[uid] = replace(status, **stopped)
+    await stage.settle()
+
+
+def waits(stage: Stage) -> dict[str, str]:
+    return {each["kind"]: each["reason"] for each in stage.status["operation"]["waiting"]}
+
+
+def status_of(stage: Stage, pod: str):
+    return stage.world.statuses[stage.pod(pod)["metadata"]["uid"]]
+
+
+async def test_the_writer_is_asked_to_resynchronize_only_if_no_replica_gets_further(running: Stage) -> None:
+    writer = running.status["writer"]
+    await report(running, running.status["materializer"], replay_error="error 1032", stranded=True, replay_lsn=1)
+    assert status_of(running, writer).resync is None
+    assert "delete them" in told(running)["ReplayRunning"]["message"]
+    await strand(running)
+    assert (status_of(running, writer).resync.running, status_of(running, writer).turn.allowed) == (False, False)
+    assert "ResyncRequested" in running.events()
+
+
+@pytest.mark.parametrize("request_", ["stop", "delete"])
+async def test_nothing_ends_or_replaces_the_pod_that_resynchronizes(stage: Stage, request_: str) -> None:
+    stage.declare({"readers": 1, "backup": {"url": "s3://bucket/shop"}})
+    await stage.settle()
+    writer, epoch = stage.status["writer"], stage.status["epoch"]
+    await strand(stage)
+    if request_ == "stop":
+        change(stage, stopped=True)
+    else:
+        stage.kube.objects["DBCluster", KEY.namespace, KEY.name]["metadata"]["deletionTimestamp"] = rfc3339(stage.now)
+    await stage.settle()
+    assert waits(stage) == {request_: "OnlyCopy"}
+    uid, busy = stage.pod(writer)["metadata"]["uid"], ResyncStatus(running=True, message="copying")
+    for _ in range(10):
+        stage.world.statuses[uid] = replace(stage.world.statuses[uid], role=Role.PROMOTING, ready=False, resync=busy)
+        stage.now += 10
+        await stage.reconciler.once(KEY)
+    assert "deletionTimestamp" not in stage.pod(writer)["metadata"]
+    assert [it.role for it in stage.world.statuses.values() if isinstance(it, InstanceStatus)].count(
+        Role.PROMOTING
+    ) == 1
+    assert (stage.status["epoch"], waits(stage)) == (epoch, {request_: "OnlyCopy"})
+
+
+async def test_a_stranded_instance_recovers_a_cluster_without_writer_after_a_snapshot(stage: Stage) -> None:
+    stage.declare({"readers": 1, "engine": "mysql"})
+    await stage.settle()
+    writer = stage.pod(stage.status["writer"])["metadata"]["uid"]
+    await strand(stage)
+    lost = {"role": Role.ATTACHING, "ready": False, "resync": None}
+    for uid, status in stage.world.statuses.items():
+        if uid == writer or getattr(status, "role", None) is Role.READER:
+            stage.world.statuses[uid] = replace(status, **lost, replay_error="e", stranded=True, replay_lsn=0x4000000)
+    metadata, spec = {"namespace": KEY.namespace, "name": "it"}, {"clusterName": KEY.name}
+    stage.kube.put({"kind": "Snapshot", "metadata": metadata, "spec": {**spec, "lastReplayed": True}})
+    stage.kube.put({"kind": "Backtrack", "metadata": dict(metadata), "spec": {**spec, "recover": "skip"}})
+    for _ in range(6):
+        await stage.reconciler.once(KEY)
+    assert "borealis recover" in told(stage)["ReplayRunning"]["message"]
+    assert stage.kube.objects["Snapshot", KEY.namespace, "it"]["status"]["lsn"] == "0/4000000"
+    assert [(each.point, each.leniency) for each in stage.world.backtracks] == [("latest", "skip")]
