@@ -14,12 +14,13 @@ from dataclasses import dataclass
 from itertools import accumulate, pairwise
 from typing import Final, TypeVar
 
+from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.host.errors import ServerDied, StatementFailed
 from borealis_engine.mysql.plugin import frames, keys, refusals
 from borealis_engine.mysql.plugin.definitions import Code, PresentColumn, TableDefinition, parse_table
 from borealis_engine.mysql.plugin.lexer import TokenKind, split_code, split_tokens
 from borealis_engine.mysql.plugin.logged_text import SourceColumn, explain_selection, find_garbled
-from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Row, Session, Sessions, quote_name
+from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Row, Session, Sessions
 from borealis_engine.transport.tasks import Tasks
 
 log = logging.getLogger(__name__)

@@ -9,10 +9,11 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.host.errors import CommandFailed, ServerDied
 from borealis_engine.mysql.sql.blockers import find_blockers
 from borealis_engine.mysql.sql.definitions import KINDS, checksum_definitions
-from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions, quote_name
+from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions
 from borealis_engine.transport.tasks import stop_tasks
 
 SNAPSHOT: Final = "start transaction with consistent snapshot, read only"

@@ -10,9 +10,10 @@ import asyncio
 import logging
 from typing import Final, NamedTuple, TypeAlias
 
+from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.host.errors import ServerDied, StatementFailed
 from borealis_engine.mysql.sql.schema import EVENTS
-from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions, quote_name
+from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions
 
 log = logging.getLogger(__name__)
 EVERY_S: Final = 1.0

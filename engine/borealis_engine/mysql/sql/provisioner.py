@@ -10,12 +10,13 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import Final
 
+from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.host.errors import SpecInvalid
 from borealis_engine.mysql.sql.keyless import watch_keyless
 from borealis_engine.mysql.sql.schema import MASTER_RIGHTS, STATE, TEMPLATE
-from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Row, Session, Sessions, quote_name
+from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Row, Session, Sessions
 
 log = logging.getLogger(__name__)
 CREATED: Final = "first database"  # a row of STATE

@@ -150,11 +150,6 @@ class Sessions:
             raise ServerDied(str(_translate(error, ServerDied))) from None
 
 
-def quote_name(*parts: str) -> str:
-    """Return a name of one or more parts, such as a table in its database, for a statement without parameters."""
-    return ".".join("`" + part.replace("`", "``") + "`" for part in parts)
-
-
 def _translate(error: Exception, lost: type[ServerDied]) -> ServerDied | MysqlRefusal:
     code = error.args[0] if isinstance(error, MySQLError) and error.args and isinstance(error.args[0], int) else 0
     if code in _ENDING or code in _CLIENT_ERRORS:

@@ -92,7 +92,11 @@ async def test_a_missing_row_that_no_cascade_explains_stops_replay(pods):
 async def test_a_recovery_keeps_all_later_commits_and_lists_the_rows_in_doubt(pods, leniency):
     writer, reader = pods
     await ask(writer, SPEC, "create table u(i int primary key, s text)", "insert into u values (1, 'old')")
-    for statement in ("insert into app.u values (2, '')", "delete from app.u where i = 1", "create table app.v(i int key)"):
+    for statement in (
+        "insert into app.u values (2, '')",
+        "delete from app.u where i = 1",
+        "create table app.v(i int key)",
+    ):
         await run_unlogged(writer, statement)
     mixed = ("begin", "insert into t values (2)", "update u set s = 'two'", "insert into u values (1, 'one')", "commit")
     await ask(writer, SPEC, *mixed, "alter table v add j int", "insert into t values (3)")
