@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.quantities import parse_bytes, parse_quantity
 from borealis_engine.contract.volume import WRITE_QUORUM, VolumeConfig
 
@@ -78,7 +79,8 @@ def _judge(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
         return reason
     if pod.agent.suspect and pod.agent.silent_for > SILENT_S:
         return f"it has not answered for {SILENT_S:.0f} s"
-    if find_wrong_fields(facts) or (find_incompatible(facts) and not facts.cluster.deleting):
+    waits = find_incompatible(facts) or a.storage.agenda.find_running(Operation.REGION_SWITCHOVER)
+    if find_wrong_fields(facts) or (waits and not facts.cluster.deleting):
         return ""
     live = facts.live("Pod", pod.name) or {}
     request = request_beside_instances(facts)

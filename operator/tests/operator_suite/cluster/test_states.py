@@ -65,6 +65,7 @@ InstanceDisksEncrypted F       F         F       F         F           F      - 
 AutoscalingActive      T       T         T       T         T           T      -       -       -
 StorageReplacement     -       -         -       -         -           -      -       -       -
 SnapshotsExist         -       -         -       -         -           -      -       -       -
+OnlyCopy               -       -         -       -         -           -      -       -       -
 ClonesExist            -       -         -       -         -           -      -       -       -
 BackupIncomplete       -       -         -       -         -           -      -       T       -
 ReplicationIncomplete  -       -         -       -         -           -      -       F       -

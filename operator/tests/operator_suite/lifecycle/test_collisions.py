@@ -97,7 +97,7 @@ async def test_no_pod_of_either_region_restarts_during_a_handover() -> None:
     await fleet.run(6)
     assert [deleted(region.stage) for region in fleet.regions] == [[], []]
     await fleet.finish()
-    assert (fleet.us.is_primary, [len(deleted(region.stage)) for region in fleet.regions]) == (True, [9, 9])
+    assert (fleet.us.is_primary, [len(deleted(region.stage)) for region in fleet.regions]) == (True, [10, 10])
 
 
 @pytest.mark.parametrize("kind", ["backtrack", "instance-rollout", "storage-rollout", "region-switchover", "delete"])
