@@ -44,6 +44,9 @@ SUITES: Final[Mapping[str, Sequence[Suite]]] = {
     "sqlalchemy-more": [Sqlalchemy("mysqldb", [f"test/{each}"], _BACKEND) for each in ("engine", "sql", "ext", "orm")],
     "django-more": [Django(apps.split()) for apps in WITH_MODELS],
 }
+# These expect LAST_INSERT_ID() to ignore a table without AUTO_INCREMENT, so they run as on a cluster of release 0.2.0
+WITHOUT_GENERATED_KEYS: Final = ("go",)
+GENERATES_KEYS: Final = "sql_generate_invisible_primary_key"
 PARTS: Final = ("clients", *SUITES)
 
 
@@ -62,12 +65,18 @@ def run_parts(place: Path, parts: Sequence[str], *, encrypted: bool) -> tuple[in
             plain=cache(lambda: stack.enter_context(plain_server(binaries, place))),
         )
         for part in parts:
+            _generate_keys(local, on=part not in WITHOUT_GENERATED_KEYS)
             counts += judge.run_part(part)
         local.until(lambda: local.healthy(READERS), "the cluster is not whole after the suites")
         counts["failed"] += not has_same_writer(local, epoch)
         if counts["failed"]:
             explain(local, place)
     return counts["passed"], counts["failed"], counts["skipped"]
+
+
+def _generate_keys(local: LocalCluster, *, on: bool) -> None:
+    local.patch({"parameters": {GENERATES_KEYS: None if on else "OFF"}})
+    local.until(lambda: local.ask(f"select @@{GENERATES_KEYS}") == [on], f"{GENERATES_KEYS} has not changed")
 
 
 def sort_failures(outcomes: Outcomes, run_plain: Callable[[Sequence[str]], Outcomes]) -> Counter[str]:
