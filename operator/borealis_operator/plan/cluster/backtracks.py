@@ -159,7 +159,7 @@ def _apply_without_writer(backtrack: Backtrack, facts: Facts) -> Iterator[Action
     elif answer is not None and answer.stage is BacktrackStage.FAILED:
         yield from _fail(backtrack, answer.message, facts)
     else:
-        yield from _write(backtrack, APPLYING, (answer and answer.message) or "the instances start anew", now=facts.now)
+        yield from _write(backtrack, APPLYING, (answer and answer.message) or "the instances restart", now=facts.now)
 
 
 def _ask(backtrack: Backtrack, pod: Pod) -> AskBacktrack:

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.operations import WaitReason
+
 from borealis_operator.api.errors import OperatorError, StateBroken
 from borealis_operator.api.names import DELETING
 from borealis_operator.plan.access.endpoints import endpoint_steps
@@ -130,6 +132,8 @@ def _decide_delay(a: Assessment, *, acted: bool) -> float:
     if facts.leader is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
         return URGENT_S
     if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks:
+        return BUSY_S
+    if any(wait.reason is WaitReason.ONLY_COPY for wait in a.storage.agenda.waits.values()):
         return BUSY_S
     if isinstance(a.instances.switchover, Postponement) and a.instances.switchover.brief:
         return BUSY_S

@@ -1,7 +1,7 @@
 """Ask the writer to resynchronize the replicas from its own files, if replay has stopped or gives other rows.
 
-This is a repair, so it waits for no operation but a Backtrack, which also begins a new branch of the log. The writer
-decides when it begins, and ignores replicas of a branch that was left (decision 107).
+This is a repair, so it waits for no operation but a running Backtrack, which also begins a new branch of the log. The
+writer decides when it begins, and ignores replicas of a branch that was left (decision 107).
 """
 
 from collections.abc import Iterator
@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from borealis_engine.contract.status import ResyncRequest, Role
 from borealis_engine.contract.versions import Level
 
+from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.plan.actions import Action, Announce, AskResync
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.stranded import find_stranded_position
@@ -16,10 +17,12 @@ from borealis_operator.plan.lifecycle.stranded import find_stranded_position
 
 def find_resync(facts: Facts) -> AskResync | None:
     """Return the request that the writer is to have; None if none is needed, or no writer could carry it out."""
-    writer, positions = facts.writer, [each.replay_lsn for each in facts.replicas.values() if each.differing]
-    if (stopped_at := find_stranded_position(facts)) is not None:
-        positions.append(stopped_at)
-    if not positions or facts.open_backtracks or writer is None or not writer.serves(Role.WRITER):
+    writer, heard = facts.writer, {pod.name for pod in facts.pods if pod.answers}
+    replicas = [status for name, status in facts.replicas.items() if name in heard]  # others may be of an old branch
+    is_stranded = find_stranded_position(facts) is not None
+    positions = [each.replay_lsn for each in replicas if each.differing or (is_stranded and each.stranded)]
+    is_branching = any(each.phase == APPLYING for each in facts.open_backtracks)
+    if not positions or is_branching or writer is None or not writer.serves(Role.WRITER):
         return None
     is_able = writer.instance_status is not None and writer.instance_status.protocol >= Level.RECOVERY
     return AskResync(pod=writer, request=ResyncRequest(lsn=max(positions))) if is_able else None

@@ -29,9 +29,10 @@ _WITHOUT_WRITER: Final = {  # by whether the log is logical
 
 def copy_conditions(facts: Facts) -> Iterator[Condition]:
     """Say whether all replicas replay, and for a logical log whether they have the writer's rows."""
-    yield _recall_stop(facts) or _replay_condition(facts.replicas, _advise(facts))
+    replicas, remedy = facts.replicas, _advise(facts)
+    yield _recall_stop(facts) or _replay_condition(replicas, remedy)
     if facts.cluster.spec.engine is MYSQL:
-        yield _equal_condition(facts.replicas, _advise(facts))
+        yield _equal_condition(replicas, remedy)
 
 
 def _advise(facts: Facts) -> str:

@@ -25,7 +25,7 @@ from borealis_operator.plan.lifecycle.deletion import (
     deletion_conditions,
     service_ended,
 )
-from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.only_copy import Removed, check_restart, find_only_copy, find_unreplayed
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
 from borealis_operator.plan.restarts import SCHEDULED
@@ -148,7 +148,7 @@ def _find_rollout(facts: Facts, kind: Operation, up_to_date: str) -> OperationRe
     written = facts.cluster.status.condition(up_to_date)
     if written.get("status") != "False" or written["reason"] == SCHEDULED:
         return None
-    only_copy = find_only_copy(facts, Removed.WRITER) if kind is Operation.INSTANCE_ROLLOUT else None
+    only_copy = check_restart(facts) if kind is Operation.INSTANCE_ROLLOUT else None
     awaits = only_copy or _cite(facts, up_to_date) if written["reason"] == "Waiting" else None
     return OperationRequest(kind=kind, title="the rolling restart", step="restarting", awaits=awaits)
 
@@ -164,7 +164,7 @@ def _find_stop(facts: Facts) -> OperationRequest | None:
     can_take = facts.leader is not None and facts.leader.serves(Role.WRITER, Role.GATEWAY) and not facts.awaits_seed
     if due := [each.name for each in facts.snapshots if each.is_due and can_take]:
         return request(blocker=Wait(WaitReason.SNAPSHOT_PENDING, f"it waits for Snapshot {due[0]}"))
-    return request(blocker=find_only_copy(facts, Removed.WRITER))
+    return request(blocker=find_unreplayed(facts, asked=facts.cluster.status.condition(STOP)))
 
 
 def _find_deletion(facts: Facts) -> OperationRequest | None:

@@ -31,7 +31,7 @@ from borealis_operator.plan.instances.settings import restart_names
 from borealis_operator.plan.instances.sizing import Size
 from borealis_operator.plan.instances.switchover import is_restarted_by_switchover
 from borealis_operator.plan.lifecycle.agenda import Agenda
-from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.only_copy import check_restart
 from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_upgrade
 from borealis_operator.render.pods import request_instance_pod
 
@@ -225,7 +225,7 @@ def _find_obstacle(facts: Facts, entitlements: Sequence[Entitlement], heard: int
         return "waits for the gateway" if facts.is_secondary else "waits for a writer"
     if heard < WRITE_QUORUM:
         return f"waits for {WRITE_QUORUM} storage nodes to answer, {heard} do"
-    if only_copy := find_only_copy(facts, Removed.WRITER):
+    if only_copy := check_restart(facts):
         return f"waits because {only_copy.message}"
     return _find_unrest(facts, entitlements)
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
+from borealis_engine.contract.versions import Level
 from borealis_operator.render.objects import rfc3339
 
 from ..cluster.test_snapshots import commit, declare, ready, said
@@ -143,3 +144,75 @@ async def test_a_stranded_instance_recovers_a_cluster_without_writer_after_a_sna
     assert "borealis recover" in told(stage)["ReplayRunning"]["message"]
     assert stage.kube.objects["Snapshot", KEY.namespace, "it"]["status"]["lsn"] == "0/4000000"
     assert [(each.point, each.leniency) for each in stage.world.backtracks] == [("latest", "skip")]
+
+
+@pytest.mark.parametrize("request_", ["stop", "delete", "instance-rollout"])
+async def test_a_lone_writer_serves_until_the_commits_from_before_the_request_are_replayed(
+    stage: Stage, request_: str
+) -> None:
+    stage.declare({"readers": 0, "backup": {"url": "s3://bucket/shop"}})
+    await stage.settle()
+    writer = stage.status["writer"]
+    if request_ == "delete":
+        stage.kube.objects["DBCluster", KEY.namespace, KEY.name]["metadata"]["deletionTimestamp"] = rfc3339(stage.now)
+    elif request_ == "stop":
+        change(stage, stopped=True)
+    else:
+        change(stage, instance={"dbInstanceClass": "db.medium"})
+
+    async def lag_for(passes: int) -> None:
+        for _ in range(passes):
+            for uid, status in stage.world.statuses.items():
+                if getattr(status, "role", None) is Role.MATERIALIZER:
+                    stage.world.statuses[uid] = replace(status, replay_lsn=1, lag_seconds=60.0)
+            await stage.reconciler.once(KEY)
+            stage.world.run()
+            stage.now += 5
+
+    await lag_for(12)
+    assert (waits(stage), stage.world.writers()) == ({request_: "OnlyCopy"}, [writer])
+    await lag_for(8)
+    assert writer not in stage.world.writers()
+
+
+async def test_a_silent_replica_asks_for_no_resynchronization(running: Stage) -> None:
+    writer, reader = running.status["writer"], next(it for it in running.named("Pod") if "instance-2" in it)
+    uid = running.pod(reader)["metadata"]["uid"]
+    running.world.statuses[uid] = replace(running.world.statuses[uid], differing=("app.t",))
+    running.world.unplug(uid, silent_for=2.0)
+    await running.reconciler.once(KEY)
+    assert (status_of(running, writer).resync, status_of(running, writer).turn.allowed) == (None, True)
+
+
+async def test_a_backtrack_that_has_not_begun_does_not_hold_up_the_resynchronization(stage: Stage) -> None:
+    stage.declare({"readers": 1, "backtrackWindow": 1})
+    await stage.settle()
+    writer, metadata = stage.status["writer"], {"namespace": KEY.namespace, "name": "it"}
+    stage.kube.put({"kind": "Backtrack", "metadata": metadata, "spec": {"clusterName": KEY.name, "lsn": "0/3000000"}})
+    for uid, status in stage.world.statuses.items():
+        if getattr(status, "role", None) is Role.READER:
+            stage.world.statuses[uid] = replace(status, differing=("app.t",))
+    await stage.reconciler.once(KEY)
+    assert status_of(stage, writer).resync is not None
+
+
+async def test_stranded_instances_of_the_last_release_are_replaced_without_a_writer(stage: Stage) -> None:
+    stage.declare({"readers": 1, "engine": "mysql"})
+    await stage.settle()
+    old = {name for name in stage.named("Pod") if "-instance-" in name}
+    lost = {"role": Role.ATTACHING, "ready": False, "replay_error": "error 1032", "protocol": Level.REGIONS}
+
+    async def run_pass() -> set[str]:
+        for name in old & set(stage.named("Pod")):
+            uid = stage.pod(name)["metadata"]["uid"]
+            stage.world.statuses[uid] = replace(stage.world.statuses[uid], **lost)
+        await stage.reconciler.once(KEY)
+        return {
+            name for name in old & set(stage.named("Pod")) if "deletionTimestamp" not in stage.pod(name)["metadata"]
+        }
+
+    assert await run_pass() == old  # their successors would be of the same release
+    change(stage, instance={"dbInstanceClass": "db.medium"})
+    assert await run_pass() == set()
+    await stage.settle()
+    assert len(stage.world.writers()) == 1
