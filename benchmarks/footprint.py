@@ -62,7 +62,7 @@ async def _serve(folder: Path, count: int, size: int) -> dict[str, float]:
 
     memory, descriptors = memory_of(os.getpid(), "VmRSS"), len(os.listdir("/proc/self/fd"))
     tree = _make_up(folder, count, size)
-    missing = MissingPages(folder, tree.files, sockets=folder)
+    missing = MissingPages.create(folder, tree.files, sockets=folder)
     async with PageFaults(missing, tree, read).serve():
         command = [sys.executable, "-c", BACKEND, *list(tree.files)[:: count // READ]]
         said = await asyncio.to_thread(run, command, cwd=folder, env=missing.environment)

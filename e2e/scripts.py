@@ -359,3 +359,15 @@ QUESTIONS = {
 }
 print(json.dumps({name: [ask(each, question) for each in (writer, reader)] for name, question in QUESTIONS.items()}))
 """
+
+MYSQL_STATEMENTS = """
+import ssl, sys
+from urllib.parse import unquote, urlsplit
+import pymysql
+uri, trust = urlsplit(sys.argv[1]), ssl.create_default_context(cadata=sys.argv[2])
+login = {"port": uri.port, "user": uri.username, "password": unquote(uri.password), "database": uri.path[1:]}
+with pymysql.connect(host=uri.hostname, ssl=trust, autocommit=True, **login).cursor() as cursor:
+    for statement in sys.argv[3:]:
+        cursor.execute(statement)
+    print(*(row[0] for row in cursor.fetchall()))
+"""

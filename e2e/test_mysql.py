@@ -13,6 +13,7 @@ from e2e.process import ROOT, wait_until
 from e2e.release import Release
 from e2e.report import Scenario
 from e2e.workload import ClientPod, Ledger
+from tests.mysql_examples import PREPARED
 
 pytestmark = pytest.mark.core
 
@@ -53,5 +54,17 @@ def test_mysql_failover(scenario: Scenario, cluster: Kind, client: ClientPod, my
     assert all(found["tls"])
     assert found["checksum"][0] == found["checksum"][1] not in (None, 0)
     assert mysql.condition("ReplayRunning")["status"] == "True"
+    check_resynchronization(scenario, client, mysql, ca)
     cluster.kubectl("delete", "dbcluster", mysql.name, "--timeout=120s", timeout=130)
     wait_until("no pod is left", lambda: not mysql.pods(), timeout=60)
+
+
+def check_resynchronization(scenario: Scenario, client: ClientPod, mysql: Database, ca: str) -> None:
+    """Commit what no replica can replay, and expect a writer of a later epoch to have it."""
+    (create, *changes), epoch, start = PREPARED.statements, mysql.status()["epoch"], time.monotonic()
+    client.python(scripts.MYSQL_STATEMENTS, mysql.url(), ca, create, "alter table keyless drop my_row_id", *changes)
+    wait_until("a later epoch", lambda: mysql.status()["epoch"] > epoch, timeout=180)
+    mysql.wait_until_whole(1, timeout=120)
+    mysql.wait_for_condition("ReplayRunning", "True", timeout=60)
+    scenario.figures["seconds_to_resynchronize"] = round(time.monotonic() - start, 1)
+    assert client.python(scripts.MYSQL_STATEMENTS, mysql.url(), ca, PREPARED.query).split() == ["1", "2"]

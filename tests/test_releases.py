@@ -5,6 +5,7 @@ import os
 import re
 import shlex
 import subprocess
+import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -27,7 +28,8 @@ from borealis_local.local_cluster import COMMAND_S, LocalCluster
 from borealis_local.supervisor import IMAGE
 
 from tests import releases
-from tests.releases import FIRST, LAST, ROOT, V0_1, V0_2, Installation, extract
+from tests.mysql_examples import CASCADE
+from tests.releases import FIRST, LAST, ROOT, V0_1, V0_2, Installation, extract, install_whole
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
@@ -260,3 +262,33 @@ def test_one_restart_of_all_pods_upgrades_the_first_release(local: InstalledClus
     assert of_snapshot()["restorable"] is True
     local.borealis("clone", "quickstart", "copy", "--snapshot", "old")
     assert local.ask("select i from t", "copy") == [(1,)]
+
+
+@pytest.mark.cluster
+@pytest.mark.mysql
+def test_a_cluster_that_the_last_release_has_left_without_a_writer_comes_back_whole(
+    folder, mysql_binaries, monkeypatch
+) -> None:
+    monkeypatch.setenv("MYSQL_BIN", str(Path(mysql_binaries.path("mysqld")).parent))
+    shop, today = LocalCluster(state=folder / "state", scratch=folder, name="shop"), sys.executable
+    # `LocalCluster` runs the command that lies beside this Python
+    monkeypatch.setattr(sys, "executable", str(install_whole(extract(V0_2), folder / "python")))
+
+    def is_stranded() -> bool:
+        status = shop.status()
+        return not status.get("writer") and "1032" in json.dumps(status["conditions"])
+
+    try:
+        shop.borealis("local", "up", "--empty")
+        shop.borealis("create", "shop", "--engine=mysql", "--readers=1", "--database=app")
+        for statement in (*CASCADE.statements, "insert into items values (4, 2)"):
+            shop.ask(statement)
+        shop.kill_server(shop.status()["writer"])
+        shop.until(is_stranded, "the earlier release has got past the statement")
+        shop.borealis("local", "down")
+        monkeypatch.setattr(sys, "executable", today)
+        shop.borealis("local", "up", "--empty")
+        shop.until(lambda: shop.settled() and shop.healthy(1), "no writer comes back")
+        assert shop.ask(CASCADE.query) == [3, 4]
+    finally:
+        shop.borealis("local", "down", "--purge")

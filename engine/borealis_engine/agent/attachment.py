@@ -160,8 +160,7 @@ class Attachment:
     @property
     def is_stranded(self) -> bool:
         """Return whether replay has stopped, and neither this instance's disk nor a missing page explains it."""
-        faults = self.replica and self.replica.faults
-        return bool(self.replay_error) and not (self.is_disk_full or (faults and faults.error))
+        return bool(self.replay_error) and not _has_own_fault(self, self.replica)
 
     @property
     def progress(self) -> object:
@@ -390,9 +389,13 @@ async def _watch_for_branch(attachment: Attachment, replica: Replica) -> None:
             await replica.records.refresh()
 
 
+def _has_own_fault(attachment: Attachment, replica: Replica | None) -> bool:
+    """Return whether this instance's disk or a missing page would explain a failure of replay."""
+    return attachment.is_disk_full or bool(replica and replica.faults and replica.faults.error)
+
+
 def _note_end(attachment: Attachment, replica: Replica) -> None:
-    """Count a crash of replay, unless this instance's disk or a missing page explains it."""
-    if not (attachment.is_disk_full or (replica.faults and replica.faults.error)):
-        attachment.crashes.note_end(
-            replica.server.replay_failure, max(replica.image.end, attachment.following.progress.replay)
-        )
+    """Count a crash of replay that other replicas would have too."""
+    if not _has_own_fault(attachment, replica):
+        reached = max(replica.image.end, attachment.following.progress.replay)
+        attachment.crashes.note_end(replica.server.replay_failure, reached)

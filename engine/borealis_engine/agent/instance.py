@@ -101,7 +101,7 @@ class Instance:
         )
         branching = Branching(identity, members, images)
         self._backtracker = Backtracker(engine, setup, identity, members, images, branching, on_change)
-        self._resync = Resync(self.attachment, branching, on_change)
+        self._resync = Resync(engine, setup, self.attachment, branching, on_change)
         self._returns = False  # a resynchronization has ended the last incarnation, so the next one campaigns at once
         self._borrower = Borrower(members, images, setup.data, on_change)
         self._first = FirstAttempts(open_origin, engine, setup, members, self.attachment, zone=identity.zone)
@@ -230,6 +230,11 @@ class Instance:
 
     async def serve(self) -> None:
         """Serve as a reader until a promotion succeeds, and then as the writer until the leadership ends."""
+        if await self._resync.resume() or await self._serve_until_resync():
+            self._returns = True
+            raise LeadershipEnded("the replicas are resynchronized", Cause.BACKTRACK)
+
+    async def _serve_until_resync(self) -> bool:
         attachment = self.attachment
         await self._finish_branching()
         while not isinstance(self._role, Writing):
@@ -246,9 +251,9 @@ class Instance:
             if not is_promoted and attachment.replica is not None:
                 await serve_as_reader(attachment, attachment.replica, self._wanted)
         if await self._resync.serve(self._role, self._find_resync_obstacle):
-            self._returns = True
-            raise LeadershipEnded("the replicas are resynchronized", Cause.BACKTRACK)
+            return True
         self._role.leadership.ended.result()
+        return False
 
     async def _finish_branching(self) -> None:
         """Become the writer of the branch that a backtrack or a resynchronization of the last incarnation begins."""

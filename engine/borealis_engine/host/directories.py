@@ -12,6 +12,8 @@ from typing import Final
 from borealis_engine.host.account import Account, make_private
 
 DEFER_S: Final = 3.0  # seconds for which a deletion leaves the processor to a start
+KEPT: Final = "kept"  # a file beside the directories: the id of the machine's boot, and their names
+_BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 _GET_FLAGS: Final = 0x80086601  # FS_IOC_GETFLAGS (linux/fs.h)
 _SET_FLAGS: Final = 0x40086602  # FS_IOC_SETFLAGS
 _TOP: Final = 0x00020000  # FS_TOPDIR_FL
@@ -26,6 +28,27 @@ def make_empty(data: Path, account: Account | None) -> None:
 def discard(data: Path) -> None:
     """Delete a directory, if it exists."""
     shutil.rmtree(data, ignore_errors=True)
+
+
+def keep(*folders: Path) -> None:
+    """Have folders of one parent outlive this process until `release`, but not a reboot: their files are not synced."""
+    draft = folders[0].with_name(f"{KEPT}.partial")
+    draft.write_text(" ".join([_BOOT_ID.read_text().strip(), *(folder.name for folder in folders)]))
+    draft.replace(draft.with_name(KEPT))
+
+
+def list_kept(parent: Path) -> list[Path]:
+    """Return the folders of the last `keep`, in its order."""
+    with suppress(FileNotFoundError):
+        boot, *names = (parent / KEPT).read_text().split() or [""]
+        if boot == _BOOT_ID.read_text().strip():
+            return [parent / name for name in names]
+    return []
+
+
+def release(parent: Path) -> None:
+    """Let the next process delete the folders that were kept."""
+    (parent / KEPT).unlink(missing_ok=True)
 
 
 class Trash:

@@ -9,7 +9,6 @@ import logging
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import Final, Self
 
@@ -78,7 +77,7 @@ class DataDirectory:
             )
             faults = None
             if later := {name: file for name, file in tree.files.items() if not is_wanted_now(file)}:
-                missing = await asyncio.to_thread(partial(MissingPages, path, later, sockets=sockets, evicts=evicts))
+                missing = await asyncio.to_thread(MissingPages.create, path, later, sockets=sockets, evicts=evicts)
                 faults = PageFaults(missing, replace(tree, files=later), image.read)
         except OSError as error:
             raise AttachFailed(f"the data directory cannot be written: {error}") from error

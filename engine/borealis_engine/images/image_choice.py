@@ -100,8 +100,13 @@ class ImageChoice:
         image = self._image
         self.release()
         if image is not None and needs_pages:
-            self._image = image
-            self._pin(partial(self._images.list_images, reading=image.name))
+            self.hold_pages(image)
+
+    def hold_pages(self, image: LaterImage) -> None:
+        """Keep the volume from dropping an image, but not the log since."""
+        self.release()
+        self._image = image
+        self._pin(partial(self._images.list_images, reading=image.name))
 
     def release_pages(self) -> None:
         """Let the volume drop the image, because all its pages are here. It stays until `release_log` was called."""

@@ -8,6 +8,7 @@ in doubt.
 import mmap
 import os
 import struct
+import zlib
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
@@ -92,6 +93,15 @@ class WriteNotes:
             self._table[self._find_bits(slot)] = bytes(_WORD)
             struct.pack_into("=Q", self._table, _KEYS + 8 * slot, 0)
         struct.pack_into("=Q", self._table, 24, 0)
+
+    def dump(self) -> bytes:
+        """Return the whole table, compressed."""
+        return zlib.compress(self._table, 1)
+
+    def load(self, dumped: bytes) -> None:
+        """Replace the table with the `dump` of one that has as many slots. No server may use it."""
+        with self._file.open("r+b") as file:  # on a full disk, a write through the map would end this process
+            file.write(zlib.decompress(dumped))
 
     def _find_bits(self, slot: int) -> slice:
         return slice(self._bits + slot * _WORD, self._bits + (slot + 1) * _WORD)

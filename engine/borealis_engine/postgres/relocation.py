@@ -25,5 +25,6 @@ def relocate(data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, ma
         )
     except ControlMalformed as error:
         raise CommandFailed(str(error)) from error
-    control.write_bytes(moved.control)
+    with control.open("r+b") as file:  # in place: a kill must not leave it empty
+        file.write(moved.control)
     return Relocation(log=moved.log, redo=moved.redo, end=moved.end, changed=(CONTROL,))

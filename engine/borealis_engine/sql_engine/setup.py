@@ -11,7 +11,7 @@ from typing import Final, Self
 from borealis_engine.contract.names import ENV_DATA_DIR, ENV_RUN_DIR
 from borealis_engine.contract.status import Leniency
 from borealis_engine.host.account import Account, make_private, own_name, require_reachable
-from borealis_engine.host.directories import spread
+from borealis_engine.host.directories import list_kept, spread
 from borealis_engine.host.errors import PlaceUnusable
 from borealis_engine.host.process import end_all_in
 from borealis_engine.sql_engine.log_sink import LogSink
@@ -44,14 +44,14 @@ class InstanceSetup:
     logs: LogSink | None = None  # None unless the cluster has an audit log, or exports the server log
 
     def prepare(self) -> None:
-        """Check and create the directories. Kill the processes and delete the data that an earlier agent left."""
+        """Create the directories. Kill the processes of an earlier agent, and delete the data it has not kept."""
         if {"\n", "\r"} & set(str(self.data)):  # servers note the path in files of lines
             raise PlaceUnusable(f"{ENV_DATA_DIR}={str(self.data)!r} has a line break; choose another path")
         own_name()
         self.data.mkdir(parents=True, exist_ok=True)
         spread(self.data)
         end_all_in(self.data)
-        for old in self.data.iterdir():
+        for old in set(self.data.iterdir()).difference(list_kept(self.data)):
             shutil.rmtree(old, ignore_errors=True)
         make_private(self.run, self.account)
         require_reachable(self.data / "any", self.account, ENV_DATA_DIR)

@@ -4,7 +4,7 @@ import asyncio
 import json
 import time
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 import pytest
@@ -13,7 +13,7 @@ from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import BacktrackStage, ResyncRequest, Role
 from borealis_engine.store.blobs import FOLDER
 from borealis_engine.testing import StorageNodes
-from borealis_engine.testing.agents import Agent, ask, read_clock
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock
 from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.waiting import eventually
 
@@ -24,7 +24,8 @@ from .unreplayable import backtrack_alone, break_replay, resync
 
 pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.mark.long]
 REST_S = 3.0
-RESTING = {ENV_CONSTANTS: json.dumps({**HURRIED, "agent.travel.resync.REST_S": REST_S})}
+RESTS = dict.fromkeys(("agent.travel.resync.REST_S", "agent.travel.resync.LONGEST_REST_S"), REST_S)
+RESTING = {ENV_CONSTANTS: json.dumps(HURRIED | RESTS)}
 
 
 @dataclass
@@ -51,10 +52,15 @@ class Pods:
 
 
 @pytest.fixture
-async def pods(folder, engine, monkeypatch):
-    """An encrypted volume whose writer began as a reader, from a page image with the table `large`."""
+async def pods(folder, engine, monkeypatch, request):
+    """An encrypted volume whose writer began as a reader, from a page image with the table `large`.
+
+    With the parameter "sparse", instances fetch only the pages that they read.
+    """
     monkeypatch.setenv(names.ENV_HASTY_IMAGES, "true")  # storage nodes drop unused blobs within seconds
-    async with writing(StorageNodes(folder, cluster="shop", lease_s=6.0).encrypt()) as first:
+    nodes = StorageNodes(folder, cluster="shop", lease_s=6.0).encrypt()
+    nodes.config = replace(nodes.config, copy_on_write=getattr(request, "param", "") == "sparse")
+    async with writing(nodes) as first:
         backup, second = Backup(first.nodes, folder), Agent(first.nodes, folder, 2)
         try:
             await backup.start(hasty=True)
@@ -134,6 +140,45 @@ async def test_the_writer_keeps_its_files_while_the_storage_nodes_are_away(pods)
     await writer.ready(Role.WRITER)
     await pods.follow()
     assert await read_numbers(pods.reader, SPEC) == [1, 2]
+
+
+STEPS = ("its files are kept", "elected for backtrack", "published the image of backtrack", "wrote backtrack")
+
+
+@pytest.mark.parametrize("pods", ["whole", "sparse"], indirect=True)
+async def test_all_processes_may_be_killed_at_each_step_after_the_shutdown(pods, request):
+    writer, nodes, large = pods.writer, pods.writer.nodes, await sum_large(pods.reader, SPEC)
+    is_sparse = request.node.callspec.params["pods"] == "sparse"
+    for number, step in enumerate(STEPS, start=2):
+        await writer.until(lambda status: bool(status.missing_pages) == is_sparse)
+        stopped_at, seen = await pods.strand(), len(writer.log())
+        await ask(writer, SPEC, f"insert into t values ({number})", f"update large set s = '' where i = {number}")
+        assert await writer.post(names.RESYNC, ResyncRequest(lsn=stopped_at).to_json()) == 202
+        await eventually(lambda: step in writer.log()[seen:], writer.log, seconds=DEADLINE_S, every=0.001)  # noqa: B023
+        await asyncio.gather(writer.kill(), nodes.kill(*range(6)), pods.reader.kill(), pods.backup.maker.kill())
+        await nodes.start(*range(6), format_disk=False)
+        await asyncio.gather(writer.start(RESTING), pods.reader.start(), pods.backup.start())
+        await writer.until(lambda _: True)
+        await writer.take_over()
+        await pods.follow()
+        assert await read_numbers(pods.reader, SPEC) == [*range(1, number + 1)]
+        assert await ask(pods.reader, SPEC, "select count(*) from large where s = ''") == [(number - 1,)]
+    assert (await sum_large(pods.reader, SPEC))[0][0] == large[0][0]
+    assert "of the last process is resumed" in writer.log()
+    assert "all pages are copied" not in writer.log()
+    await eventually(lambda: len(list(writer.directory.glob("data-2/*"))) == 2, "only one replica has folders")
+
+
+async def test_the_writer_gives_its_files_up_once_another_one_has_served(pods):
+    writer, reader = pods.writer, pods.reader
+    assert await writer.post(names.RESYNC, ResyncRequest(lsn=(await writer.status()).durable_lsn).to_json()) == 202
+    await eventually(lambda: STEPS[0] in writer.log(), writer.log, seconds=DEADLINE_S, every=0.001)
+    await writer.kill()
+    await reader.take_over()
+    await ask(reader, SPEC, "insert into t values (2)")
+    await writer.start()
+    assert (await writer.ready(Role.READER)).resync is None
+    assert await read_numbers(writer, SPEC) == [1, 2]
 
 
 async def test_a_backtrack_needs_no_writer(pods):

@@ -78,7 +78,7 @@ async def lay_out(tmp_path: Path) -> tuple[MissingPages, FileTree, Read]:
 def test_a_new_file_in_place_of_a_deleted_one_gets_no_old_pages(tmp_path: Path) -> None:
     path = tmp_path / "1"
     path.write_bytes(bytes(4 * PAGE))
-    missing = MissingPages(tmp_path, ["1"], sockets=tmp_path)
+    missing = MissingPages.create(tmp_path, ["1"], sockets=tmp_path)
     path.rename(tmp_path.with_suffix(".old"))  # out of the directory, so that the new file has another inode
     path.write_bytes(b"new" * PAGE)
     missing.fill("1", [(PAGE, memoryview(b"x" * PAGE))])
@@ -91,7 +91,7 @@ def test_a_new_file_in_place_of_a_deleted_one_gets_no_old_pages(tmp_path: Path) 
 def test_a_renamed_file_gets_its_pages_wherever_it_goes(tmp_path: Path) -> None:
     path = tmp_path / "1"
     path.write_bytes(bytes(2 * PAGE))
-    missing = MissingPages(tmp_path, ["1"], sockets=tmp_path)
+    missing = MissingPages.create(tmp_path, ["1"], sockets=tmp_path)
     for number, name in enumerate(("2", "3")):
         path = path.rename(tmp_path / name)
         (tmp_path / "1").write_bytes(b"new")
@@ -102,7 +102,7 @@ def test_a_renamed_file_gets_its_pages_wherever_it_goes(tmp_path: Path) -> None:
 def test_pages_go_only_once_nobody_needs_them(tmp_path: Path) -> None:
     """PostgreSQL reads, writes or has read them lately. A call of a process that has died does not count."""
     (tmp_path / "1").write_bytes(bytes(4 * PAGE))
-    missing = MissingPages(tmp_path, ["1"], sockets=tmp_path, evicts=True)
+    missing = MissingPages.create(tmp_path, ["1"], sockets=tmp_path, evicts=True)
     missing.fill("1", [(0, memoryview(b"x" * PAGE * 4))])
     assert missing.evict("1", 0) == 0
     script = "import os, sys; os.pwrite(os.open(sys.argv[1], os.O_RDWR), bytes(8192), 8192)"
@@ -281,7 +281,7 @@ async def work_at_random(tmp_path: Path, seed: int, evicts: bool, variables: Map
     complete.mkdir()
     tree = await extract_files(image.manifest, lazy, image.read, lambda done, size: None, lambda file: False)
     await extract_files(image.manifest, complete, image.read, lambda done, size: None)
-    missing = MissingPages(lazy, tree.files, sockets=tmp_path, evicts=evicts)
+    missing = MissingPages.create(lazy, tree.files, sockets=tmp_path, evicts=evicts)
     faults, everything, evicted = PageFaults(missing, tree, image.read), missing.left, list[int]()
     script = [sys.executable, str(Path(__file__).with_name("file_operations.py"))]
     folders = [str(lazy / "tables/5"), str(complete / "tables/5")]

@@ -42,7 +42,7 @@ def driver(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def lay_out(folder: Path, *, evicts: bool = False) -> MissingPages:
     for name in FILES:
         (folder / name).write_bytes(bytes(PAGES * PAGE))
-    return MissingPages(folder, FILES, sockets=folder, evicts=evicts)
+    return MissingPages.create(folder, FILES, sockets=folder, evicts=evicts)
 
 
 async def answer(missing: MissingPages, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

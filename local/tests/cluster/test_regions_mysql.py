@@ -10,8 +10,12 @@ from borealis_local.regions.database import NAME, SMALL, GlobalDatabase, run_reg
 from borealis_local.regions.load import run_ledger
 from borealis_local.regions.region import Region
 from borealis_local.regions.wire import Order
+from borealis_local.sessions import CONNECT_S, ask_mysql
 from borealis_local.soak.startup import ENCRYPTED, read_volume
 from borealis_local.statuses import StatusReader
+from borealis_manage.mysql_uri import parse_mysql_uri
+
+from tests.mysql_examples import PREPARED
 
 pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow]
 
@@ -49,6 +53,20 @@ def test_an_encrypted_secondary_begins_with_a_later_image_follows_and_takes_over
         expected = checksums.read_checksums(writer)
         assert (len(expected), checksums.list_differences(expected, checksums.read_checksums(reader))) == (2, [])
         check_new_writer_under_held_commits(both)
+
+
+def test_a_secondary_goes_on_after_the_primary_has_resynchronized(mysql_binaries) -> None:
+    spec = {**SPEC, "parameters": {"sql_generate_invisible_primary_key": "OFF"}}
+    with place() as scratch, run_regions(scratch, spec) as both:
+        eu, us = both.regions
+        both.join()
+        with parse_mysql_uri(eu.local.uri()).connect(seconds=CONNECT_S) as session:
+            for statement in PREPARED.statements:
+                ask_mysql(session, statement)
+        both.until(lambda: us.peek(PREPARED.query) == [1, 2], "the secondary lacks the commits")
+        both.settle()
+        both.switch_over()
+        assert us.local.ask(PREPARED.query) == [1, 2]
 
 
 def check_new_writer_under_held_commits(both: GlobalDatabase) -> None:

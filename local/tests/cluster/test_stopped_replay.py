@@ -1,5 +1,6 @@
 """A MySQL cluster whose log cannot be replayed comes back: by itself while it has a writer, and else by a command."""
 
+import json
 import signal
 from pathlib import Path
 
@@ -9,8 +10,12 @@ from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.host.signals import signal_all
 from borealis_engine.postgres.testing import place
 from borealis_local.local_cluster import LocalCluster
+from borealis_local.sessions import CONNECT_S, ask_mysql
 from borealis_local.soak.injection import Injector
 from borealis_local.soak.processes import read_variable
+from borealis_manage.mysql_uri import parse_mysql_uri
+
+from tests.mysql_examples import EXAMPLES, REFUSED
 
 pytestmark = [pytest.mark.cluster, pytest.mark.mysql, pytest.mark.slow]
 
@@ -46,6 +51,7 @@ def condition(shop, kind):
     return next(each for each in shop.status()["conditions"] if each["type"] == kind)
 
 
+@pytest.mark.core
 def test_the_replicas_are_resynchronized_without_a_person(shop):
     epoch = shop.status()["epoch"]
     with pytest.raises(AssertionError, match="replay has not stopped"):
@@ -55,7 +61,57 @@ def test_the_replicas_are_resynchronized_without_a_person(shop):
     shop.until(lambda: condition(shop, "ReplayRunning")["status"] == "True", "the materializer does not follow")
     shop.borealis("stop", "shop")
     shop.borealis("start", "shop")
-    assert shop.ask("select i from t where n = 1") == [1, 2]
+    assert shop.ask("select i from t where i in (1, 2) and n = 1") == [1, 2]
+
+
+def run_examples(shop, database):
+    """Run the examples as the master user in a new database. Return the answers of those that are not refused."""
+    answers = {}
+    shop.ask(f"create database {database}")
+    for name, example in EXAMPLES.items():
+        with parse_mysql_uri(shop.uri()).connect(seconds=CONNECT_S) as session:
+            try:
+                for statement in (f"use {database}", *example.statements):
+                    ask_mysql(session, statement)
+                answers[name] = ask_mysql(session, example.query)
+            except pymysql.NotSupportedError as error:
+                assert error.args[0] == REFUSED  # noqa: PT017
+    assert answers.keys() == {"cascade", "upsert", "prepared"}
+    return answers
+
+
+@pytest.mark.parametrize("fate", ["alive", "killed", "stopped"])
+@pytest.mark.parametrize("readers", [1, 0])
+def test_each_example_is_refused_or_outlives_the_writer(shop, readers, fate):
+    shop.restore(shop.spec() | {"readers": readers})
+    database, before, cluster = f"{fate}_{readers}", shop.status(), "shop"
+    expected = run_examples(shop, database)
+    if fate == "killed":
+        signal_all(signal.SIGKILL, find_writer(shop))
+        shop.until(lambda: shop.status()["epoch"] > before["epoch"] and shop.settled(), "no writer comes back")
+    elif fate == "stopped":
+        shop.borealis("stop", "shop")
+        shop.borealis("start", "shop")
+    else:
+        shop.borealis("clone", "shop", cluster := "copy")
+        assert (shop.status()["epoch"], condition(shop, "ReplayRunning")["status"]) == (before["epoch"], "True")
+    with parse_mysql_uri(shop.uri(cluster)).connect(seconds=CONNECT_S) as session:
+        session.select_db(database)
+        assert {name: ask_mysql(session, EXAMPLES[name].query) for name in expected} == expected
+    if cluster != "shop":
+        shop.borealis("delete", cluster, "--yes")
+
+
+def test_a_stop_waits_for_a_failure_that_is_yet_to_show(shop):
+    [materializer] = Injector(shop).processes({"metadata": {"name": shop.status()["materializer"]}})[:1]
+    signal_all(signal.SIGSTOP, [materializer])
+    break_replay(shop, -2)
+    shop.borealis("stop", "shop", "--no-wait")
+    shop.until(lambda: "has replayed the latest commits" in json.dumps(shop.status()), "the stop does not wait")
+    signal_all(signal.SIGCONT, [materializer])
+    shop.borealis("stop", "shop")
+    shop.borealis("start", "shop")
+    assert shop.ask("select i from t where i < 0 and n = 1") == [-2, -1]
 
 
 def test_a_command_recovers_the_commits_of_a_writer_that_was_lost(shop):

@@ -199,7 +199,7 @@ class Backtracker:
             return False
         log.info("backtrack %s has restored the database as of %s", name, format_lsn(restored.reached))
         self._prepared = _Prepared(name=name, restored=restored, epoch=leadership.epoch)
-        self._tell(request.uid, BacktrackStage.SWITCHING, "the instances start anew")
+        self._tell(request.uid, BacktrackStage.SWITCHING, "the instances restart")
         return True
 
     async def _restore(self, origin: VolumeOrigin, tell: Tell, leniency: Leniency) -> Restored:

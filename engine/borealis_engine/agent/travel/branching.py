@@ -21,10 +21,11 @@ from borealis_engine.client.errors import ImageNotMade, LeadershipEnded
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.log.log_format import LogFormat
+from borealis_engine.client.log.log_source import NearestLogSource
 from borealis_engine.client.members import Members
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.core.journal import NOBODY
-from borealis_engine.core.messages import BacktrackMark
+from borealis_engine.core.messages import BacktrackMark, History
 from borealis_engine.core.placement import largest_blob
 from borealis_engine.images.capture import Captured
 from borealis_engine.proto.image import Image
@@ -74,6 +75,7 @@ class Branching:
             elected = await campaign(leadership, lease=self._identity.lease)
             if elected.history[-2].epoch > after:
                 raise Overtaken("another instance has been the writer meanwhile")
+            log.info("elected for backtrack %s", name, extra={"epoch": elected.epoch})
             image, record = await self._make_image(restored, elected.end, elected.epoch, mark.at)
             await unless_ended(leadership, self._images.publish(image.manifest, image.blobs))
             log.info("published the image of backtrack %s", name)
@@ -81,6 +83,13 @@ class Branching:
             log.info("wrote backtrack %s", name, extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)})
         finally:
             await leadership.aclose(resign=True)
+
+    async def find_history(self, *, after: Epoch) -> History:
+        """Return the volume's history. Raise Overtaken if a later epoch has committed: its leader may never end."""
+        history, durable = await NearestLogSource(self._members, zone=self._identity.zone).find_durable()
+        if any(entry.epoch > after and entry.start < durable for entry in history):
+            raise Overtaken("the log has gone on in a later epoch")
+        return history
 
     async def _make_image(self, restored: Restored, start: Lsn, epoch: Epoch, at: float) -> tuple[Captured, bytes]:
         identifier, largest = restored.image.system_identifier, largest_blob(self._members.config)

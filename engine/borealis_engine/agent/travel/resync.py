@@ -3,13 +3,16 @@
 The writer shuts its server down, and its data directory begins a new branch of the log, as in a backtrack.
 
 Invariant: after the shutdown this directory is the only complete copy. It is kept, and the switch is repeated, until
-the branch has begun or another writer has served.
+the branch has begun or another writer has served. If the agent is killed meanwhile, its next process does that.
 """
 
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
 from typing import Any, Final
 
 from borealis_engine.agent.attachment import Attachment
@@ -18,14 +21,20 @@ from borealis_engine.agent.roles import Writing
 from borealis_engine.agent.travel.branching import Branching, Overtaken
 from borealis_engine.agent.travel.restoration import FAILURES, Restored
 from borealis_engine.client.errors import BlobsLost
+from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.status import ResyncStatus, Role
-from borealis_engine.contract.volume import Lsn
+from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.history import STRANDED, backtracks, branch_start
 from borealis_engine.core.messages import History
+from borealis_engine.host.directories import discard, keep, list_kept, release
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.capture import Capture
+from borealis_engine.images.changed_files import ChangedFiles
 from borealis_engine.images.image_choice import newest_usable
+from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.proto.manifest import parse_manifest
+from borealis_engine.sql_engine.engine import SqlEngine
+from borealis_engine.sql_engine.setup import InstanceSetup
 
 log = logging.getLogger(__name__)
 NAME: Final = f"{STRANDED}resync"
@@ -35,6 +44,16 @@ REST_S: Final = 20.0
 LONGEST_REST_S: Final = 600.0
 RECENT_S: Final = 3600.0
 AGAIN_S: Final = 2.0  # seconds between two attempts
+SHUTDOWN: Final = "shutdown.json"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Shutdown(JsonValue):
+    """Where the writer has ended. It is stored beside its files."""
+
+    epoch: Epoch
+    durable: Lsn
+    lowest: Lsn  # see `Restored.lowest`
 
 
 def find_rest(history: History, now: float) -> float:
@@ -47,7 +66,15 @@ def find_rest(history: History, now: float) -> float:
 class Resync:
     """The resynchronizations of one instance."""
 
-    def __init__(self, attachment: Attachment, branching: Branching, on_change: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        engine: SqlEngine,
+        setup: InstanceSetup,
+        attachment: Attachment,
+        branching: Branching,
+        on_change: Callable[[], None],
+    ) -> None:
+        self._engine, self._setup = engine, setup
         self.status: ResyncStatus | None = None  # `forget` resets it
         self._attachment, self._branching, self._on_change = attachment, branching, on_change
         self._wanted = asyncio.Event()
@@ -72,6 +99,7 @@ class Resync:
         """Return False when the leadership ends, or True after a resynchronization has ended it."""
         leadership, replica, began = writing.leadership, self._attachment.replica, time.monotonic()
         assert replica is not None
+        assert replica.changes is not None
         history, waiting = leadership.elected.result().history, asyncio.create_task(self._wanted.wait())
         either: set[asyncio.Future[Any]] = {waiting, leadership.ended}
         try:
@@ -83,68 +111,101 @@ class Resync:
             self._tell(f"it begins {rest:.0f} s after the last one, so that clients can work in between")
             await asyncio.wait({leadership.ended}, timeout=left)
         while not leadership.ended.done():
-            obstacle = await self._check_disk(replica, history) or find_obstacle()
+            obstacle = await self._check_disk(replica.changes, history) or find_obstacle()
             if not obstacle and not leadership.ended.done():
-                await self._run(writing, replica, history)
+                await self._run(writing, replica, replica.changes)
                 return True
             self._tell(f"it cannot begin: {obstacle}")
             await asyncio.wait({leadership.ended}, timeout=AGAIN_S)
         return False
 
-    async def _check_disk(self, replica: Replica, history: History) -> str:
+    async def resume(self) -> bool:
+        """Complete the resynchronization during which the last process was killed. Return False if there was none."""
+        if not (kept := list_kept(self._setup.data)):
+            return False
+        log.warning("the resynchronization of the last process is resumed")
+        data, scratch = kept
+        try:
+            await self._branch(Shutdown.from_json((scratch / SHUTDOWN).read_bytes()), partial(self._reopen, *kept))
+        finally:
+            release(self._setup.data)
+            for folder in (scratch, data):
+                await asyncio.to_thread(discard, folder)
+        return True
+
+    async def _reopen(self, data: Path, scratch: Path) -> ChangedFiles:
+        images = self._attachment.images
+        changes = await ChangedFiles.reopen(data, scratch, self._engine.files, images.read, images.keys)
+        if changes.directory.needs_image and isinstance(image := changes.directory.image, LaterImage):
+            self._attachment.choice.hold_pages(image)
+        return changes
+
+    async def _check_disk(self, changes: ChangedFiles, history: History) -> str:
         """Say why the changed pages could not be captured; empty if nothing is known against it."""
         try:
-            needed = await asyncio.to_thread((await self._begin_capture(replica, history)).estimate)
+            needed = await asyncio.to_thread((await self._begin_capture(changes, history)).estimate)
         except FAILURES as error:  # such as a file that was deleted during the listing
             return str(error)
-        if needed <= (spare := DiskSpace.of(replica.data).spare):
+        if needed <= (spare := DiskSpace.of(changes.directory.path).spare):
             return ""
         return (
             f"the changed pages need up to {needed >> 20} MiB of the writer's disk, which has {spare >> 20} MiB free; "
             "drop data that is not needed, or dump the database into a new DBCluster"
         )
 
-    async def _run(self, writing: Writing, replica: Replica, history: History) -> None:
+    async def _run(self, writing: Writing, replica: Replica, changes: ChangedFiles) -> None:
         log.warning("the replicas are resynchronized from this writer's files")
         self._step("the writer shuts down")
         lowest = await replica.server.shut_down(is_current=True)
         await self._attachment.stop_companions()
+        ended = Shutdown(epoch=writing.leadership.epoch, durable=writing.leadership.durable, lowest=lowest)
+        await asyncio.to_thread(_keep_files, changes, ended)
         await writing.leadership.aclose(resign=True)
+
+        async def open_changes() -> ChangedFiles:
+            return changes
+
+        await self._branch(ended, open_changes)
+
+    async def _branch(self, ended: Shutdown, open_changes: Callable[[], Awaitable[ChangedFiles]]) -> None:
+        """Begin the branch with the files of the writer that has ended."""
         self._step("the writer's changed pages become the next page image")
-        capture: Capture | None = None
-        while True:
-            try:
-                capture = capture or await self._begin_capture(replica, history)
-                await self._switch(writing, replica, lowest, capture)
-                return
-            except Overtaken as error:
-                log.warning("the resynchronization ends: %s", error)
-                return
-            except FAILURES as error:
-                log.warning("the resynchronization is interrupted: %s", error)
-                self._step(f"it is repeated after an error: {error}")
-                if capture is not None and isinstance(error, BlobsLost):
-                    capture = await asyncio.to_thread(capture.renew)
-            await asyncio.sleep(AGAIN_S)
+        restored: Restored | None = None
+        try:
+            while True:
+                try:
+                    history = await self._branching.find_history(after=ended.epoch)
+                    restored = restored or await self._describe(await open_changes(), ended, history)
+                    await self._branching.switch(restored, NAME, after=ended.epoch)
+                    return
+                except Overtaken as error:
+                    log.warning("the resynchronization ends: %s", error)
+                    return
+                except FAILURES as error:
+                    log.warning("the resynchronization is interrupted: %s", error)
+                    self._step(f"it is repeated after an error: {error}")
+                    if restored is not None and isinstance(error, BlobsLost):
+                        restored = replace(restored, capture=await asyncio.to_thread(restored.capture.renew))
+                await asyncio.sleep(AGAIN_S)
+        finally:
+            release(self._setup.data)
 
-    async def _switch(self, writing: Writing, replica: Replica, lowest: Lsn, capture: Capture) -> None:
-        restored = Restored(
-            image=replica.image,
-            reached=writing.leadership.durable,
-            lowest=lowest,
-            engine=replica.engine,
-            log=replica.records.log,
-            data=replica.data,
-            capture=capture,
+    async def _describe(self, changes: ChangedFiles, ended: Shutdown, history: History) -> Restored:
+        directory = changes.directory
+        return Restored(
+            image=directory.image,
+            reached=ended.durable,
+            lowest=ended.lowest,
+            engine=self._engine,
+            log=self._engine.log.with_alignment(directory.image.alignment),
+            data=directory.path,
+            capture=await self._begin_capture(changes, history),
         )
-        await self._branching.switch(restored, NAME, after=writing.leadership.epoch)
 
-    async def _begin_capture(self, replica: Replica, history: History) -> Capture:
+    async def _begin_capture(self, changes: ChangedFiles, history: History) -> Capture:
         """Return a capture that names only blobs which the volume still keeps."""
-        images, directory = self._attachment.images, replica.directory
-        assert directory is not None
-        assert replica.changes is not None
-        capture = await asyncio.to_thread(replica.changes.begin_capture, directory.lazy_files(), images.keys)
+        directory = changes.directory
+        capture = await asyncio.to_thread(changes.begin_capture, directory.lazy_files(), self._attachment.images.keys)
         if directory.tree is not None and not directory.needs_image:  # no pin holds its image any more
             capture.keep_only(await self._list_kept_blobs(history))
         return capture
@@ -169,3 +230,15 @@ class Resync:
         if status != self.status:
             self.status = status
             self._on_change()
+
+
+def _keep_files(changes: ChangedFiles, ended: Shutdown) -> None:
+    """Have the files of a writer that was shut down outlive this process."""
+    try:
+        changes.save()
+        (changes.scratch / SHUTDOWN).write_text(ended.to_json())
+        keep(changes.directory.path, changes.scratch)
+    except OSError as error:
+        log.warning("the resynchronization would not survive a restart of this container: %s", error)
+    else:
+        log.info("the writer has shut down, and its files are kept")

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from borealis_engine.fastpath import is_wanted
 from borealis_engine.host.account import Account
@@ -41,34 +41,42 @@ _WORD: Final = 64  # pages whose bits are in one word
 class MissingPages:
     """The map of one server."""
 
-    def __init__(self, data: Path, paths: Iterable[str], *, sockets: Path, evicts: bool = False) -> None:
+    def __init__(self, data: Path, inodes: Mapping[str, int]) -> None:
+        """Open the map in the data directory `data`. `inodes` are those of its files, by their paths in the image."""
+        self._file, self.data, self.inodes = data / MAP, data, inodes
+        self._paths = {inode: path for path, inode in inodes.items()}
+        self._renamed: dict[str, Path] = {}  # where files were last found that are not at their path in the image
+        with self._file.open("rb+") as file:
+            self._map = mmap.mmap(file.fileno(), 0)
+        _, _, self._slots, _, evicts, *_, socket = _HEAD.unpack_from(self._map)
+        self.evicts, self.socket = bool(evicts), Path(os.fsdecode(socket.rstrip(b"\0")))
+        self._address = ctypes.addressof(ctypes.c_char.from_buffer(self._map))
+
+    @classmethod
+    def create(cls, data: Path, paths: Iterable[str], *, sockets: Path, evicts: bool = False) -> Self:
         """Create the map in the data directory `data`. All pages of `paths`, files in it, are missing.
 
         The server asks for them on a socket in the folder `sockets`, which its user has to be able to enter. With
         `evicts`, pages can be evicted. Raise OSError if there is no space for the map.
         """
-        file, self.socket, self.evicts = data / MAP, sockets / SOCKET, evicts
-        self._file, self.data = file, data
         found = {path: os.stat(data / path) for path in paths}
-        self._paths = {info.st_ino: path for path, info in found.items()}
-        self._inodes = {path: inode for inode, path in self._paths.items()}
-        self._renamed: dict[str, Path] = {}  # where files were last found that are not at their path in the image
-        self._devices = {info.st_dev for info in found.values()}
         extents = sum(count_extents(info.st_size) for info in found.values())
-        slots = 1 << (2 * extents).bit_length()
-        with file.open("xb+") as created:
+        slots, device = 1 << (2 * extents).bit_length(), min(info.st_dev for info in found.values())
+        with (data / MAP).open("xb+") as file:
             # A full disk would kill a process that writes into a hole of the map
-            size = _TABLE + slots * _SLOT + extents * _BITS * (4 if evicts else 2)
-            os.posix_fallocate(created.fileno(), 0, size)
-            self._map = mmap.mmap(created.fileno(), 0)
-        file.chmod(0o666)
-        self._map[: _HEAD.size] = _HEAD.pack(
-            MAGIC, min(self._devices), slots, 0, evicts, 0, 0, 0, os.fsencode(self.socket)
-        )
-        self._address = ctypes.addressof(ctypes.c_char.from_buffer(self._map))
+            os.posix_fallocate(file.fileno(), 0, _TABLE + slots * _SLOT + extents * _BITS * (4 if evicts else 2))
+            file.write(_HEAD.pack(MAGIC, device, slots, 0, evicts, 0, 0, 0, os.fsencode(sockets / SOCKET)))
+        (data / MAP).chmod(0o666)
+        created = cls(data, {path: info.st_ino for path, info in found.items()})
         for info in found.values():
             for extent in range(count_extents(info.st_size)):
-                _library().borealis_add(self._address, info.st_ino, extent, count_pages(info.st_size, extent))
+                _library().borealis_add(created._address, info.st_ino, extent, count_pages(info.st_size, extent))
+        return created
+
+    def drop_claims(self) -> None:
+        """Count pages as missing again that a killed process was writing. No other process may use the map."""
+        for claims in range(_TABLE + self._slots * _SLOT, len(self._map), _BITS * (4 if self.evicts else 2)):
+            self._map.move(claims, claims + _BITS, _BITS)
 
     @property
     def environment(self) -> Mapping[str, str]:
@@ -81,7 +89,8 @@ class MissingPages:
         Otherwise the program would read zeros in place of missing pages.
         """
         Launcher().run([program, "--version"], account, cwd=self.data, variables=self.environment)
-        return len(self._devices) == 1 and struct.unpack_from("=Q", self._map, _USERS_AT)[0] > 0
+        devices = {os.stat(self.data / path).st_dev for path in self.inodes}
+        return len(devices) == 1 and struct.unpack_from("=Q", self._map, _USERS_AT)[0] > 0
 
     @property
     def left(self) -> int:
@@ -99,7 +108,7 @@ class MissingPages:
     def of(self, path: str, extent: int) -> int:
         """Return a bitmap of the extent's pages that are neither fetched nor being written. Threads may call it."""
         pages = (ctypes.c_uint64 * (EXTENT_PAGES // _WORD))()
-        _library().borealis_unclaimed(self._address, self._inodes[path], extent, pages)
+        _library().borealis_unclaimed(self._address, self.inodes[path], extent, pages)
         return int.from_bytes(bytes(pages), "little")
 
     def fill(self, path: str, stretches: Iterable[tuple[int, memoryview]]) -> None:
@@ -127,7 +136,7 @@ class MissingPages:
 
     def _is_at(self, place: Path, path: str) -> bool:
         try:
-            return os.stat(place).st_ino == self._inodes[path]
+            return os.stat(place).st_ino == self.inodes[path]
         except (FileNotFoundError, NotADirectoryError):
             return False
 
@@ -155,7 +164,7 @@ class MissingPages:
 
     def _call(self, function: str, path: str, *arguments: int | bytes) -> int:
         """Call a function of the library for a file. Raise OSError if it returns an error."""
-        done = int(getattr(_library(), f"borealis_{function}")(self._address, self._inodes[path], *arguments))
+        done = int(getattr(_library(), f"borealis_{function}")(self._address, self.inodes[path], *arguments))
         if done < 0:
             raise OSError(-done, os.strerror(-done), str(self.data / path))
         return done

@@ -18,6 +18,7 @@ from borealis_engine.testing.clones import RestoredNodes
 from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.waiting import eventually
 
+from tests.mysql_examples import EXAMPLES
 from tests.suites import FULL
 
 from ..conftest import HURRIED
@@ -61,13 +62,40 @@ async def settle(writer, replicas):
     await eventually(is_equal, writer.log, seconds=3 * DEADLINE_S, every=0.2)
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-async def test_no_commit_is_out_of_reach_and_no_difference_goes_unreported(folder, monkeypatch, seed):
-    is_guarded = bool(seed % 2)  # by refusals and generated keys
+def set_guards(monkeypatch, *, is_guarded):
+    """Have new agents run with or without refusals and generated keys, and compare their copies each second."""
     constants = {"agent.travel.resync.REST_S": 0.0, "mysql.plugin.gatekeeper.REFUSING": is_guarded}
     parameters = {"borealis_compare_seconds": "1", "sql_generate_invisible_primary_key": "ON" if is_guarded else "OFF"}
     monkeypatch.setenv(ENV_CONSTANTS, json.dumps(HURRIED | constants))
     monkeypatch.setenv(names.ENV_SETTINGS, Settings(parameters=parameters).to_json())
+
+
+@pytest.mark.parametrize("has_reader", [False, True])
+async def test_without_the_guards_the_living_writer_heals_each_example(folder, monkeypatch, has_reader):
+    set_guards(monkeypatch, is_guarded=False)
+    async with writing(StorageNodes(folder, cluster="shop", lease_s=6.0)) as writer:
+        reader, maker = Agent(writer.nodes, folder, 2), Agent(writer.nodes, folder, 1, program="materializer")
+        replicas, expected, healed = (maker, reader) if has_reader else (maker,), {}, set()
+        try:
+            await asyncio.gather(*(each.start() for each in replicas))
+            await asyncio.gather(*(each.until(lambda status: status.ready) for each in replicas))
+            for name, example in EXAMPLES.items():
+                epoch = (await writer.status()).epoch
+                expected[name] = await ask(writer, SPEC, *example.statements, example.query)
+                await settle(writer, replicas)
+                healed.update([name] if (await writer.status()).epoch > epoch else [])
+            assert healed == EXAMPLES.keys() - {"cascade", "upsert"}  # these two are applied row by row
+            await asyncio.gather(writer.kill(), *([] if has_reader else [reader.start()]))
+            await reader.until(lambda _: True)
+            await reader.take_over()
+            assert {name: await ask(reader, SPEC, each.query) for name, each in EXAMPLES.items()} == expected
+        finally:
+            await asyncio.gather(reader.kill(), maker.kill())
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+async def test_no_commit_is_out_of_reach_and_no_difference_goes_unreported(folder, monkeypatch, seed):
+    set_guards(monkeypatch, is_guarded=bool(seed % 2))
     groups, accepted = iter(StatementGenerator(seed)), 0
     async with writing(StorageNodes(folder, cluster="shop", lease_s=6.0)) as writer:
         reader, backup = Agent(writer.nodes, folder, 2), Backup(writer.nodes, folder)

@@ -18,6 +18,8 @@ from borealis_engine.postgres.sql.session import SqlAddress, session
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 
+from ..unreplayable import resync
+
 pytestmark = [
     pytest.mark.postgres,
     pytest.mark.engine("postgresql"),
@@ -161,3 +163,21 @@ async def test_a_blob_stays_half_empty_if_its_pages_do_not_fit_the_disk(pods: li
             await maker.make_image(writer, SPEC)
         assert "No space left" not in maker.log()
         await maker.kill()
+
+
+async def test_a_writer_that_evicts_pages_resynchronizes_its_replicas(pods: list[Agent]) -> None:
+    first, maker, _, small = pods
+    await write(first, WIDE.format("cold", 30_000), "vacuum freeze cold")  # or a scan would change every page
+    await make_base(first, maker)
+    with small_disk(small, 256):
+        await small.start()
+        await small.ready(Role.READER)
+        assert await first.post(names.RESIGN) == 202
+        await small.take_over()
+        await ask(small, SPEC, "select count(*) from cold", "update cold set s = '' where i % 100 = 0")
+        assert (await small.status()).missing_pages
+        await resync(small, (await small.status()).durable_lsn)
+        end = (await small.status()).durable_lsn
+        await first.until(lambda status: status.ready and status.replay_lsn >= end)
+        assert await ask(first, SPEC, "select count(*), sum(length(s)) from cold") == [(30_000, 29_700 * 420)]
+        await small.kill()
