@@ -161,6 +161,7 @@ conditions:
         Pending: Some instances have not taken them yet.
         RestartPending: A parameter needs a restart, which is under way or waits.
         ParameterRefused: The engine refuses a name or a value. The other parameters are in force.
+        ParameterIgnored: The parameter exists only in RDS or Aurora, or another setting takes precedence. The other parameters are in force.
         ParameterReserved: "[Borealis owns](parameters.md) the parameter."
       unknown:
         NoEvidence: No instance is reachable.

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from borealis_engine.contract.engines import MYSQL, POSTGRESQL
 from borealis_engine.contract.mysql_parameters import OWN_FAMILIES
 from borealis_engine.contract.settings import OWN
-from borealis_engine.postgres.settings import DEFAULTS, DISPOSABLE, LIMITS
+from borealis_engine.postgres.settings import DEFAULTS, LIMITS
 
 from tools.markdown_blocks import join_paragraphs, quote_names, render_table
 
@@ -16,9 +16,9 @@ def render_owned() -> str:
     return join_paragraphs(
         (
             f"### {POSTGRESQL.title}",
-            _render_by_reason("parameters", POSTGRESQL.own_parameters, {**LIMITS, **DISPOSABLE}),
+            _render_by_reason("parameters", POSTGRESQL.own_parameters, POSTGRESQL.fixed_parameters),
             f"### {MYSQL.title}",
-            _render_by_reason("parameters", MYSQL.own_parameters, {}),
+            _render_by_reason("parameters", MYSQL.own_parameters, MYSQL.fixed_parameters),
             "The instances also refuse each name that matches one of these regular expressions.",
             _render_by_reason("names", OWN_FAMILIES, {}),
         )
@@ -34,5 +34,5 @@ def _render_by_reason(heading: str, reasons: Mapping[str, str], fixed: Mapping[s
 
 def render_defaults() -> str:
     """Return the table of the defaults that users may change."""
-    rows = ((f"`{name}`", f"`{value}`") for name, value in sorted(DEFAULTS.items()) if name not in OWN)
+    rows = ((f"`{name}`", f"`{value}`") for name, value in sorted({**DEFAULTS, **LIMITS}.items()) if name not in OWN)
     return render_table(("parameter", "default"), rows)

@@ -8,7 +8,7 @@ Invariant: a replica's server is stopped first, and then its directory is delete
 import asyncio
 import logging
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -17,6 +17,7 @@ from typing import Any, Final, TypeAlias
 from borealis_engine.agent.counters import Counters
 from borealis_engine.agent.replay.crashes import ReplayCrashes
 from borealis_engine.agent.replay.following import Following
+from borealis_engine.agent.replay.limits import LimitWatch
 from borealis_engine.agent.replay.standstill import STILL_S
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.role_state import RoleState
@@ -37,7 +38,7 @@ from borealis_engine.core.history import epoch_of
 from borealis_engine.core.messages import History
 from borealis_engine.host.directories import Trash
 from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.host.errors import InstanceError
+from borealis_engine.host.errors import InstanceError, LimitTooLow
 from borealis_engine.host.process import choose_grace
 from borealis_engine.images.data_directory import fits
 from borealis_engine.images.image_choice import ImageChoice
@@ -98,7 +99,7 @@ class Attachment:
         self.images = ImageClient(members, zone=identity.zone)
         # Pins an image until the instance is ready and has all pages
         self.choice = ImageChoice(self.images, self._initial_image, lazily=is_available())
-        self._stale_plans, self.crashes = 0, ReplayCrashes()
+        self._stale_plans, self.crashes, self.limits = 0, ReplayCrashes(), LimitWatch(self.images, on_change)
         # `detach` resets these five
         self.replica: Replica | None = None
         self.following = Following()
@@ -117,6 +118,7 @@ class Attachment:
         """Return the part of the status that every role has."""
         (epoch, durable), replica, seen, tuning = self.where, self.replica, self.following, self.tuning
         faults, shown = (replica.faults, replica.server.certificate) if replica else (None, "")
+        restarts, held, too_low = self._describe_limits()
         return InstanceStatus(
             name=self._identity.name,
             role=self.state.role,
@@ -139,8 +141,9 @@ class Attachment:
             revision=self._members.config.revision,
             pg_version=self._engine.version,
             settings=tuning.digest,
-            refused=tuning.refused,
-            pending_restart=tuning.pending,
+            refused={**tuning.refused, **too_low},
+            pending_restart=(*tuning.pending, *restarts),
+            held_limits=held,
             tls=replica is not None and replica.server.tls,
             certificates=(*self._members.certificates, *filter(None, [shown])),
             logs=self._setup.logs.status if self._setup.logs else None,
@@ -151,6 +154,11 @@ class Attachment:
             log_versions=LOG_VERSIONS,
             message=self.state.message,
         )
+
+    def _describe_limits(self) -> tuple[tuple[str, ...], tuple[str, ...], Mapping[str, str]]:
+        if self.replica is None or self.state.role not in (Role.READER, Role.WRITER):
+            return (), (), {}
+        return self.limits.describe(self.replica, is_writer=self.state.role is Role.WRITER)
 
     @property
     def replay_error(self) -> str:
@@ -194,27 +202,38 @@ class Attachment:
                 return history, durable
             await self.pause(*signs)
 
-    async def attach(self, history: History, durable: Lsn, launch: Launch) -> Replica:
+    async def attach(self, history: History, durable: Lsn, launch: Launch, *, leads: bool = False) -> Replica:
         """Start a replica in a new directory, which replays the log from the newest image on.
 
         `launch` is called again for another replica if an image cannot be read, or a parameter prevents the start.
+        `leads` is that of `ServerConfiguration`.
         """
         self.crashes.note_history(history)
         self.state.become(Role.ATTACHING, "choosing an image")
         began, unreadable = time.monotonic(), set[str]()
+        too_low: LimitTooLow | None = None
         if self._has_clients:
             self.following.last_commit = None
             self.accompany(self._find_last_commit(self.following, history, durable))
         while True:
             image = await self.choice.choose(history, unreadable)
+            make, floor = (
+                partial(self._start, image, history, durable, launch),
+                self.limits.choose_floor(image, leads=leads),
+            )
             try:
-                replica = await self.tuning.start(partial(self._start, image, history, durable, launch))
+                replica = await self.tuning.start(make, floor=floor, leads=leads and too_low is None)
                 break
+            except LimitTooLow as error:
+                log.warning("the limits stay as high as the log had them, because of %s", error)
+                too_low = error
             except BlobUnavailable as error:
                 log.warning("image %s cannot be read: %s", image.name[:12], error)
                 unreadable.add(image.name)
+        if too_low is not None:
+            self.limits.refuse(replica, too_low)
         self.state.begin_step()
-        self.accompany(_watch_for_branch(self, replica))
+        self.accompany(_watch_for_branch(self, replica), *([self.limits.watch(replica)] if self._has_clients else []))
         self.accompany(self.tuning.logins.watch_roles(replica.server), self._report_stale_plans(replica))
         await self.tuning.apply(replica.server)  # applies settings that arrived during the start
         name = "0" if isinstance(image, InitialImage) else image.name[:12]
@@ -395,7 +414,8 @@ def _has_own_fault(attachment: Attachment, replica: Replica | None) -> bool:
 
 
 def _note_end(attachment: Attachment, replica: Replica) -> None:
-    """Count a crash of replay that other replicas would have too."""
+    """Count a crash of replay that other replicas would have too, and remember the limits that it needed."""
+    attachment.limits.note_end(replica)
     if not _has_own_fault(attachment, replica):
         reached = max(replica.image.end, attachment.following.progress.replay)
         attachment.crashes.note_end(replica.server.replay_failure, reached)

@@ -312,7 +312,7 @@ class Instance:
     # --- attaching --------------------------------------------------------------------------------------------
 
     async def _attach(self, history: History, durable: Lsn) -> Replica:
-        replica = await self.attachment.attach(history, durable, self._launch)
+        replica = await self.attachment.attach(history, durable, self._launch, leads=self._leadership is not None)
         start_replica_tasks(self.attachment, replica, self._engine, self._members)
         self.attachment.accompany(self.succession.watch_writer())
         return replica
@@ -400,14 +400,15 @@ class Instance:
         )
 
     async def _attach_elected(self, leadership: Leadership, elected: Elected) -> Replica:
-        """Return the replica to promote. Attach one if there is none, or if the election has found a backtrack.
+        """Return the replica to promote. Attach one if there is none, if the election has found a backtrack, or if a
+        limit is to be lowered: a server writes the limits with which it was started into the log.
 
         That stops when the leadership ends: the new replica may wait for a D that only this leadership announces.
         """
         replica = self.attachment.replica
-        if replica is not None and replica.image.end > branch_start(elected.history):
-            return replica
         if replica is not None:
+            if replica.image.end > branch_start(elected.history) and not replica.server.read_limits().excess:
+                return replica
             await self.attachment.detach()
         try:
             return await takeover.unless_ended(leadership, self._attach(elected.history, elected.end))

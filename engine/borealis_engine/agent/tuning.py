@@ -17,6 +17,7 @@ from borealis_engine.agent.kept_settings import keep_settings, read_kept_setting
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.settings import Settings
 from borealis_engine.host.errors import CommandFailed, ServerDied, StartFailed
+from borealis_engine.host.memory import memory, memory_limit
 from borealis_engine.logins.attempts import LoginCounters
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.server import Server
@@ -41,6 +42,8 @@ def parse_settings(text: str | bytes) -> Settings:
         raise ValueError("read_only must be true or false, digest a string")
     if not isinstance(settings.insights, bool):
         raise ValueError("insights must be true or false")
+    if settings.size and not all(isinstance(each, int) for each in (settings.size.cpu, settings.size.memory)):
+        raise ValueError("size must have whole numbers")
     if settings.logins:
         require_well_formed(settings.logins)
     return settings
@@ -101,16 +104,18 @@ class Tuning:
         """Note that the server has ended and no settings are in force."""
         self.in_force, self.refused, self.pending, self._full = None, {}, (), False
 
-    async def start(self, make: Make) -> Replica:
+    async def start(self, make: Make, *, floor: Mapping[str, int] | None = None, leads: bool = False) -> Replica:
         """Start the server with the parameters, or with fewer if it does not start.
 
-        `make` starts it with a configuration, and leaves nothing behind if it raises.
+        `make` starts it with a configuration, and leaves nothing behind if it raises. The other arguments are part of
+        that configuration.
         """
         async with self._lock:
             settings = self._wanted
             self.logins.enforce(settings.logins)
             vetted = await self._vet(settings)
-            configuration = self._choose(ServerConfiguration(purpose=self._purpose), settings, vetted)
+            base = ServerConfiguration(purpose=self._purpose, floor=floor or {}, leads=leads)
+            configuration = self._choose(base, settings, vetted)
             try:
                 replica = await make(configuration)
             except StartFailed as error:
@@ -172,16 +177,22 @@ class Tuning:
         The engine's programs check them. With `on_trial` a trial start does too, unless one with the same parameters
         has succeeded.
         """
+        parameters = {**self._choose_defaults(settings), **settings.parameters}
         async with self._vetting:
-            if self._asked[0] != settings.parameters:
-                vetted = await asyncio.to_thread(self._engine.vet, self._setup, settings.parameters)
-                self._asked, self._tried = (settings.parameters, vetted), False
+            if self._asked[0] != parameters:
+                vetted = await asyncio.to_thread(self._engine.vet, self._setup, parameters)
+                self._asked, self._tried = (parameters, vetted), False
             vetted = self._asked[1]
             if on_trial and not self._tried:
                 if vetted.accepted and vetted.accepted != self._good:
                     vetted = await self._try(vetted, alone=alone)
-                self._asked, self._tried = (settings.parameters, vetted), True
+                self._asked, self._tried = (parameters, vetted), True
             return vetted
+
+    def _choose_defaults(self, settings: Settings) -> Mapping[str, str]:
+        """A DBInstance may have another class than its cluster, and in local mode no class limits the memory."""
+        size = settings.size
+        return self._engine.choose_defaults(size, memory_limit() or min(size.memory, memory())) if size else {}
 
     async def _try(self, vetted: Vetted, *, alone: bool) -> Vetted:
         proven_first = dict(sorted(vetted.accepted.items(), key=lambda each: self._good.get(each[0]) != each[1]))

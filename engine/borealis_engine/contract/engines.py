@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from borealis_engine.contract import mysql_parameters
-from borealis_engine.contract.settings import OWN
+from borealis_engine.contract.settings import FIXED, OWN
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,6 +24,7 @@ class EngineProfile:
     reserved_prefix: str  # no database and no user may begin with it
     reserved_names: frozenset[str]  # no database and no user may have one of them
     own_parameters: Mapping[str, str] = field(hash=False, repr=False)  # that Borealis sets itself, with the reasons
+    fixed_parameters: Mapping[str, str] = field(hash=False, repr=False)  # the values of some of them
     worthwhile_log: int  # bytes that take an instance some seconds to replay: an image of so much is worth its cost
     fetch_s: float  # for which replay waits if a chunk of pages is missing
 
@@ -42,6 +43,7 @@ POSTGRESQL: Final = EngineProfile(
         {"postgres", "public", "none", "current_user", "session_user", "user", "template0", "template1"}
     ),
     own_parameters=OWN,
+    fixed_parameters=FIXED,
     worthwhile_log=64 << 20,
     fetch_s=0.0002,  # its log names the pages, so an instance fetches many together (decision 051)
 )
@@ -58,6 +60,7 @@ MYSQL: Final = EngineProfile(
     reserved_prefix="mysql.",
     reserved_names=frozenset({"mysql", "information_schema", "performance_schema", "sys"}),
     own_parameters=mysql_parameters.OWN,
+    fixed_parameters=mysql_parameters.FIXED,
     worthwhile_log=8 << 20,  # a replica repeats the writer's work, and a small transaction has 300 bytes
     fetch_s=0.003,  # its log names rows, so each page is a request of its own
 )

@@ -74,7 +74,26 @@ OWN: Final[Mapping[str, str]] = {
         ("init_file", "init_replica", "init_slave", "mandatory_roles", "partial_revokes", "secure_file_priv"), _ESCAPE
     ),
     "performance_schema": "the agent finds the sessions that block replay in it",
-    "innodb_buffer_pool_size": "it follows from the memory of the instance class",
+}  # fmt: skip
+# Those of OWN that a spec may name with the value that they have on every writer
+FIXED: Final[Mapping[str, str]] = {
+    **dict.fromkeys(
+        (
+            "enforce_gtid_consistency", "gtid_mode", "innodb_file_per_table", "innodb_strict_mode",
+            "log_replica_updates", "log_slave_updates", "partial_revokes", "performance_schema", "skip_name_resolve",
+        ),
+        "on",
+    ),
+    **dict.fromkeys(
+        ("binlog_encryption", "binlog_transaction_compression", "default_table_encryption", "read_only"), "off"
+    ),
+    "binlog_checksum": "CRC32",
+    "binlog_format": "ROW",
+    "binlog_row_image": "FULL",
+    "default_storage_engine": "InnoDB",
+    "innodb_default_row_format": "dynamic",
+    "innodb_flush_log_at_trx_commit": "0",
+    "sync_binlog": "1",
 }  # fmt: skip
 
 OWN_FAMILIES: Final[Mapping[str, str]] = {  # by regular expression

@@ -14,14 +14,13 @@ from borealis_engine.contract.formats import JsonValue, render_value
 from borealis_engine.contract.logins import LoginPolicy
 
 _DURABLE: Final = "durability is the volume's: it is the same whatever is set here"
-_LIMIT: Final = "all instances must agree on it, so it is fixed for every size of instance"
+_RESERVE: Final = "the agent and the master user need these connections"
 _PLACE: Final = "it follows from where the instance runs"
 _FOLLOW: Final = "readers and failover depend on it"
 _LOGS: Final = "the agent reads PostgreSQL's log to notice a commit that no quorum holds"
 _UNSAFE: Final = "it would let damaged data pass"
 _TLS: Final = "the operator issues the server's certificate"
 _PAGES: Final = "missing pages are only fetched where PostgreSQL reads by ordinary calls"
-_SIZE: Final = "it follows from the memory of the instance class"
 
 OWN: Final[Mapping[str, str]] = {
     **dict.fromkeys(
@@ -32,14 +31,7 @@ OWN: Final[Mapping[str, str]] = {
         ),
         _DURABLE,
     ),
-    **dict.fromkeys(
-        (
-            "max_connections", "max_worker_processes", "max_wal_senders", "max_replication_slots",
-            "max_prepared_transactions", "max_locks_per_transaction", "reserved_connections",
-            "superuser_reserved_connections",
-        ),
-        _LIMIT,
-    ),
+    **dict.fromkeys(("reserved_connections", "superuser_reserved_connections"), _RESERVE),
     **dict.fromkeys(
         (
             "cluster_name", "listen_addresses", "port", "unix_socket_directories", "unix_socket_group",
@@ -81,8 +73,37 @@ OWN: Final[Mapping[str, str]] = {
     ),
     "password_encryption": "passwords are stored and checked by SCRAM only",
     "io_method": _PAGES,
-    "shared_buffers": _SIZE,
 }  # fmt: skip
+# Those of OWN that a spec may name with the value that they have on every writer
+FIXED: Final[Mapping[str, str]] = {
+    **dict.fromkeys(("hot_standby", "ssl", "synchronous_commit"), "on"),
+    **dict.fromkeys(
+        (
+            "archive_mode", "default_transaction_read_only", "fsync", "full_page_writes", "ignore_checksum_failure",
+            "logging_collector", "restart_after_crash", "zero_damaged_pages",
+        ),
+        "off",
+    ),
+    "lc_messages": "C",
+    "log_destination": "stderr",
+    "log_min_messages": "warning",
+    "password_encryption": "scram-sha-256",
+    "superuser_reserved_connections": "3",
+}  # fmt: skip
+
+
+def list_spellings(value: str) -> tuple[str, ...]:
+    """Return the ways in which a spec may write a parameter's value."""
+    same = {"on": ("true", "1"), "off": ("false", "0")}.get(value, ())
+    return tuple(dict.fromkeys((value, value.lower(), value.upper(), *same)))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClassSize(JsonValue):
+    """The instance class of a cluster, from which defaults of parameters follow."""
+
+    cpu: int  # cores, rounded up
+    memory: int  # bytes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,9 +115,10 @@ class Settings(JsonValue):
     digest: str = ""  # chosen by the operator; an instance reports the digest of the settings that it runs with
     logins: LoginPolicy | None = None  # None: each role gives its password, with or without TLS
     insights: bool = True  # the instance samples its active sessions
+    size: ClassSize | None = None  # None: the defaults are the same for every class
 
     def to_json(self) -> str:
         """Return one line of JSON. With the defaults of later fields it is that of earlier releases, as are digests."""
-        later = (("logins", None), ("insights", True))
+        later = (("logins", None), ("insights", True), ("size", None))
         raw = {name: value for name, value in render_value(self).items() if (name, value) not in later}
         return json.dumps(raw, separators=(",", ":"))

@@ -221,6 +221,7 @@ class InstanceStatus(JsonValue):
     settings: str = ""  # digest of the Settings in force; parameters that need a restart may still wait for it
     refused: Mapping[str, str] = field(default_factory=dict)  # parameters that PostgreSQL rejects, and why
     pending_restart: tuple[str, ...] = ()  # parameters that take effect only when PostgreSQL starts again
+    held_limits: tuple[str, ...] = ()  # parameters that this reader keeps above their value, because the WAL needs that
     tls: bool = False  # clients can connect by TLS
     login_faults: Mapping[str, str] = field(default_factory=dict)  # by field of the spec; an empty one is not known yet
     slow: Mapping[str, int] = field(default_factory=dict)  # by member name: seconds for which it has been slow

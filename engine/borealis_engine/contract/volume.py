@@ -144,6 +144,7 @@ class VolumeConfig:
     kms_secret: str = ""  # name of the Secret that agents mount for that key
     key_ring: WrappedRing | None = None  # its data keys never change; nothing is written before it is here
     regions: GlobalConfig | None = None  # None: the cluster is no part of a global database
+    sized_defaults: bool = False  # defaults of parameters follow the instance class; not on a volume of release 0.2.0
     # Fields of a later release (contract.formats) as JSON text, by the place of their object. So a member or a pin
     # keeps them for as long as it exists, although the operator builds its value anew.
     unknown: str = field(default="", repr=False)

@@ -6,6 +6,7 @@ InstanceError
 ├── CommandFailed      a program of the engine failed
 ├── AttachFailed       a data directory cannot be made from the image and the log, or does not follow
 │   ├── DiskTooSmall   the disk does not hold what the server needs to start
+│   ├── LimitTooLow    the database uses more than a lowered limit allows
 │   └── StandbyClosed  it follows, but admits no session before a transaction ends, or it is promoted
 ├── CaptureFailed      no image can be made of a data directory as it is
 │   └── DirectoryDamaged   a page has a wrong checksum: the directory has to be made anew
@@ -42,6 +43,14 @@ class AttachFailed(InstanceError):
 
 class DiskTooSmall(AttachFailed):
     """The disk does not hold what the server needs to start."""
+
+
+class LimitTooLow(AttachFailed):
+    """The server of a new writer does not start with a limit that the user has lowered."""
+
+    def __init__(self, name: str, reason: str) -> None:
+        super().__init__(f"{name}: {reason}")
+        self.name, self.reason = name, reason
 
 
 class StandbyClosed(AttachFailed):

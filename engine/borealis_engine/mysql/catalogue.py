@@ -22,6 +22,7 @@ from borealis_engine.contract.mysql_parameters import (
 )
 from borealis_engine.host.account import make_private
 from borealis_engine.host.errors import CommandFailed
+from borealis_engine.host.memory import memory
 from borealis_engine.host.process import reap
 from borealis_engine.mysql import settings
 from borealis_engine.mysql.binaries import MysqlBinaries
@@ -30,7 +31,7 @@ from borealis_engine.mysql.initialize import initialized
 from borealis_engine.mysql.mysqld import LAUNCHER, find_complaint, render_command
 from borealis_engine.mysql.rules import preload
 from borealis_engine.sql_engine.parameters import object_to_text, part, suggest_name
-from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose
+from borealis_engine.sql_engine.setup import LEAST_BUFFERS, MIB, InstanceSetup, Purpose
 from borealis_engine.sql_engine.values import Vetted
 
 TRIAL_S: Final = 120.0  # seconds for all starts together
@@ -85,8 +86,9 @@ class MysqlCatalogue:
             return why
         if name in AT_CREATION:
             return explain_value(name, value)
-        if name in BOUNDS:
-            (low, high, why), number = BOUNDS[name], settings.parse_number(value)
+        bounds = {**BOUNDS, settings.BUFFER_POOL: (LEAST_BUFFERS, memory() * 4 // 5, "sessions need memory too")}
+        if name in bounds:
+            (low, high, why), number = bounds[name], settings.parse_number(value)
             whole = number is not None and (name != COMPARE_SECONDS or value.isdecimal())
             return "" if whole and low <= (number or 0) <= high else f"it must be a number from {low} to {high}: {why}"
         if name in self._names:
@@ -139,7 +141,8 @@ def explain_own(name: str) -> str:
 
 
 def _as_options(parameters: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in parameters.items() if name not in settings.NO_OPTIONS}
+    untried = (*settings.NO_OPTIONS, settings.BUFFER_POOL)  # a trial has little memory
+    return {name: value for name, value in parameters.items() if name not in untried}
 
 
 def _await_start(child: "subprocess.Popen[bytes]", deadline: float) -> str:

@@ -6,6 +6,7 @@ from pathlib import Path
 from borealis_engine.client.log.log_format import LogFormat, Relocation
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.engines import MYSQL
+from borealis_engine.contract.settings import ClassSize
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.errors import BinariesMissing
 from borealis_engine.images.starting_image import StartingImage
@@ -17,7 +18,7 @@ from borealis_engine.mysql.image_files import FILES
 from borealis_engine.mysql.initialize import make_image
 from borealis_engine.mysql.plugin.host import answer_token_checks
 from borealis_engine.mysql.server import MysqlServer
-from borealis_engine.mysql.settings import measure_working_space
+from borealis_engine.mysql.settings import choose_class_defaults, measure_working_space
 from borealis_engine.mysql.sql.active_sessions import hide_literals
 from borealis_engine.proto.image import Image
 from borealis_engine.sql_engine.setup import InstanceSetup, ServerConfiguration
@@ -44,6 +45,10 @@ class MysqlEngine:
         """Run `mysqld --initialize`, which takes some seconds."""
         return make_image(self._binaries, setup, parameters)
 
+    def choose_defaults(self, size: ClassSize, memory: int) -> Mapping[str, str]:
+        """Return connections, the applier's workers, and the buffer pool."""
+        return choose_class_defaults(size, memory)
+
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
         """Let `mysqld --help` read the parameters."""
         return MysqlCatalogue(self._binaries, setup).vet(parameters)
@@ -62,7 +67,7 @@ class MysqlEngine:
 
     def working_space(self, setup: InstanceSetup, configuration: ServerConfiguration) -> int:
         """Return the bytes of the buffer pool, the binlog and the relay log."""
-        return measure_working_space(setup.place, configuration.purpose)
+        return measure_working_space(setup.place, configuration)
 
     def make_server(
         self,

@@ -49,7 +49,13 @@ from borealis_engine.mysql.sql.variables import Variables
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY, ServerCertificate
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
-from borealis_engine.sql_engine.values import ActiveSession, ParameterReport, ReplayProgress, SessionCounts
+from borealis_engine.sql_engine.values import (
+    ActiveSession,
+    ParameterReport,
+    ReplayLimits,
+    ReplayProgress,
+    SessionCounts,
+)
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 START_S: Final = 600.0  # seconds until it must admit a session: it reads a page of each table first
@@ -76,7 +82,7 @@ class MysqlServer:
         records: RecordStream,
     ) -> None:
         self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
-        self.working_space = settings.measure_working_space(setup.place, self._purpose)
+        self.working_space = settings.measure_working_space(setup.place, configuration)
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
         self.replay_failure = ""  # mysqld outlives a transaction that fails
         self._folder = setup.run / "mysql"  # its sockets; the run directory may be a volume that all can enter
@@ -123,6 +129,10 @@ class MysqlServer:
     def certificate(self) -> str:
         """Return the digest of the certificate that mysqld has read; empty if there is no usable one."""
         return self._certificate.digest
+
+    def read_limits(self) -> ReplayLimits:
+        """Return none: the binlog can be applied with any parameters."""
+        return ReplayLimits()
 
     def complete_directory(self) -> None:
         """Make the folders for sockets and temporary files, and install certificate and plugin."""

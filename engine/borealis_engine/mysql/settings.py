@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from borealis_engine.contract.mysql_parameters import AT_CREATION, COMPARE_SECONDS
-from borealis_engine.sql_engine.setup import MIB, LocalSettings, Purpose
+from borealis_engine.contract.settings import ClassSize
+from borealis_engine.sql_engine.setup import MIB, LocalSettings, Purpose, ServerConfiguration
 
 BINLOG: Final = "binlog"  # the names of files in the data directory. No database's folder has a dot or a # in its name
 RELAY_LOG: Final = "relay"
@@ -18,6 +19,7 @@ TEMPORARY: Final = "#tmp"
 REDO: Final = "#innodb_redo"
 KEPT_BINLOG: Final = 256 * MIB  # bytes that an instance with clients keeps for outside replicas
 LOG_SHARE: Final = 16  # the binlog takes at most this part of the disk, and so does the relay log
+BUFFER_POOL: Final = "innodb_buffer_pool_size"
 TIME_ZONE: Final = "time_zone"  # has no option of its name, and needs the database's tables: it is set after the start
 # Only the writer has this limit. A replica must apply a transaction that was committed under a higher one
 TRANSACTION_LIMIT: Final = "max_binlog_cache_size"
@@ -104,6 +106,15 @@ def choose_defaults(place: LocalSettings) -> dict[str, str]:
     return {**DEFAULTS, "temptable_max_ram": str(max(16 * MIB, place.shared_buffers // 2))}
 
 
+def choose_class_defaults(size: ClassSize, memory: int) -> dict[str, str]:
+    """Return the defaults that follow the class. The agent and the sessions need about 2 GiB beside the pool."""
+    return {
+        "max_connections": str(min(max(size.memory // 12582880, int(DEFAULTS["max_connections"])), 16000)),
+        "replica_parallel_workers": str(min(max(size.cpu, 4), 16)),
+        BUFFER_POOL: f"{max(memory // 4, (memory - 2048 * MIB) * 3 // 4) // MIB}M",
+    }
+
+
 def choose_options(
     place: LocalSettings, purpose: Purpose, parameters: Mapping[str, str], created: Mapping[str, str]
 ) -> dict[str, str]:
@@ -116,18 +127,19 @@ def choose_options(
     return {
         **FORMAT,
         **choose_defaults(place),
+        BUFFER_POOL: str(place.shared_buffers),
         **created,
         **{name: value for name, value in parameters.items() if name not in NO_OPTIONS},
         **REPLICATION,
         **(listening if has_clients else _WITHOUT_CLIENTS),
         "max_binlog_size": "64M" if has_clients else "16M",
-        "innodb_buffer_pool_size": str(place.shared_buffers),
     }
 
 
-def measure_working_space(place: LocalSettings, purpose: Purpose) -> int:
+def measure_working_space(place: LocalSettings, configuration: ServerConfiguration) -> int:
     """Return the bytes that a server may write beside its pages: its buffers, its binlog and its relay log."""
-    return place.shared_buffers + 128 * MIB + (KEPT_BINLOG if purpose is Purpose.CLIENTS else 0)
+    buffers = parse_number(configuration.parameters.get(BUFFER_POOL, "")) or place.shared_buffers
+    return buffers + 128 * MIB + (KEPT_BINLOG if configuration.purpose is Purpose.CLIENTS else 0)
 
 
 def bound_log(wanted: int, disk: int) -> int:

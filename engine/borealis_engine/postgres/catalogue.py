@@ -15,12 +15,14 @@ from typing import Final
 from borealis_engine.contract.settings import OWN
 from borealis_engine.host.account import make_private
 from borealis_engine.host.errors import CommandFailed
+from borealis_engine.host.memory import memory
 from borealis_engine.postgres.audit.parameters import explain_reserved
 from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.limits import BOUNDS
 from borealis_engine.postgres.postmaster import LAUNCHER
-from borealis_engine.postgres.settings import NAME, SLOT_LIMIT, parse_size, render_arguments
+from borealis_engine.postgres.settings import BUFFERS, NAME, SLOT_LIMIT, parse_size, render_arguments
 from borealis_engine.sql_engine.parameters import object_to_text, suggest_name
-from borealis_engine.sql_engine.setup import InstanceSetup
+from borealis_engine.sql_engine.setup import LEAST_BUFFERS, MIB, InstanceSetup
 from borealis_engine.sql_engine.values import Vetted
 
 UNFIT: Final[Mapping[str, str]] = {  # parameters with which nobody could connect, or no reader could follow
@@ -137,6 +139,12 @@ def object_to_value(name: str, value: str) -> str:
         return why
     if name == "wal_level" and value.lower() not in WAL_LEVELS:
         return f"Borealis knows {' and '.join(WAL_LEVELS)} only: readers and storage nodes live by the log"
+    if name in BOUNDS:
+        low, high, why = BOUNDS[name]
+        if not (value.isascii() and value.isdecimal() and low <= int(value) <= high):
+            return f"it must be a number from {low} to {high}: {why}"
+    if name == BUFFERS and not LEAST_BUFFERS <= parse_size(value, "8kB") <= (most := memory() * 3 // 4):
+        return f"it must be a size from {LEAST_BUFFERS // MIB}MB to {most // MIB}MB, three quarters of the memory"
     if name == SLOT_LIMIT and not parse_size(value):
         return "it must be a size above 0, such as 4GB: without a bound a forgotten slot fills the instance's disk"
     return ""

@@ -6,6 +6,7 @@ from pathlib import Path
 from borealis_engine.client.log.log_format import LogFormat, Relocation
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.engines import POSTGRESQL
+from borealis_engine.contract.settings import ClassSize
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.postgres.binaries import Binaries
@@ -17,7 +18,7 @@ from borealis_engine.postgres.ldap import answer_ldap, has_ldap
 from borealis_engine.postgres.preload import LIBRARY
 from borealis_engine.postgres.relocation import relocate
 from borealis_engine.postgres.server import PostgresServer
-from borealis_engine.postgres.settings import PostgresConfiguration
+from borealis_engine.postgres.settings import PostgresConfiguration, choose_defaults
 from borealis_engine.postgres.sql.active_sessions import hide_literals
 from borealis_engine.postgres.trial import find_culprits
 from borealis_engine.proto.image import Image
@@ -38,6 +39,10 @@ class PostgresEngine:
     def create(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Image:
         """Run initdb, which takes a second or two. It needs none of the parameters."""
         return make_image(self._binaries, setup.fresh("initdb"), setup.account)
+
+    def choose_defaults(self, size: ClassSize, memory: int) -> Mapping[str, str]:
+        """Return connections, workers, and the memory for the planner and for maintenance."""
+        return choose_defaults(size, memory)
 
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
         """Let `postgres -C` read the parameters."""

@@ -1,8 +1,8 @@
 """Image 0: a new database made by initdb, packed into one blob. Every instance of the volume starts from it.
 
 Invariant: the blob contains a cleanly shut down data directory. Its last WAL record is a shutdown checkpoint, which
-ends at `log_end`. The limits and full_page_writes have their final values already. So the first record of each later
-timeline is END_OF_RECOVERY, and no standby finds limits above its own.
+ends at `log_end`. The limits have their defaults, and full_page_writes its final value. So the first record of each
+later timeline is END_OF_RECOVERY.
 """
 
 import re

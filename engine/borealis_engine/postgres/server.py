@@ -6,7 +6,7 @@ Invariant: each object starts PostgreSQL once, and only in a directory with `sta
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, closing, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, aclosing, closing, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -27,6 +27,7 @@ from borealis_engine.postgres.audit.collector import Collector, choose_audit_lib
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.configuration_file import ConfigurationFile
 from borealis_engine.postgres.hba import report_plaintext
+from borealis_engine.postgres.limits import INSUFFICIENT, Limits
 from borealis_engine.postgres.log.feed import FeedServer
 from borealis_engine.postgres.log.promotion import PostgresPromotion
 from borealis_engine.postgres.log.replay import observe_replay
@@ -45,7 +46,13 @@ from borealis_engine.postgres.writer_rules import WriterRules
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
-from borealis_engine.sql_engine.values import ActiveSession, ParameterReport, ReplayProgress, SessionCounts
+from borealis_engine.sql_engine.values import (
+    ActiveSession,
+    ParameterReport,
+    ReplayLimits,
+    ReplayProgress,
+    SessionCounts,
+)
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 CLOSED: Final = "waits for a transaction with more than 64 subtransactions: a standby sees nothing before it has ended"
@@ -73,7 +80,7 @@ class PostgresServer:
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)
         self.slots = Slots(self.sql_address, lambda: self.file.current)
         self.stale_plan = asyncio.Event()
-        self.replay_failure = ""
+        self._redo_failure, self._limits = RedoFailure(), Limits(data)
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._binaries, self._setup, self._data, self._consistent = binaries, setup, data, image.end
         self._postmaster: Postmaster | None = None  # None until `start`
@@ -115,10 +122,21 @@ class PostgresServer:
         """Return the bytes of the buffers and of the WAL between checkpoints."""
         return self.file.current.working_space
 
+    @property
+    def replay_failure(self) -> str:
+        """Return the record at which the startup process has ended, unless higher limits would get past it."""
+        reason = self._redo_failure.reason
+        return "" if not reason or self.read_limits().lacking else reason
+
+    def read_limits(self) -> ReplayLimits:
+        """Read pg_control."""
+        return self._limits.read(self.file.current)
+
     def complete_directory(self) -> None:
         """Write certificate, configuration, history files and `standby.signal`."""
         setup, records = self._setup, self.feed.records
         clear_sockets(setup.run)
+        self.file.current = self._limits.choose(self.file.current)
         if library := choose_audit_library(self._binaries, setup):
             self.file.current = replace(self.file.current, library=library)
         if self._certificate.install():
@@ -139,14 +157,16 @@ class PostgresServer:
         if not directory.startable(self._data):
             raise AttachFailed(f"{self._data} is no standby's directory; it would open read-write")
         setup, tail, loop = self._setup, deque[str](maxlen=LAST_LINES), asyncio.get_running_loop()
-        arguments = command_line(self._binaries.major, has_clients=bool(setup.place.addresses))
-
-        redo_failure = RedoFailure()
+        first = self.file.current
+        arguments = command_line(self._binaries.major, has_clients=bool(setup.place.addresses), is_hot=first.is_hot)
 
         def pass_on(text: str) -> None:
             on_text(text)
-            redo_failure.read(text)
-            self.replay_failure = redo_failure.reason
+            self._redo_failure.read(text)
+            if self._promotion is None or not self._promotion.begun:
+                self._limits.note_text(text)
+                if INSUFFICIENT in text:  # a standby with sessions pauses there
+                    loop.call_soon_threadsafe(self._give_up_if_lacking)
             if STALE_PLAN in text and not self.stale_plan.is_set():
                 loop.call_soon_threadsafe(self.stale_plan.set)
             report_plaintext(text, self.file.current.admission)
@@ -154,12 +174,16 @@ class PostgresServer:
             tail.extend(line for line in lines if not line.startswith("LOCATION:"))
 
         try:
-            if self.file.current.parameters:
-                await asyncio.to_thread(_require_memory, self._binaries, self._setup, self._data, arguments)
+            if first.parameters and first.limits == first.wanted_limits:  # what the log needs is not the user's choice
+                await asyncio.to_thread(_require_memory, self._binaries, setup, self._data, arguments, first.buffers)
             await self._stack.enter_async_context(self.feed.serve(setup.run))
             self._spawn(arguments, environment, pass_on)
             await self._await_session(while_closed)
         except ServerDied as error:
+            if too_low := self._limits.explain_end(first):
+                raise too_low from error
+            if self._give_up_if_lacking():
+                raise AttachFailed(self.feed.records.gone) from error
             raise StartFailed(str(error), "; ".join(tuple(tail))) from error
         self._bounding = start_task(self.slots.keep_bounded(), "the watch over replication slots")
 
@@ -205,9 +229,12 @@ class PostgresServer:
         """Look for the roles in pg_roles."""
         return await find_barred_roles(self.sql_address, roles)
 
-    def observe_replay(self) -> AsyncGenerator[ReplayProgress, None]:
+    async def observe_replay(self) -> AsyncGenerator[ReplayProgress, None]:
         """Ask PostgreSQL how far it has come, in one session."""
-        return observe_replay(self.sql_address, self.feed, measure=self.file.current.purpose is Purpose.IMAGES)
+        is_imaging = self.file.current.purpose is Purpose.IMAGES
+        async with aclosing(observe_replay(self.sql_address, self.feed, measure=is_imaging)) as looks:
+            async for seen in looks:
+                yield replace(seen, repeated_s=self._limits.measure_lowering(seen.epoch)) if is_imaging else seen
 
     def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
         """Return the tasks that pass hot standby feedback on, and that put a renewed certificate into force."""
@@ -231,6 +258,14 @@ class PostgresServer:
             with sql_errors():
                 await recovery.disable_subscriptions(self.sql_address)
         return await recovery.shut_down(self.process, self._data)
+
+    def _give_up_if_lacking(self) -> bool:
+        """Stop following the log if it needs higher limits than this hot standby has. Return whether it does."""
+        lacking = self.read_limits().lacking if self.file.current.is_hot else {}
+        if lacking:
+            needs = ", ".join(f"{name} = {value}" for name, value in lacking.items())
+            self.feed.records.gone = f"the server restarts, because the WAL requires {needs}"
+        return bool(lacking)
 
     async def _reload_certificate(self) -> None:
         with sql_errors():
@@ -279,6 +314,7 @@ class PostgresServer:
         """
         clock, process, feed, records = asyncio.get_running_loop().time, self.process, self.feed, self.feed.records
         reached, since = (Lsn(0), Lsn(0), ""), clock()
+        patience, reason = (CLOSED_S, CLOSED) if self.file.current.is_hot else (0.0, "starts with lower limits")
         while clock() - since < START_S:
             if not process.alive:
                 raise ServerDied(f"PostgreSQL ended with {process.died.result()}")
@@ -290,18 +326,20 @@ class PostgresServer:
                         return
             if (now := (records.passed, feed.applied, process.replayed_segment)) != reached:
                 reached, since = now, clock()
-            elif feed.applied >= max(self._consistent, records.whole) and clock() - since > CLOSED_S:
-                await while_closed(CLOSED)
-                since = clock() - CLOSED_S
+            elif feed.applied >= max(self._consistent, records.whole) and clock() - since > patience:
+                await while_closed(reason)
+                since = clock() - patience
             await asyncio.sleep(POLL_S)
         raise ServerDied(f"PostgreSQL admits no session, and has made no progress for {START_S:g} s")
 
 
-def _require_memory(binaries: Binaries, setup: InstanceSetup, data: Path, arguments: Sequence[str]) -> None:
+def _require_memory(
+    binaries: Binaries, setup: InstanceSetup, data: Path, arguments: Sequence[str], buffers: int
+) -> None:
     """Raise ServerDied if the user's parameters need so much memory that the kernel would kill the pod."""
     command = [binaries.path("postgres"), "-D", str(data), *arguments]
     try:
-        lacking = explain_shortage(command, setup.account, data=data, buffers=setup.place.shared_buffers)
+        lacking = explain_shortage(command, setup.account, data=data, buffers=buffers)
     except CommandFailed as error:
         raise ServerDied(str(error)) from error
     if lacking:

@@ -1,9 +1,8 @@
 """Renders PostgreSQL's configuration: fixed settings, limits, and the user's parameters. Pure.
 
-The `max_*` settings that a standby compares with its primary are fixed: they are the same on every instance, whatever
-its size, and never shrink. In postgresql.conf the user's parameters come before Borealis's own, so that they could not
-replace one even if they were not filtered. Settings that protect durability are on PostgreSQL's command line. It
-overrides every file, so neither SQL nor a superuser's ALTER SYSTEM changes them.
+In postgresql.conf the user's parameters come before Borealis's own, so that they could not replace one even if they
+were not filtered. Settings that protect durability are on PostgreSQL's command line. It overrides every file, so
+neither SQL nor a superuser's ALTER SYSTEM changes them.
 """
 
 import re
@@ -12,6 +11,7 @@ from dataclasses import dataclass, fields, replace
 from typing import Final, Self
 
 from borealis_engine.contract.names import SUPERUSER
+from borealis_engine.contract.settings import ClassSize
 from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY
 from borealis_engine.sql_engine.setup import MIB, LocalSettings, Purpose, ServerConfiguration
 
@@ -20,7 +20,7 @@ AGENTS: Final = "agent"  # name of the map in pg_ident.conf
 FEED_PORT: Final = 5433  # part of the name of the feed's unix socket; nothing listens on TCP there
 DEFAULT_LOG_LIMIT: Final = 64 * MIB
 
-LIMITS: Final[Mapping[str, str]] = {
+LIMITS: Final[Mapping[str, str]] = {  # the defaults of those that replay depends on; `limits` chooses their values
     "max_connections": "500",
     "max_worker_processes": "16",
     "max_wal_senders": "10",
@@ -79,6 +79,9 @@ DEFAULTS: Final[Mapping[str, str]] = {  # defaults that differ from PostgreSQL's
     "ssl_min_protocol_version": "TLSv1.2",
     "maintenance_io_concurrency": "512",  # replay announces so many pages ahead, and the agent fetches them together
 }
+BUFFERS: Final = "shared_buffers"
+RESERVED_SINCE: Final = 16  # the major version that can keep connections free for the master user
+RESERVED: Final = 3  # such connections, beside as many for the agent
 PRELOAD: Final = "shared_preload_libraries"
 WAL_SIZE: Final = "max_wal_size"  # users may set a smaller one
 SLOT_LIMIT: Final = "max_slot_wal_keep_size"  # users set it for their own slots
@@ -86,7 +89,7 @@ DEFAULT_SLOT_LIMIT: Final = 4096 * MIB
 # The part behind a dot belongs to an extension
 NAME: Final = re.compile(r"[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*)?", re.ASCII)
 _SIZE: Final = re.compile(r"\s*([0-9]{1,9})\s*(kB|MB|GB|TB)?\s*")
-_UNITS: Final = {"kB": 1 << 10, "MB": MIB, "GB": 1 << 30, "TB": 1 << 40}
+_UNITS: Final = {"8kB": 8 << 10, "kB": 1 << 10, "MB": MIB, "GB": 1 << 30, "TB": 1 << 40}
 _ESCAPES: Final = {"\\": r"\\", "'": "''", "\n": r"\n", "\r": r"\r"}
 
 
@@ -99,10 +102,22 @@ class PostgresConfiguration(ServerConfiguration):
     library: str = ""  # is preloaded before those of the user's shared_preload_libraries
     urgent: bool = False  # a promotion is near, and replay cancels queries at once
     log_limit: int = DEFAULT_LOG_LIMIT  # bytes of log since the last checkpoint, at most; see `checkpoints`
+    limits: Mapping[str, int] | None = None  # with which the server was started; None: the wanted ones
+    is_hot: bool = True  # False: it admits no session before its promotion, so its limits may be below the log's
 
     def with_choices(self, chosen: ServerConfiguration) -> Self:
         """Return this configuration with what the agent has chosen."""
         return replace(self, **{each.name: getattr(chosen, each.name) for each in fields(ServerConfiguration)})
+
+    @property
+    def wanted_limits(self) -> dict[str, int]:
+        """Return the user's values of the LIMITS, or their defaults."""
+        return {name: int(self.parameters.get(name, default)) for name, default in LIMITS.items()}
+
+    @property
+    def buffers(self) -> int:
+        """Return `shared_buffers` in bytes."""
+        return parse_size(self.parameters.get(BUFFERS, ""), "8kB") or self.place.shared_buffers
 
     @property
     def slot_limit(self) -> int:
@@ -112,7 +127,7 @@ class PostgresConfiguration(ServerConfiguration):
     @property
     def working_space(self) -> int:
         """Return the bytes that the server may write beside the pages on its disk: its buffers, and its log."""
-        return self.place.shared_buffers + 2 * self.max_wal_size
+        return self.buffers + 2 * self.max_wal_size
 
     @property
     def max_wal_size(self) -> int:
@@ -120,10 +135,21 @@ class PostgresConfiguration(ServerConfiguration):
         return min(parse_size(self.parameters.get(WAL_SIZE, "")) or self.log_limit, self.log_limit)
 
 
-def parse_size(value: str) -> int:
-    """Return a size in bytes, or 0 if `value` is malformed. A number without a unit is in MB."""
+def choose_defaults(size: ClassSize, memory: int) -> dict[str, str]:
+    """Return the defaults that follow the class, by the formulas of RDS. Limits are the same on all instances."""
+    return {
+        "max_connections": str(min(max(size.memory // 9531392, int(LIMITS["max_connections"])), 5000)),
+        "max_worker_processes": str(max(2 * size.cpu, int(LIMITS["max_worker_processes"]))),
+        "max_parallel_workers": str(max(size.cpu // 2, 8)),
+        "effective_cache_size": f"{memory // 2 // MIB}MB",
+        "maintenance_work_mem": f"{min(max(memory // 63963136, 64), 2047)}MB",
+    }
+
+
+def parse_size(value: str, unit: str = "MB") -> int:
+    """Return a size in bytes, or 0 if `value` is malformed. `unit` is that of a number without one."""
     found = _SIZE.fullmatch(value)
-    return int(found[1]) * _UNITS[found[2] or "MB"] if found else 0
+    return int(found[1]) * _UNITS[found[2] or unit] if found else 0
 
 
 def render_configuration(configuration: PostgresConfiguration) -> str:
@@ -135,7 +161,7 @@ def render_configuration(configuration: PostgresConfiguration) -> str:
         "port": str(place.port),
         "unix_socket_directories": quote_item(place.sockets),
         "unix_socket_permissions": "0700",
-        "shared_buffers": f"{place.shared_buffers // 1024}kB",
+        BUFFERS: f"{configuration.buffers // 1024}kB",
         "primary_conninfo": f"host={quote_conninfo(place.sockets)} port={FEED_PORT} user=feed sslmode=disable",
         WAL_SIZE: f"{configuration.max_wal_size // MIB}MB",
         "ssl": "off",
@@ -159,15 +185,18 @@ def render_configuration(configuration: PostgresConfiguration) -> str:
         own |= {"max_standby_streaming_delay": "0", "max_standby_archive_delay": "0"}
     # PostgreSQL would wait for a restart for as long as the file differs from its command line
     parameters = {name: value for name, value in configuration.parameters.items() if name != ORIGINS}
-    return render_settings({**DEFAULTS, **parameters, **LIMITS, **own})
+    limits = {name: str(value) for name, value in (configuration.limits or configuration.wanted_limits).items()}
+    return render_settings({**DEFAULTS, **parameters, **limits, **own})
 
 
-def command_line(major: int, *, has_clients: bool = True) -> list[str]:
+def command_line(major: int, *, has_clients: bool = True, is_hot: bool = True) -> list[str]:
     """Return the arguments of `postgres` other than its data directory.
 
     A server without clients has none of the user's parameters, and replays log that was written with any.
     """
-    known = dict(DISPOSABLE)
+    known = {**DISPOSABLE, "hot_standby": "on" if is_hot else "off"}
+    if major >= RESERVED_SINCE:
+        known["reserved_connections"] = str(RESERVED)
     if major >= 17:
         known["allow_alter_system"] = "off"
     if major >= 18:

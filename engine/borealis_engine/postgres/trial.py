@@ -20,15 +20,14 @@ from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.catalogue import complaint
 from borealis_engine.postgres.initdb import run_initdb
 from borealis_engine.postgres.postmaster import START_S, explain_shortage, try_start
-from borealis_engine.postgres.settings import FEED_PORT, PostgresConfiguration, command_line
+from borealis_engine.postgres.settings import BUFFERS, FEED_PORT, PostgresConfiguration, command_line
 from borealis_engine.sql_engine.parameters import part
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup
 
 TRIAL_PORT: Final = FEED_PORT + 1  # part of the socket's name, beside PostgreSQL's own and the feed's
 TRIAL_S: Final = 120.0  # seconds for all starts together
-# Bytes of shared_buffers of a trial beside the running instance; users cannot set their number
-BUFFERS: Final = 1 * MIB
+FEW_BUFFERS: Final = 1 * MIB  # bytes of shared_buffers of a trial beside the running instance
 PLAINLY: Final = ("-c", "log_error_verbosity=default")  # messages without places in PostgreSQL's source
 
 
@@ -42,10 +41,10 @@ def find_culprits(
     exceeded.
     """
     with _database(binaries, setup) as data:
-        attempt = _Attempt(binaries, setup, data, setup.place.shared_buffers if alone else BUFFERS)
+        attempt = _Attempt(binaries, setup, data, setup.place.shared_buffers if alone else FEW_BUFFERS)
         if wrong := attempt({}):
             raise CommandFailed(f"PostgreSQL does not start on trial: {wrong}")
-        return part(parameters, attempt)
+        return part({name: value for name, value in parameters.items() if name != BUFFERS}, attempt)
 
 
 class _Attempt:

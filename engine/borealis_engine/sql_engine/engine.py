@@ -7,6 +7,7 @@ from typing import Protocol
 
 from borealis_engine.client.log.log_format import LogFormat, Relocation
 from borealis_engine.client.log.record_stream import RecordStream
+from borealis_engine.contract.settings import ClassSize
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.starting_image import StartingImage
@@ -57,6 +58,9 @@ class SqlEngine(Protocol):
 
         `parameters` are the user's, not yet vetted. An engine stores in the image those that can only be chosen now.
         """
+
+    def choose_defaults(self, size: ClassSize, memory: int) -> Mapping[str, str]:
+        """Return the defaults of parameters for a cluster of this class, on an instance with so many bytes."""
 
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
         """Check names and values without starting a server.

@@ -20,7 +20,13 @@ from borealis_engine.host.process import ServerProcess
 from borealis_engine.images.still_point import StillPoint
 from borealis_engine.sql_engine.promotion import Promotion
 from borealis_engine.sql_engine.setup import ServerConfiguration
-from borealis_engine.sql_engine.values import ActiveSession, ParameterReport, ReplayProgress, SessionCounts
+from borealis_engine.sql_engine.values import (
+    ActiveSession,
+    ParameterReport,
+    ReplayLimits,
+    ReplayProgress,
+    SessionCounts,
+)
 
 # Called again and again while a server follows the log but admits no session. It gets the reason.
 WhileClosed: TypeAlias = Callable[[str], Awaitable[None]]
@@ -61,6 +67,9 @@ class Server(Protocol):
     def replay_failure(self) -> str:
         """The record at which replay has ended the server, and why; else empty. The text is the same at each start."""
 
+    def read_limits(self) -> ReplayLimits:
+        """Return the limits of replay. This is cheap, and allowed also after the server has ended."""
+
     def complete_directory(self) -> None:
         """Add to the extracted image all that a replica needs on this machine, such as its configuration. This blocks.
 
@@ -73,7 +82,8 @@ class Server(Protocol):
         """Start the server with additional environment variables, and return once it admits sessions.
 
         `on_text` gets whole lines of the server's log without passwords, on another thread. Raise StartFailed if the
-        server ends or makes no progress, AttachFailed if `records` are gone, and whatever `while_closed` raises.
+        server ends or makes no progress, AttachFailed if `records` are gone or the log needs higher limits, and
+        whatever `while_closed` raises.
         """
 
     async def stop(self, grace: float = ...) -> None:

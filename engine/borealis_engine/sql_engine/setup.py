@@ -102,6 +102,9 @@ class ServerConfiguration:
     read_only: bool = False  # new transactions cannot write, except the agent's
     admission: Admission = BY_PASSWORD
     leniency: Leniency = Leniency.NONE  # only for the purpose RECOVERY
+    floor: Mapping[str, int] = field(default_factory=dict)  # `ReplayLimits` that the log is known to need
+    # The instance is elected. So its server starts with the wanted limits, even if it then cannot serve as a replica
+    leads: bool = False
 
 
 def listen_addresses(pod_ip: str) -> tuple[str, ...]:

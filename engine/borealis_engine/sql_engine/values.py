@@ -52,6 +52,27 @@ class ParameterReport:
     pending: tuple[str, ...]  # these need a restart
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplayLimits:
+    """The parameters of which a replica needs at least the writer's value, by name. Only PostgreSQL has some."""
+
+    running: Mapping[str, int] = field(default_factory=dict)
+    wanted: Mapping[str, int] = field(default_factory=dict)  # by the user's parameters, or by default
+    needed: Mapping[str, int] = field(default_factory=dict)  # by the log at the present position of replay
+    # The most that the log has needed since the image. The server cannot go on if it runs with less
+    highest: Mapping[str, int] = field(default_factory=dict)
+
+    @property
+    def lacking(self) -> dict[str, int]:
+        """Return the values that the next server needs, if this one runs with less."""
+        return {name: value for name, value in self.highest.items() if value > self.running[name]}
+
+    @property
+    def excess(self) -> tuple[str, ...]:
+        """Return the limits that are higher than wanted."""
+        return tuple(name for name, value in self.running.items() if value > self.wanted[name])
+
+
 class SessionState(StrEnum):
     """The state of a client's session. The values are labels of the metric borealis_instance_connections."""
 

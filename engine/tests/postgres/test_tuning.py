@@ -28,7 +28,9 @@ from borealis_engine.postgres.log.checkpoints import (
     is_other,
 )
 from borealis_engine.postgres.settings import (
+    BUFFERS,
     DEFAULTS,
+    LIMITS,
     SLOT_LIMIT,
     WAL_SIZE,
     PostgresConfiguration,
@@ -61,8 +63,8 @@ def parse(text: str) -> dict[str, str]:
 def test_nothing_that_is_borealis_s_own_can_be_replaced() -> None:
     plain = parse(render_configuration(PostgresConfiguration(place=PLACE)))
     # The last two are users' settings that the agent bounds
-    assert set(plain) <= {*OWN, *DEFAULTS, SLOT_LIMIT, WAL_SIZE}
-    everything = {name: "spoilt" for name in plain if name not in DEFAULTS}
+    assert set(plain) <= {*OWN, *DEFAULTS, *LIMITS, BUFFERS, SLOT_LIMIT, WAL_SIZE}
+    everything = {name: "spoilt" for name in plain if name not in {*DEFAULTS, *LIMITS}}
     spoilt = PostgresConfiguration(place=PLACE, parameters=everything)
     assert parse(render_configuration(spoilt)) == plain
     defaults = PostgresConfiguration(place=PLACE, parameters={"log_checkpoints": "on"})

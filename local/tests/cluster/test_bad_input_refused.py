@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from borealis_engine.contract.extensions import ALLOWED
-from borealis_engine.contract.settings import OWN
+from borealis_engine.contract.settings import FIXED, OWN
 from borealis_local.cli import background
 from borealis_local.cli.commands import apply_crds
 from borealis_local.state import State
@@ -142,7 +142,7 @@ def test_a_bad_cluster(client: ApiClient, spec: dict[str, Any], told: str) -> No
 
 
 def test_parameters_of_borealis_are_refused_by_name(client: ApiClient) -> None:
-    for name in sorted(OWN)[::10]:  # the whole list is compared with the contract elsewhere
+    for name in sorted(OWN.keys() - FIXED.keys())[::10]:  # the whole list is compared with the contract elsewhere
         told = refusal(client, "DBCluster", {"parameters": {"work_mem": "4MB", name: "1"}})
         assert told.endswith(f": spec.parameters: {name} is set by Borealis itself; leave it out")
 

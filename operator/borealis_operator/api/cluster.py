@@ -1,8 +1,7 @@
 """Parse a DBCluster: the spec of its user, and the status that the operator wrote before."""
 
-import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from borealis_engine.contract.audit import LogExport
@@ -33,6 +32,7 @@ from borealis_operator.api.fields import (
 from borealis_operator.api.iam import IamSpec, parse_iam
 from borealis_operator.api.log_export import parse_log_export
 from borealis_operator.api.names import INSTANCE, READER, SKIP_BACKUP, STORAGE, WRITER
+from borealis_operator.api.parameters import SortedParameters, parse_parameters, requires_tls, sort_parameters
 from borealis_operator.api.pods.classes import CLASS_NAME
 from borealis_operator.api.pods.gateway import GlobalSpec, parse_global
 from borealis_operator.api.pods.maintenance import (
@@ -66,8 +66,6 @@ WINDOW: Final = "spec.backtrackWindow"
 MAX_WINDOW: Final = 72  # hours
 MAX_NAME: Final = 45  # leaves room for "-instance-<n>-<5 characters>" in a label of 63
 SERVICE_NAME: Final = r"[a-z]([-a-z0-9]*[a-z0-9])?"
-PARAMETER_NAME: Final = r"[a-z_][a-z0-9_]{0,62}([.][a-z_][a-z0-9_]{0,62})?"
-PARAMETER_REMEDY: Final = "write it in lower case, with digits, underscores and at most one dot, such as work_mem"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -148,6 +146,11 @@ class ClusterSpec:
     window_s: float = 0.0  # how far back a backtrack is to reach
     source: Source | None = None  # what the cluster begins with; None: an empty database
     origin: Origin | None = None  # the source as it was found; None also once the cluster has a volume
+
+    @property
+    def sorted_parameters(self) -> SortedParameters:
+        """What becomes of `parameters`."""
+        return sort_parameters(self.engine, self.parameters, tls_required=self.tls.required)
 
     @property
     def wanted_readers(self) -> int:
@@ -253,6 +256,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
     running, autoscaling = str(status.raw.get("engineVersion", "")), subsection(spec, "readerAutoscaling")
     engine = parse_engine(spec, running)
     version = parse_version(spec, engine, running, catalogue)
+    parameters, tls = parse_parameters(spec), parse_tls(spec)
     return ClusterSpec(
         engine=engine,
         engine_version=version,
@@ -275,7 +279,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         max_lag_s=parse_max_lag(spec),
         openshift=catalogue.openshift,
         autoscaling=parse_autoscaling(autoscaling) if autoscaling else None,
-        parameters=_parameters(spec),
+        parameters=parameters,
         insights=flag(spec, "enablePerformanceInsights", "spec.enablePerformanceInsights", default=True),
         deletion_protection=flag(spec, "deletionProtection", "spec.deletionProtection"),
         failover=parse_failover(spec),
@@ -283,7 +287,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         maintenance_window=parse_maintenance_window(spec),
         stopped=flag(spec, "stopped", "spec.stopped"),
         clients=parse_clients(spec),
-        tls=parse_tls(spec),
+        tls=replace(tls, required=tls.required or requires_tls(engine, parameters)),
         iam=parse_iam(spec),
         extensions=parse_extensions(spec, engine),
         kms_key=parse_encryption(spec),
@@ -336,17 +340,6 @@ def _class(spec: Raw) -> str:
     if name and given.get("resources"):
         raise ConfigInvalid(name_field, "stands beside spec.instance.resources", "leave out one of them")
     return name
-
-
-def _parameters(spec: Raw) -> Mapping[str, str]:
-    """Return the parameters as text. `plan.instances.settings` decides which of them may be set."""
-    given = subsection(spec, "parameters")
-    for name, value in given.items():
-        if isinstance(value, bool) or not isinstance(value, str | int):
-            raise ConfigInvalid(f"spec.parameters.{name}", f"{value!r} is not a string", "put it in quotes")
-        if not re.fullmatch(PARAMETER_NAME, name):
-            raise ConfigInvalid(f"spec.parameters.{name}", "is no name of a parameter", PARAMETER_REMEDY)
-    return {name: str(value) for name, value in given.items()}
 
 
 def _secret_name(spec: Raw) -> str:

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -114,37 +115,51 @@ async def restore_point(
     indexes are checked at the point. `keys` are those of the volume that gets the new image.
     """
     image, source = await _find(origin, engine, tell)
-    beside, scratch = setup.beside("source"), setup.fresh("restoration")
-    replica = Replica(
-        engine,
-        beside,
-        image,
-        source,
-        history=source.history,
-        durable=source.end,
-        configuration=ServerConfiguration(purpose=Purpose.RECOVERY, leniency=leniency),
-        on_progress=lambda done, size: tell(f"reading the source: {done // STEP * STEP // MIB} of {size // MIB} MiB"),
-    )
-    try:
-        for folder in (beside.run, scratch):
-            make_private(folder, setup.account)
-        capture, environment = await _lay_out(replica, scratch, keys, shares_blobs=origin.shares_blobs)
-        async with _fetching_all(replica) if origin.is_distant else nullcontext():
-            await _reach(replica, environment, source.end, tell)
-        if check:
-            await replica.server.check_integrity(tell)
-        yield Restored(
-            image=image,
-            reached=source.end,
-            lowest=await replica.server.shut_down(),
-            engine=engine,
-            log=replica.records.log,
-            data=replica.data,
-            capture=capture,
+    beside, floor = setup.beside("source"), dict[str, int]()
+    while True:
+        scratch = setup.fresh("restoration")
+        replica = Replica(
+            engine,
+            beside,
+            image,
+            source,
+            history=source.history,
+            durable=source.end,
+            configuration=ServerConfiguration(purpose=Purpose.RECOVERY, leniency=leniency, floor=floor),
+            on_progress=partial(_tell_reading, tell),
         )
-    finally:
-        await replica.stop()
-        await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
+        try:
+            for folder in (beside.run, scratch):
+                make_private(folder, setup.account)
+            capture, environment = await _lay_out(replica, scratch, keys, shares_blobs=origin.shares_blobs)
+            try:
+                async with _fetching_all(replica) if origin.is_distant else nullcontext():
+                    await _reach(replica, environment, source.end, tell)
+            except FAILURES:
+                if not (limits := replica.server.read_limits()).lacking:
+                    raise
+                log.info("replay begins again, because the log needs higher limits: %s", limits.lacking)
+                floor = dict(limits.highest)
+                continue
+            if check:
+                await replica.server.check_integrity(tell)
+            yield Restored(
+                image=image,
+                reached=source.end,
+                lowest=await replica.server.shut_down(),
+                engine=engine,
+                log=replica.records.log,
+                data=replica.data,
+                capture=capture,
+            )
+            return
+        finally:
+            await replica.stop()
+            await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
+
+
+def _tell_reading(tell: Tell, done: int, size: int) -> None:
+    tell(f"reading the source: {done // STEP * STEP // MIB} of {size // MIB} MiB")
 
 
 async def _find(origin: Origin, engine: SqlEngine, tell: Tell) -> tuple[StartingImage, LogUntil]:

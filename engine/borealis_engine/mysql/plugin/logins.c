@@ -5,9 +5,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "privileges.h"
 #include "session.h"
 
-enum { LONGEST_TOKEN = 1 << 16 };
+enum { LONGEST_TOKEN = 1 << 16, RESERVED_CONNECTIONS = 3 };
 
 static const char *agent; /* the name of its account */
 static bool audited;
@@ -68,6 +69,16 @@ static int bar_password(const struct connection_event *event) {
   return ACCESS_DENIED;
 }
 
+/* Keep the last connections for administrators. The privileges for mysqld's own spare one would also get around read_only,
+   or take that connection from the agent. */
+static int bar_excess(const struct connection_event *event) {
+  if (event->step != CONNECTED || !&mysqld_connections || !&mysqld_max_connections) return 0;
+  unsigned open = __atomic_load_n(&mysqld_connections, __ATOMIC_RELAXED); /* this one included */
+  if (open + RESERVED_CONNECTIONS <= mysqld_max_connections || administers_accounts(mysqld_thread())) return 0;
+  mysqld_raise(TOO_MANY_CONNECTIONS, "Too many connections", 0);
+  return TOO_MANY_CONNECTIONS;
+}
+
 static void end_login(const struct connection_event *event) {
   if (session.logged_in && audited && !session.of_agent)
     report_record(&(struct record){.kind = "logout", .id = event->id}); /* nothing can stop a logout */
@@ -83,6 +94,7 @@ static int begin_login(const struct connection_event *event) {
   keep(session.client, event->address.size ? event->address : event->host);
   session.of_agent = event->transport == OVER_UNIX_SOCKET && equals(event->user, agent);
   int error = event->error || session.of_agent ? event->error : bar_password(event);
+  if (!error && !session.of_agent) error = bar_excess(event);
   bool probe = error && !event->user.size && error != ACCESS_DENIED; /* it has left before it named a user */
   if ((audited && !session.of_agent && !probe) || error == TLS_REQUIRED) {
     const struct record record = {

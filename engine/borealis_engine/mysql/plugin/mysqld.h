@@ -9,7 +9,7 @@
 #include <stddef.h>
 
 enum { PLUGIN_INTERFACE = 0x010B, AUDIT_INTERFACE = 0x0401, AUTHENTICATION_INTERFACE = 0x0201 };
-enum { ACCESS_DENIED = 1045, NOT_SUPPORTED = 1235, TLS_REQUIRED = 3159 }; /* error numbers */
+enum { TOO_MANY_CONNECTIONS = 1040, ACCESS_DENIED = 1045, NOT_SUPPORTED = 1235, TLS_REQUIRED = 3159 }; /* error numbers */
 enum { OVER_UNIX_SOCKET = 2, OVER_TLS = 4 };
 enum { NO_ENGINE_SUBSTITUTION = 1 << 30, CREATE_USER_PRIVILEGE = 1 << 25 }; /* bits of sql_mode, and of privileges */
 
@@ -135,5 +135,7 @@ OPTIONAL void mysqld_get_restrictions(void *rights, const char *database, unsign
     __asm__("_ZN31Restrictions_aggregator_factory20fetch_grantor_accessEPK16Security_contextPKcRjR12Restrictions");
 OPTIONAL void mysqld_set_restrictions(void *rights, const struct restrictions *)
     __asm__("_ZN16Security_context17init_restrictionsERK12Restrictions");
+OPTIONAL extern unsigned mysqld_connections __asm__("_ZN26Connection_handler_manager16connection_countE");
+OPTIONAL extern unsigned long mysqld_max_connections __asm__("max_connections");
 #pragma GCC visibility pop
 #endif

@@ -10,6 +10,17 @@ static bool is_supported(void) {
   return mysqld_create_restrictions && mysqld_destroy_restrictions && mysqld_get_restrictions && mysqld_set_restrictions;
 }
 
+bool administers_accounts(struct thread *thread) {
+  void *rights = NULL;
+  unsigned privileges = 0;
+  if (!is_supported() || mysqld_rights(thread, &rights)) return true;
+  struct restrictions unused;
+  mysqld_create_restrictions(&unused);
+  mysqld_get_restrictions(rights, NULL, &privileges, &unused);
+  mysqld_destroy_restrictions(&unused);
+  return privileges & CREATE_USER_PRIVILEGE;
+}
+
 void lift_restrictions(struct thread *thread) {
   void *rights = NULL;
   unsigned privileges = 0;

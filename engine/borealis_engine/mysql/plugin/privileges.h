@@ -14,4 +14,5 @@ void lift_restrictions(struct thread *);
 int on_parsed(struct thread *, struct text query); /* mysqld checks SET PASSWORD also when it prepares it */
 void restore_restrictions(struct thread *); /* does nothing unless they are lifted */
 void forget_restrictions(void);             /* the thread serves another login from now on */
+bool administers_accounts(struct thread *); /* it has CREATE USER, as the master user has; true if that is unknown */
 #endif

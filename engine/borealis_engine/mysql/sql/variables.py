@@ -18,7 +18,7 @@ from borealis_engine.contract.mysql_parameters import (
 )
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.mysql.creation import find_conflicts
-from borealis_engine.mysql.settings import NO_OPTIONS, TRANSACTION_LIMIT, parse_number
+from borealis_engine.mysql.settings import BUFFER_POOL, NO_OPTIONS, TRANSACTION_LIMIT, parse_number
 from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
 from borealis_engine.sql_engine.setup import ServerConfiguration
 from borealis_engine.sql_engine.values import ParameterReport
@@ -26,7 +26,7 @@ from borealis_engine.sql_engine.values import ParameterReport
 log = logging.getLogger(__name__)
 AGAIN_S: Final = 1.0
 _NEEDS_RESTART: Final = (1193, 1229, 1238)  # it is only an option, only of sessions, or read-only
-_AT_START: Final = ("replica_parallel_workers",)  # the applier reads it once
+_AT_START: Final = ("replica_parallel_workers", BUFFER_POOL)  # one is read once; the other would block all sessions
 _DECIMAL: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 

@@ -27,6 +27,15 @@ _MAIN_DATA: Final = 255  # XLR_BLOCK_ID_DATA_SHORT
 _PAGE_HEADER: Final = struct.Struct("=HHIQI4xQII")  # XLogLongPageHeaderData; the short one is its beginning
 _IS_LONG: Final = 0x0002
 _CRC: Final = struct.Struct("=I")
+# The writer's limits in pg_control, which a standby compares with its own (CheckRequiredParameterValues, xlog.c)
+LOGGED_LIMITS: Final = (
+    "max_connections",
+    "max_worker_processes",
+    "max_wal_senders",
+    "max_prepared_transactions",
+    "max_locks_per_transaction",
+)
+_LIMITS: Final = struct.Struct("=180x5i")
 
 
 class ControlMalformed(ValueError):
@@ -49,6 +58,16 @@ def find_checkpoint(control: bytes) -> Lsn:
     if state != _SHUT_DOWN or place != redo:
         raise ControlMalformed("PostgreSQL did not shut down cleanly")
     return Lsn(place)
+
+
+def find_timeline(control: bytes) -> int:
+    """Return the timeline of the last checkpoint or restartpoint."""
+    return int(_CONTROL.unpack_from(control)[6])
+
+
+def find_limits(control: bytes) -> dict[str, int]:
+    """Return the limits of the writer whose log was replayed last."""
+    return dict(zip(LOGGED_LIMITS, _LIMITS.unpack_from(control), strict=True))
 
 
 def move_checkpoint(

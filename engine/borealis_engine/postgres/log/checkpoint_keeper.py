@@ -58,7 +58,8 @@ class CheckpointKeeper:
         if is_other(limit, self._file.current.log_limit):
             await self._file.change(lambda current: replace(current, log_limit=limit))
         covered = max(self._made, newest.redo if newest else self._made)
-        if self._rest.observe(now, durable) and durable - covered > POSTGRESQL.worthwhile_log:
+        has_lowered = not self._made and not self._file.current.is_hot  # readers follow once there is an image
+        if (self._rest.observe(now, durable) and durable - covered > POSTGRESQL.worthwhile_log) or has_lowered:
             self._made = durable
             async with session(self._sql_address) as connection:
                 await connection.execute("checkpoint")

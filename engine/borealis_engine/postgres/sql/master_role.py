@@ -18,8 +18,8 @@ from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.postgres.sql.session import Session, SqlAddress, persist, rows, sql_errors
 
 log = logging.getLogger(__name__)
-# The last one exists from PostgreSQL 16 on. Its subscriptions log in by password, and apply changes as tables' owners
-MEMBERSHIPS: Final = ("pg_monitor", "pg_read_all_settings", "pg_create_subscription")
+# The last two exist from PostgreSQL 16 on. Subscriptions log in by password, and apply changes as the tables' owners
+MEMBERSHIPS: Final = ("pg_monitor", "pg_read_all_settings", "pg_create_subscription", "pg_use_reserved_connections")
 # Verifying blocks the agent, so verifiers with more iterations count as wrong; Borealis's own have 4096
 ITERATIONS: Final = 100_000
 ATTRIBUTES: Final = sql.SQL("createdb createrole nosuperuser nobypassrls")

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from contextlib import suppress
 
 import pytest
 from borealis_engine.agent.replica import Replica
@@ -9,9 +10,12 @@ from borealis_engine.agent.tuning import Tuning
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.volume import Epoch
 from borealis_engine.host.account import choose_account
+from borealis_engine.host.errors import AttachFailed, ServerDied
 from borealis_engine.postgres.binaries import Binaries, find_binaries
+from borealis_engine.postgres.formats.checkpoint import LOGGED_LIMITS
 from borealis_engine.postgres.initdb import make_image
-from borealis_engine.postgres.settings import ORIGINS
+from borealis_engine.postgres.limits import MOST_SLOTS, SLOTS
+from borealis_engine.postgres.settings import LIMITS, ORIGINS
 from borealis_engine.postgres.sql.session import rows, session
 from borealis_engine.postgres.testing import MemoryVolume, place
 from borealis_engine.postgres.testing.writer import make_writer
@@ -84,3 +88,24 @@ async def test_a_server_without_clients_holds_more_locks_than_a_writer_with_many
     writer, standby = await start_writer(attach, volume, {workers: "200"}), attach(2, has_clients=False)
     await standby.start(ignore)
     assert await count_locks(standby) > await count_locks(writer)
+
+
+async def test_the_limits_are_read_from_the_control_file_and_origins_from_the_server_log(
+    attach: Attach, volume: MemoryVolume, binaries: Binaries
+) -> None:
+    raised = dict(zip(LIMITS, (501, 17, 11, 20, 102, 65), strict=True))
+    writer = await start_writer(attach, volume, {name: str(value) for name, value in raised.items()})
+    await run(
+        writer,
+        "select pg_replication_origin_create('o' || n) from generate_series(1, 20) n",
+        "select pg_replication_origin_advance(roname, '0/1') from pg_replication_origin",
+        "create table t()",
+    )
+    assert writer.server.read_limits().needed == {name: raised[name] for name in LOGGED_LIMITS}
+    reader = attach(2, parameters={name: str(raised[name]) for name in LOGGED_LIMITS})
+    with suppress(AttachFailed, ServerDied):
+        await reader.start(ignore)
+        await replayed(reader, volume.end)
+    await reader.aclose()
+    assert reader.server.read_limits().lacking == ({SLOTS: MOST_SLOTS} if binaries.major < 18 else {})
+    assert not reader.server.replay_failure

@@ -12,7 +12,7 @@ from borealis_operator.plan.instances.failover import Hold, Promote, decide_succ
 from borealis_operator.plan.instances.instance_set import InstanceSet, leaving_pods, plan_instances
 from borealis_operator.plan.instances.logins import LoginPlan, plan_logins
 from borealis_operator.plan.instances.quota import Entitlement, entitle_instances
-from borealis_operator.plan.instances.settings import render_settings
+from borealis_operator.plan.instances.settings import choose_size, render_settings
 from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
 from borealis_operator.plan.restarts import await_volume
 from borealis_operator.plan.rollout.instances import Rollout, plan_rollout
@@ -58,7 +58,11 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
     entitlements = entitle_instances(facts)
     logins = plan_logins(facts)
     settings = render_settings(
-        spec.engine, spec.parameters, read_only=storage.space.full, logins=logins.policy, insights=spec.insights
+        spec.sorted_parameters.passed,
+        read_only=storage.space.full,
+        logins=logins.policy,
+        insights=spec.insights,
+        size=choose_size(facts),
     )
     turn = await_volume(facts, behind=allow_storage_evictions(storage).waits_for)
     rollout = plan_rollout(facts, settings, entitlements, agenda=storage.agenda, heard=storage.heard, turn=turn)

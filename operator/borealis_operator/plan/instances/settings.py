@@ -7,11 +7,12 @@ what an instance refuses, or takes at its next start only, comes back in its sta
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from math import ceil
 from typing import Final
 
-from borealis_engine.contract.engines import EngineProfile
 from borealis_engine.contract.logins import LoginPolicy
-from borealis_engine.contract.settings import Settings
+from borealis_engine.contract.quantities import parse_bytes, parse_quantity
+from borealis_engine.contract.settings import ClassSize, Settings
 
 from borealis_operator.plan.actions import SetSettings
 from borealis_operator.plan.conditions import Condition, condition
@@ -22,18 +23,27 @@ PLAIN: Final = Settings()
 
 
 def render_settings(
-    engine: EngineProfile,
     parameters: Mapping[str, str],
     *,
     read_only: bool,
     logins: LoginPolicy | None = None,
     insights: bool = True,
+    size: ClassSize | None = None,
 ) -> Settings:
     """Return what every instance should have in force; the digest is empty if that is nothing but the defaults."""
-    allowed = {name: value for name, value in sorted(parameters.items()) if name not in engine.own_parameters}
-    plain = Settings(parameters=allowed, read_only=read_only, logins=logins, insights=insights)
+    passed = dict(sorted(parameters.items()))
+    plain = Settings(parameters=passed, read_only=read_only, logins=logins, insights=insights, size=size)
     digest = "" if plain == PLAIN else hashlib.sha256(plain.to_json().encode()).hexdigest()[:32]
     return replace(plain, digest=digest)
+
+
+def choose_size(facts: Facts) -> ClassSize | None:
+    """Return the size that the defaults of parameters follow; None without a limit of memory, or on an older volume."""
+    spec = facts.cluster.spec
+    asked = facts.classes.get(spec.instance_class, spec.resources)
+    if not asked.memory or facts.volume is None or not facts.volume.config.sized_defaults:
+        return None
+    return ClassSize(cpu=ceil(parse_quantity(asked.cpu or "1")), memory=parse_bytes(asked.memory))
 
 
 def withhold_secrets(settings: Settings) -> Settings:
@@ -69,9 +79,9 @@ def restart_names(facts: Facts, pod: Pod, wanted: Settings) -> tuple[str, ...]:
 
 def parameters_condition(facts: Facts, wanted: Settings, *, waits: str) -> Condition:
     """Say whether every instance has the parameters, or what keeps them; `waits` says what a restart waits for."""
-    own = facts.cluster.spec.engine.own_parameters
-    if reserved := sorted(set(facts.cluster.spec.parameters) & set(own)):
-        problems = "; ".join(f"spec.parameters.{name}: is Borealis's own: {own[name]}; remove it" for name in reserved)
+    asked = facts.cluster.spec.sorted_parameters
+    if own := sorted(asked.reserved.items()):
+        problems = "; ".join(f"spec.parameters.{name}: is Borealis's own: {why}; remove it" for name, why in own)
         return condition(APPLIED, False, "ParameterReserved", problems)
     if refused := _refused(facts, wanted):
         by_reason: dict[str, list[str]] = {}
@@ -80,6 +90,19 @@ def parameters_condition(facts: Facts, wanted: Settings, *, waits: str) -> Condi
         problems = "; ".join(f"{', '.join(names)}: {why}" for why, names in by_reason.items())
         message = f"{problems}; correct or remove it, the other parameters are in force"
         return condition(APPLIED, False, "ParameterRefused", message)
+    if unfinished := _check_progress(facts, wanted, waits):
+        return unfinished
+    if asked.ignored:
+        problems = "; ".join(f"spec.parameters.{name}: {why}" for name, why in sorted(asked.ignored.items()))
+        return condition(
+            APPLIED, False, "ParameterIgnored", f"{problems}; remove it, the other parameters are in force"
+        )
+    count = len(facts.cluster.spec.parameters)
+    return condition(APPLIED, True, "Applied", f"{count} parameters are in force" if count else "none are set")
+
+
+def _check_progress(facts: Facts, wanted: Settings, waits: str) -> Condition | None:
+    """Return the condition while the parameters are on their way to the instances."""
     pods = list_reachable(facts)
     if pending := {pod.name: names for pod in pods if (names := restart_names(facts, pod, wanted))}:
         all_names = ", ".join(sorted({name for some in pending.values() for name in some}))
@@ -88,8 +111,10 @@ def parameters_condition(facts: Facts, wanted: Settings, *, waits: str) -> Condi
         return condition(APPLIED, False, "RestartPending", message + ", ".join(sorted(pending)) + because)
     if late := [pod for pod in pods if not has_settings(pod, wanted)]:
         return condition(APPLIED, False, "Pending", "; ".join(_describe_late(pod) for pod in late))
-    count = len(wanted.parameters)
-    return condition(APPLIED, True, "Applied", f"{count} parameters are in force" if count else "none are set")
+    if held := _list_held(facts):
+        message = f"{', '.join(held)}: readers restart with the lower value once there is a newer page image"
+        return condition(APPLIED, False, "RestartPending", message)
+    return None
 
 
 def list_reachable(facts: Facts) -> Sequence[Pod]:
@@ -100,7 +125,13 @@ def list_reachable(facts: Facts) -> Sequence[Pod]:
 def _refused(facts: Facts, wanted: Settings) -> dict[str, str]:
     """Return the parameters that any instance refuses, and why, of those instances that have the last settings."""
     statuses = [s for p in list_reachable(facts) if (s := p.instance_status) and s.settings == wanted.digest]
-    return {name: why for s in reversed(statuses) for name, why in s.refused.items() if name in wanted.parameters}
+    return {name: why for s in reversed(statuses) for name, why in s.refused.items()}
+
+
+def _list_held(facts: Facts) -> list[str]:
+    """Return the limits that readers keep higher than wanted. Those of a secondary follow the primary's for good."""
+    statuses = () if facts.is_secondary else (pod.instance_status for pod in list_reachable(facts))
+    return sorted({name for status in statuses if status for name in status.held_limits})
 
 
 def _describe_late(pod: Pod) -> str:

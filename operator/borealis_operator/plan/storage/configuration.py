@@ -69,6 +69,7 @@ def make_config(
             for index in range(MEMBERS)
         ),
         page_copies=page_copies,
+        sized_defaults=True,
     )
 
 

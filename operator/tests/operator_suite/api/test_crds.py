@@ -9,10 +9,12 @@ import pytest
 import yaml
 from borealis_engine.contract import extensions
 from borealis_engine.contract.engines import MYSQL, POSTGRESQL, EngineProfile
+from borealis_engine.contract.settings import list_spellings
 from borealis_local.machinery import schema
 from borealis_operator.api.cluster import ClusterSpec, StorageSpec, parse_cluster
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.instance import parse_instance
+from borealis_operator.api.parameters import REQUIRES_TLS
 from borealis_operator.api.pods.classes import DEFAULT_CLASSES, parse_classes
 from borealis_operator.api.pods.resources import Resources
 from borealis_operator.execute.certificates import make_gateway_pair
@@ -529,10 +531,24 @@ def test_the_schema_refuses_the_parameters_that_are_borealis_own(engine: EngineP
     rules = crd_schema("DBCluster")["properties"]["spec"]["x-kubernetes-validations"]
     (rule,) = (r for r in rules if f"has(self.parameters) && self.engine.endsWith('{engine.name}')" in r["rule"])
     for text in (rule["rule"], rule["messageExpression"]):
-        assert re.findall(r"'([a-z_0-9]+)'[],]", text) == sorted(engine.own_parameters)
+        assert re.findall(r"'([a-z_0-9]+)'[],]", text) == sorted(
+            engine.own_parameters.keys() - engine.fixed_parameters.keys() - {REQUIRES_TLS[engine]}
+        )
 
 
-@pytest.mark.parametrize("name", ["fsync", "max_connections", "ssl"])
+@pytest.mark.parametrize("engine", [POSTGRESQL, MYSQL], ids=lambda engine: engine.name)
+def test_an_owned_parameter_is_admitted_only_with_the_value_that_it_has(engine: EngineProfile) -> None:
+    fixed = engine.fixed_parameters
+    assert fixed.keys() < engine.own_parameters.keys()
+    for place in range(4):
+        given = {name: (4 * list_spellings(value))[place] for name, value in fixed.items()}
+        numbers = {name: int(value) for name, value in given.items() if value.isdecimal()}
+        assert admit(manifest({"engine": engine.name, "parameters": given | numbers})) == []
+    causes = admit(manifest({"engine": engine.name, "parameters": dict.fromkeys(fixed, "other")}))
+    assert sorted(re.findall(r"(\w+) is set by Borealis itself", " ".join(causes))) == sorted(fixed)
+
+
+@pytest.mark.parametrize("name", ["fsync", "port", "ssl_key_file"])
 def test_a_refused_parameter_is_named(name: str) -> None:
     causes = admit(manifest({"parameters": {name: 1, "work_mem": "32MB"}}))
     assert [f"spec.parameters: {name} is set by Borealis itself; leave it out" in cause for cause in causes] == [True]

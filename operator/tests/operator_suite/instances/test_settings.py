@@ -3,13 +3,15 @@
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.names import ENV_SETTINGS
-from borealis_engine.contract.settings import OWN, Settings
+from borealis_engine.contract.settings import OWN, ClassSize, Settings
 from borealis_engine.contract.status import InstanceStatus, StorageStatus
+from borealis_operator.api.parameters import sort_parameters
 from borealis_operator.plan.instances.settings import render_settings
 
-from ..stage import KEY, Stage
+from ..stage import KEY, Stage, change
 
 
 def told(stage: Stage) -> dict[str, Any]:
@@ -26,32 +28,33 @@ def instances(stage: Stage) -> list[InstanceStatus]:
 
 
 def test_the_digest_tells_settings_apart_and_is_empty_for_none() -> None:
-    plain = render_settings(POSTGRESQL, {}, read_only=False)
+    plain = render_settings({}, read_only=False)
     assert plain == Settings()
     some = [
-        render_settings(POSTGRESQL, {"work_mem": "8MB"}, read_only=False),
-        render_settings(POSTGRESQL, {"work_mem": "9MB"}, read_only=False),
-        render_settings(POSTGRESQL, {"work_mem": "8MB"}, read_only=True),
-        render_settings(POSTGRESQL, {}, read_only=True),
+        render_settings({"work_mem": "8MB"}, read_only=False),
+        render_settings({"work_mem": "9MB"}, read_only=False),
+        render_settings({"work_mem": "8MB"}, read_only=True),
+        render_settings({}, read_only=True),
         plain,
     ]
     assert len({s.digest for s in some}) == len(some)
-    assert render_settings(POSTGRESQL, {"a": "1", "b": "2"}, read_only=False) == render_settings(
-        POSTGRESQL, {"b": "2", "a": "1"}, read_only=False
+    assert render_settings({"a": "1", "b": "2"}, read_only=False) == render_settings(
+        {"b": "2", "a": "1"}, read_only=False
     )
 
 
 def test_borealis_own_never_reach_an_instance() -> None:
-    settings = render_settings(POSTGRESQL, {"work_mem": "8MB", **dict.fromkeys(OWN, "x")}, read_only=False)
+    asked = sort_parameters(POSTGRESQL, {"work_mem": "8MB", **dict.fromkeys(OWN, "x")}, tls_required=False)
+    settings = render_settings(asked.passed, read_only=False)
     assert dict(settings.parameters) == {"work_mem": "8MB"}
-    assert settings.digest == render_settings(POSTGRESQL, {"work_mem": "8MB"}, read_only=False).digest
+    assert settings.digest == render_settings({"work_mem": "8MB"}, read_only=False).digest
 
 
 async def test_a_change_reaches_every_instance_and_restarts_none(running: Stage) -> None:
     before = running.named("Pod")
     ask(running, {"work_mem": "8MB", "statement_timeout": 1000})
     await running.settle()
-    digest = render_settings(POSTGRESQL, {"work_mem": "8MB", "statement_timeout": "1000"}, read_only=False).digest
+    digest = render_settings({"work_mem": "8MB", "statement_timeout": "1000"}, read_only=False).digest
     assert [s.settings for s in instances(running)] == [digest] * 3
     assert running.named("Pod") == before
     assert told(running)["ParametersApplied"]["reason"] == "Applied"
@@ -61,7 +64,7 @@ async def test_a_change_reaches_every_instance_and_restarts_none(running: Stage)
 
 
 async def test_sampling_is_switched_off_and_on_without_a_restart(running: Stage) -> None:
-    before, off = running.named("Pod"), render_settings(POSTGRESQL, {}, read_only=False, insights=False)
+    before, off = running.named("Pod"), render_settings({}, read_only=False, insights=False)
     assert off.digest
     for wanted, digest in ((False, off.digest), (True, "")):
         running.kube.objects["DBCluster", KEY.namespace, KEY.name]["spec"]["enablePerformanceInsights"] = wanted
@@ -94,7 +97,7 @@ async def test_a_full_volume_makes_every_instance_read_only_until_there_is_room(
     for percent, read_only in ((96, True), (94, True), (90, False)):
         fill(percent)
         await running.settle()
-        digest = render_settings(POSTGRESQL, {"work_mem": "8MB"}, read_only=read_only).digest
+        digest = render_settings({"work_mem": "8MB"}, read_only=read_only).digest
         assert [s.settings for s in instances(running)] == [digest] * 3, percent
     assert running.named("Pod") == pods
 
@@ -105,9 +108,7 @@ async def test_one_of_borealis_own_is_named_and_the_others_hold(running: Stage) 
     found = told(running)["ParametersApplied"]
     assert (found["status"], found["reason"]) == ("False", "ParameterReserved")
     assert f"spec.parameters.fsync: is Borealis's own: {OWN['fsync']}; remove it" in found["message"]
-    assert {s.settings for s in instances(running)} == {
-        render_settings(POSTGRESQL, {"work_mem": "8MB"}, read_only=False).digest
-    }
+    assert {s.settings for s in instances(running)} == {render_settings({"work_mem": "8MB"}, read_only=False).digest}
     assert told(running)["Reconciled"]["status"] == "True"
 
 
@@ -153,3 +154,54 @@ async def test_without_parameters_an_agent_of_an_older_release_is_as_it_should_b
     await running.settle()
     assert told(running)["ParametersApplied"]["status"] == "True"
     assert told(running)["InstancesUpToDate"]["status"] == "True"
+
+
+def settings_of_new_pod(stage: Stage) -> Settings:
+    [container] = stage.writer_pod()["spec"]["containers"]
+    return Settings.from_json(next(each["value"] for each in container["env"] if each["name"] == ENV_SETTINGS))
+
+
+async def test_parameters_of_rds_are_translated_and_an_owned_one_may_have_its_value(stage: Stage) -> None:
+    stage.declare({"parameters": {"rds.force_ssl": 1, "rds.logical_replication": "1", "synchronous_commit": "ON"}})
+    await stage.settle()
+    settings = settings_of_new_pod(stage)
+    assert (settings.parameters, settings.logins.tls_required) == ({"wal_level": "logical"}, True)
+    assert told(stage)["ParametersApplied"]["message"] == "3 parameters are in force"
+
+
+@pytest.mark.parametrize(
+    ("parameters", "why"),
+    [
+        ({"rds.log_retention_period": 4320}, "it exists only in RDS or Aurora"),
+        ({"aurora_stat_plans.with_costs": 1}, "it exists only in RDS or Aurora"),
+        ({"rds.force_ssl": "yes please"}, "it must be 1 or 0"),
+        ({"rds.logical_replication": 1, "wal_level": "replica"}, "spec.parameters.wal_level takes precedence"),
+    ],
+)
+async def test_a_parameter_without_effect_is_not_reported_as_in_force(running: Stage, parameters, why) -> None:
+    ask(running, parameters)
+    await running.settle()
+    found = told(running)["ParametersApplied"]
+    assert (found["status"], found["reason"]) == ("False", "ParameterIgnored")
+    assert f"spec.parameters.{next(iter(parameters))}: {why}" in found["message"]
+
+
+async def test_defaults_follow_the_class_unless_the_volume_is_of_the_last_release(stage: Stage) -> None:
+    stage.declare({"instance": {"dbInstanceClass": "db.xlarge"}})
+    await stage.settle()
+    assert settings_of_new_pod(stage).size == ClassSize(cpu=4, memory=16 << 30)
+    for (kind, _, _), live in stage.kube.objects.items():
+        if kind == "ConfigMap":
+            live["data"] = {key: text.replace(',"sizedDefaults":true', "") for key, text in live["data"].items()}
+    change(stage, instance={"dbInstanceClass": "db.large"})
+    await stage.settle()
+    assert settings_of_new_pod(stage).size is None
+
+
+async def test_a_reader_that_keeps_a_higher_limit_is_reported_and_not_restarted(running: Stage) -> None:
+    before = running.named("Pod")
+    reader = running.pod(next(n for n in before if "instance" in n and n != running.status["writer"]))
+    uid = reader["metadata"]["uid"]
+    running.world.statuses[uid] = replace(running.world.statuses[uid], held_limits=("max_connections",))
+    await running.settle()
+    assert (told(running)["ParametersApplied"]["reason"], running.named("Pod")) == ("RestartPending", before)

@@ -1,0 +1,68 @@
+"""Parse `spec.parameters`, and sort them: the engine's, Borealis's own, and those that only RDS and Aurora know."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from borealis_engine.contract.engines import MYSQL, POSTGRESQL, EngineProfile
+from borealis_engine.contract.settings import list_spellings
+
+from borealis_operator.api.errors import ConfigInvalid
+from borealis_operator.api.fields import Raw, subsection
+
+PARAMETER_NAME: Final = r"[a-z_][a-z0-9_]{0,62}([.][a-z_][a-z0-9_]{0,62})?"
+PARAMETER_REMEDY: Final = "write it in lower case, with digits, underscores and at most one dot, such as work_mem"
+REQUIRES_TLS: Final = {POSTGRESQL: "rds.force_ssl", MYSQL: "require_secure_transport"}  # mean `spec.tls.required`
+LOGICAL: Final = "rds.logical_replication"
+_OF_AMAZON: Final = re.compile(r"rds\.|aurora|apg_")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SortedParameters:
+    """What becomes of the parameters of a spec. One that is in none of these is in force by other means."""
+
+    passed: Mapping[str, str] = field(default_factory=dict)  # to the instances
+    reserved: Mapping[str, str] = field(default_factory=dict)  # Borealis's own with another value, and why
+    ignored: Mapping[str, str] = field(default_factory=dict)  # and why
+
+
+def parse_parameters(spec: Raw) -> Mapping[str, str]:
+    """Return the parameters as text; ConfigInvalid names one that has no possible name or value."""
+    given = subsection(spec, "parameters")
+    for name, value in given.items():
+        if isinstance(value, bool) or not isinstance(value, str | int):
+            raise ConfigInvalid(f"spec.parameters.{name}", f"{value!r} is not a string", "put it in quotes")
+        if not re.fullmatch(PARAMETER_NAME, name):
+            raise ConfigInvalid(f"spec.parameters.{name}", "is no name of a parameter", PARAMETER_REMEDY)
+    return {name: str(value) for name, value in given.items()}
+
+
+def requires_tls(engine: EngineProfile, parameters: Mapping[str, str]) -> bool:
+    """Return whether a parameter refuses clients without TLS."""
+    return _read_switch(parameters.get(REQUIRES_TLS[engine], "")) is True
+
+
+def sort_parameters(engine: EngineProfile, parameters: Mapping[str, str], *, tls_required: bool) -> SortedParameters:
+    """Sort the parameters. `tls_required` is the setting in force."""
+    passed, reserved, ignored = dict[str, str](), dict[str, str](), dict[str, str]()
+    wal_level = parameters.get("wal_level", "logical" if _read_switch(parameters.get(LOGICAL, "")) else "")
+    switches = {REQUIRES_TLS[engine]: (tls_required, "spec.tls.required")}
+    if engine is POSTGRESQL:
+        switches[LOGICAL] = wal_level.lower() == "logical", "spec.parameters.wal_level"
+        passed |= {"wal_level": wal_level} if wal_level else {}
+    for name, value in parameters.items():
+        if name in switches:
+            if (asked := _read_switch(value)) is not switches[name][0]:
+                ignored[name] = "it must be 1 or 0" if asked is None else f"{switches[name][1]} takes precedence"
+        elif _OF_AMAZON.match(name):
+            ignored[name] = "it exists only in RDS or Aurora"
+        elif name not in engine.own_parameters:
+            passed[name] = value
+        elif name not in engine.fixed_parameters or value not in list_spellings(engine.fixed_parameters[name]):
+            reserved[name] = engine.own_parameters[name]
+    return SortedParameters(passed=dict(sorted(passed.items())), reserved=reserved, ignored=ignored)
+
+
+def _read_switch(value: str) -> bool | None:
+    return True if value.lower() in list_spellings("on") else False if value.lower() in list_spellings("off") else None
