@@ -154,6 +154,322 @@ spec:
                         format: date-time
 
 ---
+# Source: borealis/crds/databaseroles.borealis.dev.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: databaseroles.borealis.dev
+spec:
+  group: borealis.dev
+  scope: Namespaced
+  names:
+    kind: DatabaseRole
+    listKind: DatabaseRoleList
+    plural: databaseroles
+    singular: databaserole
+    categories: [borealis]
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - {name: Cluster, type: string, jsonPath: .spec.clusterName}
+        - {name: Role, type: string, jsonPath: .status.name}
+        - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}
+        - {name: Secret, type: string, jsonPath: .status.secretName}
+        - {name: Message, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].message', priority: 1}
+        - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+      schema:
+        openAPIV3Schema:
+          description: >-
+            A role that logs in to a DBCluster, with its privileges. The Secret NAME-role has its password and connection URIs.
+          type: object
+          required: [spec]
+          properties:
+            apiVersion:
+              description: Version of this schema.
+              type: string
+            kind:
+              description: Always DatabaseRole.
+              type: string
+            metadata:
+              type: object
+            spec:
+              description: The cluster, and the role.
+              type: object
+              required: [clusterName]
+              x-kubernetes-validations:
+                - rule: "has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)"
+                  message: "spec.name: cannot change; create another DatabaseRole"
+              properties:
+                clusterName:
+                  description: Name of the DBCluster, in the same namespace.
+                  type: string
+                  maxLength: 45
+                  x-kubernetes-validations:
+                    - rule: "self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')"
+                      message: "is no name of a DBCluster; use one such as shop-2"
+                name:
+                  description: Name of the role in SQL. The default is the name of this object, with '_' for '-' and '.'.
+                  type: string
+                  maxLength: 63
+                  x-kubernetes-validations:
+                    - rule: "self.matches('^[a-z_][-a-z0-9_]*$')"
+                      message: "is no possible name; use lower case letters, digits, '_' and '-', such as shop_eu"
+                grants:
+                  description: Access to databases. It covers all their tables, also later ones. The role's Secret names the first database.
+                  type: array
+                  maxItems: 100
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [database]
+                  items:
+                    description: Access to one database.
+                    type: object
+                    required: [database, access]
+                    properties:
+                      database:
+                        description: Name of the database in SQL.
+                        type: string
+                        maxLength: 63
+                      access:
+                        description: read selects rows, write also changes them, and owner also creates, alters and drops objects.
+                        type: string
+                        enum: [read, write, owner]
+                memberOf:
+                  description: Other roles that this one is a member of. The master user must be able to grant them.
+                  type: array
+                  maxItems: 100
+                  x-kubernetes-list-type: set
+                  items:
+                    description: Name of a role in SQL.
+                    type: string
+                    maxLength: 63
+                connectionLimit:
+                  description: Most connections of the role to each instance. There is no limit if it is left out.
+                  type: integer
+                  format: int32
+                  minimum: 1
+                passwordSecret:
+                  description: A Secret of yours with the password. Without it, the operator generates one.
+                  type: object
+                  required: [name]
+                  properties:
+                    name:
+                      description: Name of a Secret in this namespace that has the key password, and the label borealis.dev/role-password=true.
+                      type: string
+                      maxLength: 253
+                passwordRevision:
+                  description: Change this number to have a new password generated.
+                  type: integer
+                  format: int32
+                  minimum: 0
+                adopt:
+                  description: Manage the role even if it exists already.
+                  type: boolean
+                deletionPolicy:
+                  description: Whether the deletion of this object drops the role. The default is Retain.
+                  type: string
+                  enum: [Retain, Delete]
+            status:
+              description: State of the DatabaseRole.
+              type: object
+              properties:
+                observedGeneration:
+                  description: Generation of the spec that this status describes.
+                  type: integer
+                  format: int64
+                name:
+                  description: Name of the role in SQL.
+                  type: string
+                secretName:
+                  description: Name of the Secret with the password and the connection URIs.
+                  type: string
+                conditions:
+                  description: Ready. Its message names the field and the remedy if something is wrong.
+                  type: array
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [type]
+                  items:
+                    description: One condition.
+                    type: object
+                    required: [type, status, reason, message, lastTransitionTime]
+                    properties:
+                      type:
+                        description: Name of the condition.
+                        type: string
+                        maxLength: 316
+                      status:
+                        description: "True, False or Unknown."
+                        type: string
+                        enum: ["True", "False", "Unknown"]
+                      reason:
+                        description: Why, in one word for programs.
+                        type: string
+                        maxLength: 1024
+                      message:
+                        description: Why, in words for people.
+                        type: string
+                        maxLength: 32768
+                      observedGeneration:
+                        description: Generation of the spec that the condition describes.
+                        type: integer
+                        format: int64
+                      lastTransitionTime:
+                        description: When the status last changed.
+                        type: string
+                        format: date-time
+
+---
+# Source: borealis/crds/databases.borealis.dev.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: databases.borealis.dev
+spec:
+  group: borealis.dev
+  scope: Namespaced
+  names:
+    kind: Database
+    listKind: DatabaseList
+    plural: databases
+    singular: database
+    categories: [borealis]
+  versions:
+    - name: v1alpha1
+      served: true
+      storage: true
+      subresources:
+        status: {}
+      additionalPrinterColumns:
+        - {name: Cluster, type: string, jsonPath: .spec.clusterName}
+        - {name: Database, type: string, jsonPath: .status.name}
+        - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}
+        - {name: Message, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].message', priority: 1}
+        - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+      schema:
+        openAPIV3Schema:
+          description: >-
+            A database in a DBCluster. Only the master user and the roles with a grant can use it.
+          type: object
+          required: [spec]
+          properties:
+            apiVersion:
+              description: Version of this schema.
+              type: string
+            kind:
+              description: Always Database.
+              type: string
+            metadata:
+              type: object
+            spec:
+              description: The cluster, and the database.
+              type: object
+              required: [clusterName]
+              x-kubernetes-validations:
+                - rule: "has(self.name) == has(oldSelf.name) && (!has(self.name) || self.name == oldSelf.name)"
+                  message: "spec.name: cannot change; create another Database"
+                - rule: "has(self.locale) == has(oldSelf.locale) && (!has(self.locale) || self.locale == oldSelf.locale)"
+                  message: "spec.locale: cannot change; create another Database"
+                - rule: "has(self.icuLocale) == has(oldSelf.icuLocale) && (!has(self.icuLocale) || self.icuLocale == oldSelf.icuLocale)"
+                  message: "spec.icuLocale: cannot change; create another Database"
+                - rule: "has(self.collation) == has(oldSelf.collation) && (!has(self.collation) || self.collation == oldSelf.collation)"
+                  message: "spec.collation: cannot change; create another Database"
+              properties:
+                clusterName:
+                  description: Name of the DBCluster, in the same namespace.
+                  type: string
+                  maxLength: 45
+                  x-kubernetes-validations:
+                    - rule: "self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')"
+                      message: "is no name of a DBCluster; use one such as shop-2"
+                name:
+                  description: Name of the database in SQL. The default is the name of this object, with '_' for '-' and '.'.
+                  type: string
+                  maxLength: 63
+                  x-kubernetes-validations:
+                    - rule: "self.matches('^[a-z_][-a-z0-9_]*$')"
+                      message: "is no possible name; use lower case letters, digits, '_' and '-', such as shop_eu"
+                locale:
+                  description: For PostgreSQL, the operating system's locale of a new database, such as en_US.UTF-8.
+                  type: string
+                  maxLength: 100
+                icuLocale:
+                  description: For PostgreSQL, the ICU locale that sorts a new database, such as de-DE.
+                  type: string
+                  maxLength: 100
+                collation:
+                  description: For MySQL, the default collation of a new database, such as utf8mb4_bin.
+                  type: string
+                  maxLength: 64
+                extensions:
+                  description: For PostgreSQL, extensions to create in the database, as in spec.extensions of a DBCluster.
+                  type: array
+                  maxItems: 100
+                  items:
+                    description: One extension.
+                    type: object
+                    required: [name]
+                    properties:
+                      name:
+                        description: Name of the extension.
+                        type: string
+                        maxLength: 63
+                adopt:
+                  description: Manage the database even if it exists already.
+                  type: boolean
+                deletionPolicy:
+                  description: Whether the deletion of this object drops the database. The default is Retain.
+                  type: string
+                  enum: [Retain, Delete]
+            status:
+              description: State of the Database.
+              type: object
+              properties:
+                observedGeneration:
+                  description: Generation of the spec that this status describes.
+                  type: integer
+                  format: int64
+                name:
+                  description: Name of the database in SQL.
+                  type: string
+                conditions:
+                  description: Ready. Its message names the field and the remedy if something is wrong.
+                  type: array
+                  x-kubernetes-list-type: map
+                  x-kubernetes-list-map-keys: [type]
+                  items:
+                    description: One condition.
+                    type: object
+                    required: [type, status, reason, message, lastTransitionTime]
+                    properties:
+                      type:
+                        description: Name of the condition.
+                        type: string
+                        maxLength: 316
+                      status:
+                        description: "True, False or Unknown."
+                        type: string
+                        enum: ["True", "False", "Unknown"]
+                      reason:
+                        description: Why, in one word for programs.
+                        type: string
+                        maxLength: 1024
+                      message:
+                        description: Why, in words for people.
+                        type: string
+                        maxLength: 32768
+                      observedGeneration:
+                        description: Generation of the spec that the condition describes.
+                        type: integer
+                        format: int64
+                      lastTransitionTime:
+                        description: When the status last changed.
+                        type: string
+                        format: date-time
+
+---
 # Source: borealis/crds/dbclusters.borealis.dev.yaml
 # Values are checked by rules and not by `pattern`, whose message would show a regular expression. An API server limits the
 # cost of a rule: the length of its expression, times maxLength, times the maxItems of all lists around it.
@@ -269,87 +585,65 @@ spec:
                 - rule: >-
                     has(self.parameters) && self.engine.endsWith('postgresql') ? !['allow_in_place_tablespaces',
                     'allow_system_table_mods', 'archive_cleanup_command', 'archive_command', 'archive_library',
-                    'archive_mode', 'bonjour', 'bonjour_name', 'cluster_name', 'config_file', 'data_directory',
-                    'data_sync_retry', 'debug_deadlocks', 'default_transaction_read_only', 'dynamic_shared_memory_type',
-                    'event_source', 'external_pid_file', 'fsync', 'full_page_writes', 'hba_file', 'hot_standby',
-                    'ident_file', 'ignore_checksum_failure', 'ignore_invalid_pages', 'ignore_system_indexes',
-                    'io_method', 'lc_messages', 'listen_addresses', 'log_destination', 'log_directory',
-                    'log_error_verbosity', 'log_file_mode', 'log_filename', 'log_line_prefix', 'log_min_messages',
-                    'logging_collector', 'max_connections', 'max_locks_per_transaction', 'max_prepared_transactions',
-                    'max_replication_slots', 'max_wal_senders', 'max_worker_processes', 'password_encryption', 'port',
+                    'bonjour', 'bonjour_name', 'cluster_name', 'config_file', 'data_directory', 'data_sync_retry',
+                    'debug_deadlocks', 'dynamic_shared_memory_type', 'event_source', 'external_pid_file', 'hba_file',
+                    'ident_file', 'ignore_invalid_pages', 'ignore_system_indexes', 'io_method', 'listen_addresses',
+                    'log_directory', 'log_error_verbosity', 'log_file_mode', 'log_filename', 'log_line_prefix', 'port',
                     'primary_conninfo', 'primary_slot_name', 'promote_trigger_file', 'recovery_end_command',
                     'recovery_init_sync_method', 'recovery_min_apply_delay', 'recovery_target',
                     'recovery_target_action', 'recovery_target_inclusive', 'recovery_target_lsn',
                     'recovery_target_name', 'recovery_target_time', 'recovery_target_timeline', 'recovery_target_xid',
-                    'remove_temp_files_after_crash', 'reserved_connections', 'restart_after_crash', 'restore_command',
-                    'shared_buffers', 'shared_memory_type', 'ssl', 'ssl_ca_file', 'ssl_cert_file', 'ssl_crl_dir',
-                    'ssl_crl_file', 'ssl_dh_params_file', 'ssl_key_file', 'ssl_passphrase_command',
-                    'ssl_passphrase_command_supports_reload', 'superuser_reserved_connections',
-                    'sync_replication_slots', 'synchronous_commit', 'synchronous_standby_names', 'syslog_facility',
-                    'syslog_ident', 'transaction_read_only', 'unix_socket_directories', 'unix_socket_group',
-                    'unix_socket_permissions', 'wal_receiver_create_temp_slot', 'wal_receiver_status_interval',
-                    'wal_receiver_timeout', 'wal_retrieve_retry_interval', 'wal_sender_timeout', 'wal_sync_method',
-                    'zero_damaged_pages'].exists(n, n in self.parameters) : true
+                    'remove_temp_files_after_crash', 'reserved_connections', 'restore_command', 'shared_memory_type',
+                    'ssl_ca_file', 'ssl_cert_file', 'ssl_crl_dir', 'ssl_crl_file', 'ssl_dh_params_file', 'ssl_key_file',
+                    'ssl_passphrase_command', 'ssl_passphrase_command_supports_reload', 'sync_replication_slots',
+                    'synchronous_standby_names', 'syslog_facility', 'syslog_ident', 'transaction_read_only',
+                    'unix_socket_directories', 'unix_socket_group', 'unix_socket_permissions',
+                    'wal_receiver_create_temp_slot', 'wal_receiver_status_interval', 'wal_receiver_timeout',
+                    'wal_retrieve_retry_interval', 'wal_sender_timeout', 'wal_sync_method'].exists(n, n in
+                    self.parameters) : true
                   messageExpression: >-
                     'spec.parameters: ' + ['allow_in_place_tablespaces', 'allow_system_table_mods',
-                    'archive_cleanup_command', 'archive_command', 'archive_library', 'archive_mode', 'bonjour',
-                    'bonjour_name', 'cluster_name', 'config_file', 'data_directory', 'data_sync_retry',
-                    'debug_deadlocks', 'default_transaction_read_only', 'dynamic_shared_memory_type', 'event_source',
-                    'external_pid_file', 'fsync', 'full_page_writes', 'hba_file', 'hot_standby', 'ident_file',
-                    'ignore_checksum_failure', 'ignore_invalid_pages', 'ignore_system_indexes', 'io_method',
-                    'lc_messages', 'listen_addresses', 'log_destination', 'log_directory', 'log_error_verbosity',
-                    'log_file_mode', 'log_filename', 'log_line_prefix', 'log_min_messages', 'logging_collector',
-                    'max_connections', 'max_locks_per_transaction', 'max_prepared_transactions',
-                    'max_replication_slots', 'max_wal_senders', 'max_worker_processes', 'password_encryption', 'port',
+                    'archive_cleanup_command', 'archive_command', 'archive_library', 'bonjour', 'bonjour_name',
+                    'cluster_name', 'config_file', 'data_directory', 'data_sync_retry', 'debug_deadlocks',
+                    'dynamic_shared_memory_type', 'event_source', 'external_pid_file', 'hba_file', 'ident_file',
+                    'ignore_invalid_pages', 'ignore_system_indexes', 'io_method', 'listen_addresses', 'log_directory',
+                    'log_error_verbosity', 'log_file_mode', 'log_filename', 'log_line_prefix', 'port',
                     'primary_conninfo', 'primary_slot_name', 'promote_trigger_file', 'recovery_end_command',
                     'recovery_init_sync_method', 'recovery_min_apply_delay', 'recovery_target',
                     'recovery_target_action', 'recovery_target_inclusive', 'recovery_target_lsn',
                     'recovery_target_name', 'recovery_target_time', 'recovery_target_timeline', 'recovery_target_xid',
-                    'remove_temp_files_after_crash', 'reserved_connections', 'restart_after_crash', 'restore_command',
-                    'shared_buffers', 'shared_memory_type', 'ssl', 'ssl_ca_file', 'ssl_cert_file', 'ssl_crl_dir',
-                    'ssl_crl_file', 'ssl_dh_params_file', 'ssl_key_file', 'ssl_passphrase_command',
-                    'ssl_passphrase_command_supports_reload', 'superuser_reserved_connections',
-                    'sync_replication_slots', 'synchronous_commit', 'synchronous_standby_names', 'syslog_facility',
-                    'syslog_ident', 'transaction_read_only', 'unix_socket_directories', 'unix_socket_group',
-                    'unix_socket_permissions', 'wal_receiver_create_temp_slot', 'wal_receiver_status_interval',
-                    'wal_receiver_timeout', 'wal_retrieve_retry_interval', 'wal_sender_timeout', 'wal_sync_method',
-                    'zero_damaged_pages'].filter(n, n in self.parameters)[0] +
+                    'remove_temp_files_after_crash', 'reserved_connections', 'restore_command', 'shared_memory_type',
+                    'ssl_ca_file', 'ssl_cert_file', 'ssl_crl_dir', 'ssl_crl_file', 'ssl_dh_params_file', 'ssl_key_file',
+                    'ssl_passphrase_command', 'ssl_passphrase_command_supports_reload', 'sync_replication_slots',
+                    'synchronous_standby_names', 'syslog_facility', 'syslog_ident', 'transaction_read_only',
+                    'unix_socket_directories', 'unix_socket_group', 'unix_socket_permissions',
+                    'wal_receiver_create_temp_slot', 'wal_receiver_status_interval', 'wal_receiver_timeout',
+                    'wal_retrieve_retry_interval', 'wal_sender_timeout', 'wal_sync_method'].filter(n, n in
+                    self.parameters)[0] +
                     ' is set by Borealis itself; leave it out'
                   message: "spec.parameters: has a name that Borealis sets itself; leave it out"
                 - rule: >-
                     has(self.parameters) && self.engine.endsWith('mysql') ? !['auto_generate_certs',
-                    'automatic_sp_privileges', 'basedir', 'bind_address', 'binlog_checksum', 'binlog_encryption',
-                    'binlog_error_action', 'binlog_format', 'binlog_order_commits', 'binlog_row_image',
-                    'binlog_row_value_options', 'binlog_transaction_compression', 'datadir', 'default_storage_engine',
-                    'default_table_encryption', 'default_week_format', 'disabled_storage_engines',
-                    'div_precision_increment', 'enforce_gtid_consistency', 'gtid_mode', 'init_file', 'init_replica',
-                    'init_slave', 'innodb_buffer_pool_size', 'innodb_checksum_algorithm', 'innodb_dedicated_server',
-                    'innodb_default_row_format', 'innodb_fast_shutdown', 'innodb_file_per_table',
-                    'innodb_flush_log_at_trx_commit', 'innodb_flush_method', 'innodb_force_recovery',
-                    'innodb_page_size', 'innodb_read_only', 'innodb_strict_mode', 'innodb_use_native_aio',
-                    'log_replica_updates', 'log_slave_updates', 'mandatory_roles',
+                    'automatic_sp_privileges', 'basedir', 'bind_address', 'binlog_error_action', 'binlog_order_commits',
+                    'binlog_row_value_options', 'datadir', 'default_week_format', 'disabled_storage_engines',
+                    'div_precision_increment', 'init_file', 'init_replica', 'init_slave', 'innodb_checksum_algorithm',
+                    'innodb_dedicated_server', 'innodb_fast_shutdown', 'innodb_flush_method', 'innodb_force_recovery',
+                    'innodb_page_size', 'innodb_read_only', 'innodb_use_native_aio', 'mandatory_roles',
                     'max_binlog_size', 'max_binlog_stmt_cache_size', 'max_relay_log_size', 'mysql_native_password',
-                    'offline_mode', 'partial_revokes', 'performance_schema', 'pid_file', 'port',
-                    'read_only', 'require_secure_transport', 'secure_file_priv', 'server_id', 'skip_name_resolve',
-                    'socket', 'ssl_ca', 'ssl_cert', 'ssl_key', 'super_read_only', 'sync_binlog', 'sync_relay_log',
-                    'tmpdir', 'user', 'xa_detach_on_prepare'].exists(n, n in self.parameters) : true
+                    'offline_mode', 'pid_file', 'port', 'secure_file_priv', 'server_id', 'socket', 'ssl_ca', 'ssl_cert',
+                    'ssl_key', 'super_read_only', 'sync_relay_log', 'tmpdir', 'user', 'xa_detach_on_prepare'].exists(n,
+                    n in self.parameters) : true
                   messageExpression: >-
                     'spec.parameters: ' + ['auto_generate_certs', 'automatic_sp_privileges', 'basedir', 'bind_address',
-                    'binlog_checksum', 'binlog_encryption', 'binlog_error_action', 'binlog_format',
-                    'binlog_order_commits', 'binlog_row_image', 'binlog_row_value_options',
-                    'binlog_transaction_compression', 'datadir', 'default_storage_engine', 'default_table_encryption',
-                    'default_week_format', 'disabled_storage_engines', 'div_precision_increment',
-                    'enforce_gtid_consistency', 'gtid_mode', 'init_file', 'init_replica', 'init_slave',
-                    'innodb_buffer_pool_size', 'innodb_checksum_algorithm', 'innodb_dedicated_server',
-                    'innodb_default_row_format', 'innodb_fast_shutdown', 'innodb_file_per_table',
-                    'innodb_flush_log_at_trx_commit', 'innodb_flush_method', 'innodb_force_recovery',
-                    'innodb_page_size', 'innodb_read_only', 'innodb_strict_mode', 'innodb_use_native_aio',
-                    'log_replica_updates', 'log_slave_updates', 'mandatory_roles',
-                    'max_binlog_size', 'max_binlog_stmt_cache_size', 'max_relay_log_size', 'mysql_native_password',
-                    'offline_mode', 'partial_revokes', 'performance_schema', 'pid_file', 'port',
-                    'read_only', 'require_secure_transport', 'secure_file_priv', 'server_id', 'skip_name_resolve',
-                    'socket', 'ssl_ca', 'ssl_cert', 'ssl_key', 'super_read_only', 'sync_binlog', 'sync_relay_log',
-                    'tmpdir', 'user', 'xa_detach_on_prepare'].filter(n, n in self.parameters)[0] +
+                    'binlog_error_action', 'binlog_order_commits', 'binlog_row_value_options', 'datadir',
+                    'default_week_format', 'disabled_storage_engines', 'div_precision_increment', 'init_file',
+                    'init_replica', 'init_slave', 'innodb_checksum_algorithm', 'innodb_dedicated_server',
+                    'innodb_fast_shutdown', 'innodb_flush_method', 'innodb_force_recovery', 'innodb_page_size',
+                    'innodb_read_only', 'innodb_use_native_aio', 'mandatory_roles', 'max_binlog_size',
+                    'max_binlog_stmt_cache_size', 'max_relay_log_size', 'mysql_native_password', 'offline_mode',
+                    'pid_file', 'port', 'secure_file_priv', 'server_id', 'socket', 'ssl_ca', 'ssl_cert', 'ssl_key',
+                    'super_read_only', 'sync_relay_log', 'tmpdir', 'user', 'xa_detach_on_prepare'].filter(n, n in
+                    self.parameters)[0] +
                     ' is set by Borealis itself; leave it out'
                   message: "spec.parameters: has a name that Borealis sets itself; leave it out"
               properties:
@@ -1071,8 +1365,8 @@ spec:
                               x-kubernetes-validations: *block
                 parameters:
                   description: >-
-                    Parameters of the engine by name, for all instances, such as PostgreSQL's work_mem or MySQL's
-                    max_connections. One that needs a restart is rolled through the instances, readers first. Write on,
+                    Parameters of the engine by name, for all instances, such as max_connections or PostgreSQL's
+                    work_mem. One that needs a restart is rolled through the instances. Write on,
                     off and fractions in quotes. MySQL's lower_case_table_names and its full-text parameters can only be
                     chosen at creation.
                   type: object
@@ -1085,6 +1379,79 @@ spec:
                   x-kubernetes-validations:
                     - rule: "self.all(n, n.matches('^[a-z_][a-z0-9_]{0,62}([.][a-z_][a-z0-9_]{0,62})?$'))"
                       message: "spec.parameters: has a name that no parameter can have; write it in lower case, with digits, underscores and at most one dot, such as work_mem or time_zone"
+                    # These may be given with the value that they have anyway.
+                    - rule: "!('archive_mode' in self) || string(self['archive_mode']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: archive_mode is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('binlog_checksum' in self) || string(self['binlog_checksum']) in ['CRC32', 'crc32']"
+                      message: "spec.parameters: binlog_checksum is set by Borealis itself; leave it out, or give CRC32"
+                    - rule: "!('binlog_encryption' in self) || string(self['binlog_encryption']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: binlog_encryption is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('binlog_format' in self) || string(self['binlog_format']) in ['ROW', 'row']"
+                      message: "spec.parameters: binlog_format is set by Borealis itself; leave it out, or give ROW"
+                    - rule: "!('binlog_row_image' in self) || string(self['binlog_row_image']) in ['FULL', 'full']"
+                      message: "spec.parameters: binlog_row_image is set by Borealis itself; leave it out, or give FULL"
+                    - rule: "!('binlog_transaction_compression' in self) || string(self['binlog_transaction_compression']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: binlog_transaction_compression is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('default_storage_engine' in self) || string(self['default_storage_engine']) in ['InnoDB', 'innodb', 'INNODB']"
+                      message: "spec.parameters: default_storage_engine is set by Borealis itself; leave it out, or give InnoDB"
+                    - rule: "!('default_table_encryption' in self) || string(self['default_table_encryption']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: default_table_encryption is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('default_transaction_read_only' in self) || string(self['default_transaction_read_only']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: default_transaction_read_only is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('enforce_gtid_consistency' in self) || string(self['enforce_gtid_consistency']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: enforce_gtid_consistency is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('fsync' in self) || string(self['fsync']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: fsync is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('full_page_writes' in self) || string(self['full_page_writes']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: full_page_writes is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('gtid_mode' in self) || string(self['gtid_mode']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: gtid_mode is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('hot_standby' in self) || string(self['hot_standby']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: hot_standby is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('ignore_checksum_failure' in self) || string(self['ignore_checksum_failure']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: ignore_checksum_failure is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('innodb_default_row_format' in self) || string(self['innodb_default_row_format']) in ['dynamic', 'DYNAMIC']"
+                      message: "spec.parameters: innodb_default_row_format is set by Borealis itself; leave it out, or give dynamic"
+                    - rule: "!('innodb_file_per_table' in self) || string(self['innodb_file_per_table']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: innodb_file_per_table is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('innodb_flush_log_at_trx_commit' in self) || string(self['innodb_flush_log_at_trx_commit']) in ['0']"
+                      message: "spec.parameters: innodb_flush_log_at_trx_commit is set by Borealis itself; leave it out, or give 0"
+                    - rule: "!('innodb_strict_mode' in self) || string(self['innodb_strict_mode']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: innodb_strict_mode is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('lc_messages' in self) || string(self['lc_messages']) in ['C', 'c']"
+                      message: "spec.parameters: lc_messages is set by Borealis itself; leave it out, or give C"
+                    - rule: "!('log_destination' in self) || string(self['log_destination']) in ['stderr', 'STDERR']"
+                      message: "spec.parameters: log_destination is set by Borealis itself; leave it out, or give stderr"
+                    - rule: "!('log_min_messages' in self) || string(self['log_min_messages']) in ['warning', 'WARNING']"
+                      message: "spec.parameters: log_min_messages is set by Borealis itself; leave it out, or give warning"
+                    - rule: "!('log_replica_updates' in self) || string(self['log_replica_updates']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: log_replica_updates is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('log_slave_updates' in self) || string(self['log_slave_updates']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: log_slave_updates is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('logging_collector' in self) || string(self['logging_collector']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: logging_collector is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('partial_revokes' in self) || string(self['partial_revokes']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: partial_revokes is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('password_encryption' in self) || string(self['password_encryption']) in ['scram-sha-256', 'SCRAM-SHA-256']"
+                      message: "spec.parameters: password_encryption is set by Borealis itself; leave it out, or give scram-sha-256"
+                    - rule: "!('performance_schema' in self) || string(self['performance_schema']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: performance_schema is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('read_only' in self) || string(self['read_only']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: read_only is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('restart_after_crash' in self) || string(self['restart_after_crash']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: restart_after_crash is set by Borealis itself; leave it out, or give off"
+                    - rule: "!('skip_name_resolve' in self) || string(self['skip_name_resolve']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: skip_name_resolve is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('ssl' in self) || string(self['ssl']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: ssl is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('superuser_reserved_connections' in self) || string(self['superuser_reserved_connections']) in ['3']"
+                      message: "spec.parameters: superuser_reserved_connections is set by Borealis itself; leave it out, or give 3"
+                    - rule: "!('sync_binlog' in self) || string(self['sync_binlog']) in ['1']"
+                      message: "spec.parameters: sync_binlog is set by Borealis itself; leave it out, or give 1"
+                    - rule: "!('synchronous_commit' in self) || string(self['synchronous_commit']) in ['on', 'ON', 'true', '1']"
+                      message: "spec.parameters: synchronous_commit is set by Borealis itself; leave it out, or give on"
+                    - rule: "!('zero_damaged_pages' in self) || string(self['zero_damaged_pages']) in ['off', 'OFF', 'false', '0']"
+                      message: "spec.parameters: zero_damaged_pages is set by Borealis itself; leave it out, or give off"
                 failover:
                   description: >-
                     Asks the writer of one epoch to hand over to a reader, once that has caught up and is warm. No epoch
@@ -2731,7 +3098,10 @@ rules:
     resources: [backtracks]
     verbs: [list, watch]
   - apiGroups: [borealis.dev]
-    resources: [dbclusters/status, dbinstances/status, snapshots/status, backtracks/status]
+    resources: [databases, databaseroles]
+    verbs: [list, patch, watch]
+  - apiGroups: [borealis.dev]
+    resources: [dbclusters/status, dbinstances/status, snapshots/status, backtracks/status, databases/status, databaseroles/status]
     verbs: [patch]
   - apiGroups: [borealis.dev]
     resources: [dbclusters/finalizers]   # needed by some admission plugins to set owner references with blockOwnerDeletion

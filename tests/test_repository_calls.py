@@ -2,6 +2,7 @@
 
 import time
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -44,6 +45,7 @@ async def test_rights_are_those_of_the_requests(tmp_path: Path, monkeypatch: pyt
         await snapshot(play)
         await restore(play)
         await backtrack(play)
+        await declare(play)
         await schedule(play)
         await admit_clients(play)
         await delete(play)
@@ -141,6 +143,15 @@ async def restore(play: RunningOperator) -> None:
 async def backtrack(play: RunningOperator) -> None:
     play.api.make("Backtrack", "oops", api=OWN, spec={"clusterName": "orders", "snapshot": "before"})
     await play.until(lambda: (play.api.find("Backtrack", "oops", api=OWN) or {}).get("status"), "it gets no answer")
+
+
+async def declare(play: RunningOperator) -> None:
+    for kind in ("Database", "DatabaseRole"):
+        find = partial(play.api.find, kind, "shop", api=OWN)
+        play.api.make(kind, "shop", api=OWN, spec={"clusterName": "orders", "deletionPolicy": "Delete"})
+        await play.until(lambda: (find() or {}).get("status"), "it gets no status")  # noqa: B023
+        play.api.remove(kind, "shop", api=OWN)
+        await play.until(lambda: find() is None, "it is not released")  # noqa: B023
 
 
 async def schedule(play: RunningOperator) -> None:

@@ -488,6 +488,35 @@ conditions:
         Applying: The writer recovers the point.
         Failed: It changed nothing. The message says why.
         Interrupted: The cluster's deletion stopped it, and it may have taken effect.
+  Database:
+    Ready:
+      means: The database is as specified.
+      true:
+        Applied: The writer has confirmed it. It repairs changes by SQL once a minute.
+      false:
+        Pending: The writer has not applied this spec yet.
+        Refused: The database server refuses a part of it. The message names field and remedy.
+        ConfigInvalid: The spec is wrong. The message names field and remedy.
+        NameTaken: An older Database manages the same database.
+        ClusterNotFound: The DBCluster does not exist.
+      unknown:
+        NoEvidence: The cluster has no writer.
+        Secondary: The cluster is a secondary region. The spec applies once it takes over.
+  DatabaseRole:
+    Ready:
+      means: The role is as specified.
+      true:
+        Applied: The writer has confirmed it. It repairs changes by SQL once a minute.
+      false:
+        Pending: The writer has not applied this spec yet.
+        Refused: The database server refuses a part of it. The message names field and remedy.
+        ConfigInvalid: The spec is wrong. The message names field and remedy.
+        NameTaken: An older DatabaseRole manages the same role, or another Secret has the name of its Secret.
+        PasswordUnusable: The password cannot be read or used. The last good one stays in force.
+        ClusterNotFound: The DBCluster does not exist.
+      unknown:
+        NoEvidence: The cluster has no writer.
+        Secondary: The cluster is a secondary region. The spec applies once it takes over.
 
 events:
   Normal:

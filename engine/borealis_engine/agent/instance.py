@@ -141,6 +141,7 @@ class Instance:
             access=self._provision.fault,
             password=self._password.result,
             extensions=self._provision.extensions,
+            declared=self._provision.declared,
             collations=self._provision.collations,
             keyless=self._provision.keyless,
             slow=slow_members(self.member_health),

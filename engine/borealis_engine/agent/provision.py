@@ -1,9 +1,10 @@
 """Applies the operator's specification of roles and databases to the writer, and keeps it true.
 
 Invariant: the digest in the status belongs to a specification that was applied in this leadership. Every EVERY_S
-seconds a check repairs what has changed since, or describes it in `fault`. Extensions are created afterwards, so that
-nothing waits for them. Every EXTENSIONS_EVERY_S seconds `extensions` reports which ones are usable.
-`collations` reports those that are outdated, and `keyless` the tables without a primary key.
+seconds a check repairs what has changed since, or describes it in `fault`. Declared databases and roles, and then
+extensions, are created afterwards, so that nothing waits for them. Every EXTENSIONS_EVERY_S seconds they are repaired,
+and `declared` and `extensions` report on them. `collations` reports those that are outdated, and `keyless` the tables
+without a primary key.
 
 SQL changes nothing without log, so while the log stands still the check comes only every IDLE_S: a password may expire.
 """
@@ -35,6 +36,7 @@ class Provision:
         # Why the Secret's password does not work, or a new specification cannot be applied; empty if all is well
         self.fault = ""
         self.extensions: Mapping[str, str] = {}  # extension -> why it is not usable; empty if it is
+        self.declared: Mapping[str, str] = {}  # see `InstanceStatus.declared`
         self.collations: tuple[str, ...] = ()  # the outdated ones, each with its remedy
         self.keyless: tuple[str, ...] = ()
         self._on_change, self._log_end = on_change, log_end
@@ -74,6 +76,7 @@ class Provision:
         """Reset everything, because the leadership is over."""
         self._stop_watch()
         self.digest, self.fault, self.extensions, self.collations, self.keyless = "", "", {}, (), ()
+        self.declared = {}
 
     def _stop_watch(self) -> None:
         while self._watches:
@@ -88,6 +91,7 @@ class Provision:
         while True:
             if loop.time() - made_at >= EXTENSIONS_EVERY_S:
                 made_at = loop.time()
+                await self._declare(provisioner, spec)
                 await self._extend(provisioner, spec)
             await sleep_on_grid(EVERY_S)
             end = self._log_end()
@@ -108,6 +112,17 @@ class Provision:
             return False
         self._tell("")
         return True
+
+    async def _declare(self, provisioner: Provisioner, spec: DatabaseSpec) -> None:
+        """Apply the declared databases and roles, and store the result."""
+        try:
+            found = await provisioner.keep_declared(spec) if spec.databases or spec.roles else {}
+        except (ServerDied, StatementFailed) as error:
+            log.warning("whether the declared databases and roles are there is not known: %s", error)
+            found = {}
+        if found != self.declared:
+            self.declared = found
+            self._on_change()
 
     async def _extend(self, provisioner: Provisioner, spec: DatabaseSpec) -> None:
         """Create the missing extensions and store the result."""

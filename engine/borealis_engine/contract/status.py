@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.encryption import KeyStatus, WrappedRing
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.regions import GatewayStatus
@@ -222,6 +223,8 @@ class InstanceStatus(JsonValue):
     refused: Mapping[str, str] = field(default_factory=dict)  # parameters that PostgreSQL rejects, and why
     pending_restart: tuple[str, ...] = ()  # parameters that take effect only when PostgreSQL starts again
     held_limits: tuple[str, ...] = ()  # parameters that this reader keeps above their value, because the WAL needs that
+    # By the digest of each declared database and role that the writer has checked: why SQL differs, or an empty string
+    declared: Mapping[str, str] = field(default_factory=dict)
     tls: bool = False  # clients can connect by TLS
     login_faults: Mapping[str, str] = field(default_factory=dict)  # by field of the spec; an empty one is not known yet
     slow: Mapping[str, int] = field(default_factory=dict)  # by member name: seconds for which it has been slow
@@ -317,3 +320,5 @@ class DatabaseSpec(JsonValue):
     proxy_password: str = field(default="", repr=False)  # of `proxy.PROXY_ROLE`; empty: the cluster has no proxy
     # Another region has set the master user's password. It is only compared with `master_password`, also by a reader
     inherited: bool = False
+    databases: tuple[DeclaredDatabase, ...] = ()
+    roles: tuple[DeclaredRole, ...] = ()

@@ -143,7 +143,8 @@ def object_to_value(name: str, value: str) -> str:
         low, high, why = BOUNDS[name]
         if not (value.isascii() and value.isdecimal() and low <= int(value) <= high):
             return f"it must be a number from {low} to {high}: {why}"
-    if name == BUFFERS and not LEAST_BUFFERS <= parse_size(value, "8kB") <= (most := memory() * 3 // 4):
+    most = memory() * 3 // 4
+    if name == BUFFERS and not LEAST_BUFFERS <= parse_size(value, "8kB") <= most:
         return f"it must be a size from {LEAST_BUFFERS // MIB}MB to {most // MIB}MB, three quarters of the memory"
     if name == SLOT_LIMIT and not parse_size(value):
         return "it must be a size above 0, such as 4GB: without a bound a forgotten slot fills the instance's disk"

@@ -40,6 +40,9 @@ class Provisioner(Protocol):
     async def keep_master(self, spec: DatabaseSpec) -> None:
         """Restore the master user's password and access, if SQL has changed them."""
 
+    async def keep_declared(self, spec: DatabaseSpec) -> Mapping[str, str]:
+        """Apply the declared databases and roles, and return the result of `declared.apply_declared`."""
+
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:
         """Create the missing extensions. Return for each extension why it is not usable, or an empty string."""
 

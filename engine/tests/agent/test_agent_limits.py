@@ -67,6 +67,7 @@ async def show(agent, *parameters):
 async def test_limits_rise_and_fall_and_every_replica_takes_what_the_wal_requires(pods, folder):
     (first, second, backup), times = pods, []
     await backup.start()
+    await backup.reaches_now()
     low = await show(first, *HIGH)
 
     async def commit(writer):

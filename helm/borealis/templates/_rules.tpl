@@ -13,7 +13,10 @@
   resources: [backtracks]
   verbs: [list, watch]
 - apiGroups: [borealis.dev]
-  resources: [dbclusters/status, dbinstances/status, snapshots/status, backtracks/status]
+  resources: [databases, databaseroles]
+  verbs: [list, patch, watch]
+- apiGroups: [borealis.dev]
+  resources: [dbclusters/status, dbinstances/status, snapshots/status, backtracks/status, databases/status, databaseroles/status]
   verbs: [patch]
 - apiGroups: [borealis.dev]
   resources: [dbclusters/finalizers]   # needed by some admission plugins to set owner references with blockOwnerDeletion

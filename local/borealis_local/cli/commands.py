@@ -25,7 +25,7 @@ from borealis_local.engines import choose_engine, explain_unbuilt, require_engin
 from borealis_local.state import State, default_directory, read_identity
 
 READY_S, POLL_S = 180.0, 0.3
-SHOWN = ("DBCluster", "DBInstance", "Snapshot", "Backtrack", "Pod", "Service", "Node")
+SHOWN = ("DBCluster", "DBInstance", "Snapshot", "Backtrack", "Database", "DatabaseRole", "Pod", "Service", "Node")
 NO_TEXT = re.compile(r'must be of type (integer,)?string: "(integer|number|boolean)"')  # in the server's refusal
 ClusterOption = Annotated[str, typer.Option("--cluster", "-c", help="DBCluster; needed if there are several.")]
 FilesOption = Annotated[

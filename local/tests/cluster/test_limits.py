@@ -39,7 +39,7 @@ def test_max_connections_goes_up_and_down_and_each_phase_can_be_cloned(healthy: 
         result = ledger.audit()
     assert (result["lost"], result["doubled"], result["risen"]) == (0, 0, 0)
     for count, time in enumerate(times, start=1):
-        healthy.borealis("clone", "quickstart", name := f"phase-{count}", "--time", time, "--readers=0")
+        healthy.borealis("clone", "quickstart", name := f"phase-{count}", "--to", time)
         assert healthy.ask("select count(*) from phases", name) == [count]
         assert healthy.ask("show max_connections", name) == ["500"]
         healthy.borealis("delete", name, "--yes")

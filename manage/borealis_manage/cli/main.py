@@ -38,6 +38,8 @@ class Borealis(RootCommand):
         "report": LateCommand("borealis_manage.cli.report:report"),
         "completion": LateCommand("borealis_manage.cli.completion:completion"),
         "snapshot": LateCommand("borealis_manage.cli.snapshots:app"),
+        "database": LateCommand("borealis_manage.cli.declarations:databases"),
+        "role": LateCommand("borealis_manage.cli.declarations:roles"),
         "maintenance": LateCommand("borealis_manage.cli.maintenance:app"),
         "backup": LateCommand("borealis_manage.cli.backup:app", "List, verify, rewrap and restore backups."),
         "global": LateCommand("borealis_manage.cli.regions.commands:app", "Follow a cluster in other regions."),

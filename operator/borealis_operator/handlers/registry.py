@@ -5,12 +5,14 @@ import logging
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 import kopf
 
 from borealis_operator.api.clone import find_concerned
 from borealis_operator.api.cluster import ClusterKey
+from borealis_operator.api.declared import DATABASE, ROLE
 from borealis_operator.api.errors import KubeError
 from borealis_operator.api.fields import section
 from borealis_operator.api.names import GROUP, LABEL_CLUSTER, LABEL_MANAGED, MANAGER, VERSION
@@ -18,7 +20,9 @@ from borealis_operator.handlers.echoes import is_echo
 from borealis_operator.kube.credentials import find_credentials
 from borealis_operator.reconcile.metrics import CLUSTERS, PASSES
 from borealis_operator.reconcile.orphans import (
+    report_left_declarations,
     report_orphaned_backtrack,
+    report_orphaned_declaration,
     report_orphaned_instance,
     report_orphaned_snapshot,
     retry_report,
@@ -51,6 +55,8 @@ def make_registry(wiring: Wiring) -> kopf.OperatorRegistry:
     _wire_children(registry, wiring)
     _wire_requests(registry, wiring, "snapshots", report_orphaned_snapshot)
     _wire_requests(registry, wiring, "backtracks", report_orphaned_backtrack)
+    _wire_requests(registry, wiring, "databases", partial(report_orphaned_declaration, DATABASE))
+    _wire_requests(registry, wiring, "databaseroles", partial(report_orphaned_declaration, ROLE))
     return registry
 
 
@@ -70,6 +76,12 @@ def _wire_clusters(registry: kopf.OperatorRegistry, wiring: Wiring) -> None:
         before, memo["source"] = memo.get("source"), dict(section(body, "status", "source"))
         for concerned in find_concerned(body, source_before=None if event["type"] == "DELETED" else before):
             wiring.wakeups.wake(ClusterKey(namespace=namespace or "", name=concerned))
+        if event["type"] == "DELETED":
+            key, executor = (
+                ClusterKey(namespace=namespace or "", name=body["metadata"]["name"]),
+                wiring.reconciler.executor,
+            )
+            await retry_report(f"the roles of {key}", lambda: report_left_declarations(executor, key, now=time.time()))
 
     @kopf.on.delete(GROUP, VERSION, "dbclusters", registry=registry)
     async def remove(namespace: str | None, name: str, **_: Any) -> None:

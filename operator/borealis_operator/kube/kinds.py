@@ -43,6 +43,8 @@ _KINDS = (
     _own("DBInstance", "dbinstances", "create", "delete", "list", "patch", "watch"),
     _own("Snapshot", "snapshots", "create", "delete", "get", "list", "watch"),
     _own("Backtrack", "backtracks", "list", "watch"),
+    _own("Database", "databases", "list", "patch", "watch"),
+    _own("DatabaseRole", "databaseroles", "list", "patch", "watch"),
     Kind(kind="Pod", plural="pods", verbs=("create", "delete", "list", "patch", "watch")),
     Kind(kind="PersistentVolumeClaim", plural="persistentvolumeclaims", verbs=("create", "delete", "list", "patch")),
     Kind(kind="Service", plural="services", verbs=("create", "delete", "list", "patch", "watch")),

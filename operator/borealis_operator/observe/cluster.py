@@ -14,6 +14,7 @@ from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.clone import read_clones
 from borealis_operator.api.cluster import Cluster, ClusterKey
+from borealis_operator.api.declared import DATABASE, ROLE, Declaration, parse_declaration
 from borealis_operator.api.errors import AgentError, KubeDown, KubeError, NameTaken, NotFound
 from borealis_operator.api.fields import Object, section
 from borealis_operator.api.forgiving import Faults
@@ -95,11 +96,12 @@ async def observe_cluster(
 async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Faults, *, now: float) -> Facts:
     """Return the facts that each pass reads afresh, from the API server and from the agents."""
     objects = await _list_own(kube, cluster)  # before Snapshots and clones: see `plan.storage.pins`
-    (raw_instances, snapshots, backtracks, clusters), user_secrets, (budgets, budgets_error) = await asyncio.gather(
+    lists, (declarations, user_secrets), (budgets, budgets_error) = await asyncio.gather(
         asyncio.gather(*(kube.list(kind, cluster.key.namespace) for kind in USERS_KINDS)),
-        _read_user_secrets(kube, cluster),
+        _read_declarations(kube, cluster, objects),
         _list_budgets(kube, cluster.key.namespace),
     )
+    raw_instances, snapshots, backtracks, clusters = lists
     own_budgets = {(BUDGET, b["metadata"]["name"]): b for b in budgets if is_owned(b, cluster.uid)}
     instances, instance_faults = read_instances(raw_instances, cluster.name)
     found = {**objects, **own_budgets, **await find_unlabelled(kube, cluster, objects, {i.name for i in instances})}
@@ -123,6 +125,7 @@ async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Fa
         snapshot_names=frozenset(each["metadata"]["name"] for each in snapshots),
         needed_snapshots=await find_needed_snapshots(kube, cluster, clusters, own_snapshots, volume, now=now),
         backtracks=tuple(each for each in map(parse_backtrack, backtracks) if each.cluster == cluster.name),
+        declarations=declarations,
         clones=read_clones(clusters),
         guest_pods=await find_guest_pods(kube, agents, cluster.key, read_clones(clusters)),
         source_volume=await find_source_volume(kube, cluster, volume),
@@ -180,13 +183,29 @@ async def _observe_pods(agents: Agents, cluster: Cluster, objects: Objects) -> t
     return tuple(read_pod(p, agents.latest(p["metadata"]["uid"])) for p in pods)
 
 
-async def _read_user_secrets(kube: Kube, cluster: Cluster) -> dict[str, Object]:
-    """Return the Secrets that the spec names, by name, as far as they exist."""
+async def _read_declarations(
+    kube: Kube, cluster: Cluster, objects: Objects
+) -> tuple[tuple[Declaration, ...], dict[str, Object]]:
+    """Return the cluster's Databases and DatabaseRoles, and all Secrets of users that a pass needs."""
+    lists = await asyncio.gather(*(kube.list(kind, cluster.key.namespace) for kind in (DATABASE, ROLE)))
+    declarations = tuple(
+        parse_declaration(kind, raw, cluster.spec.engine)
+        for kind, found in zip((DATABASE, ROLE), lists, strict=True)
+        for raw in found
+        if section(raw, "spec").get("clusterName") == cluster.name
+    )
+    roles = [each for each in declarations if each.kind == ROLE]
+    rivals = (each.secret_name for each in roles if ("Secret", each.secret_name) not in objects)
+    return declarations, await _read_user_secrets(kube, cluster, {*rivals, *(each.password_secret for each in roles)})
+
+
+async def _read_user_secrets(kube: Kube, cluster: Cluster, more: Iterable[str]) -> dict[str, Object]:
+    """Return the Secrets that the spec names, and `more`, by name, as far as they exist."""
     backup, found = cluster.spec.backup, dict[str, Object]()
     access_keys = cluster.spec.iam.list_names(IdentityKind.ACCESS_KEY) if cluster.spec.iam else ()
     named = (cluster.spec.master_secret, cluster.spec.tls.server_secret, backup.secret if backup else "")
     kms = cluster.spec.kms_key.secret if cluster.spec.kms_key else ""
-    for name in filter(None, (*named, *access_keys, kms)):
+    for name in filter(None, (*named, *access_keys, kms, *more)):
         with contextlib.suppress(NotFound):
             found[name] = await kube.get("Secret", cluster.key.namespace, name)
     return found

@@ -239,7 +239,15 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
     """Return the parts of a status whose change calls for a pass. Positions of the log are not among them."""
     if isinstance(status, InstanceStatus):
         known = (status.epoch, status.generation, status.revision, status.database, status.access, status.message)
-        parameters = (status.extensions, status.keyless, status.settings, status.refused, status.pending_restart)
+        parameters = (
+            status.extensions,
+            status.declared,
+            status.keyless,
+            status.settings,
+            status.refused,
+            status.pending_restart,
+            status.held_limits,
+        )
         security = (status.tls, status.certificates, status.login_faults, status.key, status.password)
         backup = status.backup and (status.backup.snapshots, status.backup.verified_at, status.backup.key_version)
         replay = (

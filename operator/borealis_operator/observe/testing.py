@@ -80,6 +80,8 @@ class FakeWorld:
     master_password: str = ""  # in the database; a test copies it to a secondary, as the log would
     no_access: str = ""  # why no database specification can be made true
     refused_extensions: dict[str, str] = field(default_factory=dict)  # by place, as statuses name it
+    refused_names: dict[str, str] = field(default_factory=dict)  # of declared databases and roles, with the reasons
+    database: DatabaseSpec | None = None  # that a writer has applied last
     slow: set[str] = field(default_factory=set)  # names of storage pods that do not catch up, or do not hand over blobs
     rigid: dict[str, str] = field(
         default_factory=dict
@@ -244,7 +246,11 @@ class FakeWorld:
             self.master_password = database.master_password
         places = [extension_place(name, at) for at, names in database.extensions.items() for name in names]
         extensions = {place: self.refused_extensions.get(place, "") for place in places}
-        self.statuses[uid] = replace(status, database=database.digest, access="", extensions=extensions)
+        named = {it.digest: it.name for it in database.databases} | {it.digest: it.name for it in database.roles}
+        self.database, declared = database, {digest: self.refused_names.get(name, "") for digest, name in named.items()}
+        self.statuses[uid] = replace(
+            status, database=database.digest, access="", extensions=extensions, declared=declared
+        )
 
     async def set_settings(self, uid: str, settings: Settings) -> None:
         """Apply parameters as far as that goes without a restart."""

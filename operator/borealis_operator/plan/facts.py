@@ -18,6 +18,7 @@ from borealis_operator.api.claim import CLAIM, Claim, read_claim
 from borealis_operator.api.clients import Peer
 from borealis_operator.api.clone import Clone
 from borealis_operator.api.cluster import Cluster
+from borealis_operator.api.declared import Declaration
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Manifest
 from borealis_operator.api.instance import Instance
@@ -224,11 +225,14 @@ class Facts:
     instances: tuple[Instance, ...] = ()
     volume: Volume | None = None  # None: its ConfigMap is missing or damaged
     objects: Mapping[tuple[str, str], Manifest]  # live objects by (kind, name)
-    user_secrets: Mapping[str, Manifest] = field(default_factory=dict)  # by name: those of the spec that exist
+    user_secrets: Mapping[str, Manifest] = field(
+        default_factory=dict
+    )  # by name: those that exist of the spec and of roles
     token_issuer: KubernetesIssuer | str = ""  # or why it cannot be read; empty if no mapping needs it
     snapshots: tuple[Snapshot, ...] = ()
     snapshot_names: frozenset[str] = frozenset()  # of all Snapshots of the namespace, also of other clusters
     backtracks: tuple[Backtrack, ...] = ()
+    declarations: tuple[Declaration, ...] = ()  # its Databases and DatabaseRoles
     clones: tuple[Clone, ...] = ()  # of the whole namespace
     guest_pods: tuple[tuple[Pod, Manifest], ...] = ()  # of clones, which mount this cluster's guest certificate
     needed_snapshots: frozenset[str] = frozenset()  # names of those that the backup keeps even if they are deleted

@@ -11,10 +11,12 @@ from typing import Final
 
 from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.cluster import ClusterKey, ClusterReference
+from borealis_operator.api.declared import DATABASE, ROLE, read_declaration
 from borealis_operator.api.errors import KubeError, NotFound
 from borealis_operator.api.fields import Raw, section
 from borealis_operator.api.snapshot import parse_snapshot
 from borealis_operator.execute.executor import Executor
+from borealis_operator.plan.access.declared.steps import orphan_declaration_steps
 from borealis_operator.plan.actions import Action
 from borealis_operator.plan.cluster.backtracks import orphan_backtrack_steps
 from borealis_operator.plan.cluster.snapshots import due_snapshots, orphan_steps
@@ -84,6 +86,24 @@ async def report_orphaned_backtrack(executor: Executor, raw: Raw, *, now: float)
         await executor.kube.get("DBCluster", key.namespace, key.name)
     except NotFound:
         await _execute(executor, key, [*orphan_backtrack_steps(backtrack, now=now)], now)
+
+
+async def report_orphaned_declaration(kind: str, executor: Executor, raw: Raw, *, now: float) -> None:
+    """Handle a Database or DatabaseRole whose cluster does not exist, if that is so. KubeError passes through."""
+    declaration = read_declaration(kind, raw)
+    key = ClusterKey(namespace=raw["metadata"]["namespace"], name=declaration.cluster)
+    try:
+        await executor.kube.get("DBCluster", key.namespace, key.name)
+    except NotFound:
+        await _execute(executor, key, [*orphan_declaration_steps(declaration, now=now)], now)
+
+
+async def report_left_declarations(executor: Executor, key: ClusterKey, *, now: float) -> None:
+    """Do the same for those of a cluster that was just deleted: they get no event of their own."""
+    for kind in (DATABASE, ROLE):
+        for raw in await executor.kube.list(kind, key.namespace):
+            if section(raw, "spec").get("clusterName") == key.name:
+                await report_orphaned_declaration(kind, executor, raw, now=now)
 
 
 async def _execute(executor: Executor, key: ClusterKey, actions: Sequence[Action], now: float) -> None:

@@ -1,4 +1,4 @@
-"""Render the master user's Secret, and what the writer sets up in SQL. Passwords come in as arguments."""
+"""Render the Secrets by which applications log in, and what the writer sets up in SQL. Passwords are arguments."""
 
 import base64
 import hashlib
@@ -6,17 +6,20 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 from urllib.parse import quote
 
+from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import DatabaseSpec
 
 from borealis_operator.api.cluster import Cluster
+from borealis_operator.api.declared import Declaration
 from borealis_operator.api.extensions import Extensions
 from borealis_operator.api.fields import Object
-from borealis_operator.api.names import custom_service, master_name, reader_service, writer_service
+from borealis_operator.api.names import GROUP, custom_service, master_name, reader_service, writer_service
 from borealis_operator.render.metadata import render_metadata
 
 PROXY_URI: Final = "proxy-uri"  # a key of the master Secret, while there is a proxy
 INHERITED: Final = "inherited"  # a key of the master Secret; see `plan.access.inherited_password`
+ANNOTATION_REVISION: Final = f"{GROUP}/password-revision"  # on the Secret of a DatabaseRole
 CONNECT_S: Final = 3  # after which a client of a multi-host URI tries the next host
 
 
@@ -47,29 +50,50 @@ def render_master(
     `ca`, PEM, is empty until there is one. `instances` are names of their Services. `proxy` is a host name,
     or empty.
     """
-    engine, user = cluster.spec.engine, cluster.spec.master_username
-    dbname = cluster.spec.database_name or engine.default_database
+    values = _render_login(cluster, cluster.spec.master_username, password, "", ca=ca, instances=instances, proxy=proxy)
+    return render_secret(cluster, master_name(cluster.name), values)
+
+
+def render_role_secret(
+    cluster: Cluster,
+    declaration: Declaration,
+    role: DeclaredRole,
+    password: str,
+    *,
+    ca: str,
+    instances: Sequence[str],
+    proxy: str,
+) -> Object:
+    """Return the Secret of a DatabaseRole. It has the keys of the master user's, and the first grant's database."""
+    database = next(iter(role.grants), "")
+    values = _render_login(cluster, role.name, password, database, ca=ca, instances=instances, proxy=proxy)
+    secret = render_secret(cluster, declaration.secret_name, values)
+    secret["metadata"]["annotations"] = {ANNOTATION_REVISION: str(declaration.password_revision)}
+    return secret
+
+
+def _render_login(
+    cluster: Cluster, user: str, password: str, database: str, *, ca: str, instances: Sequence[str], proxy: str
+) -> dict[str, str]:
+    engine = cluster.spec.engine
+    dbname = database or cluster.spec.database_name or engine.default_database
     # The writer endpoint is right whenever an operator runs, also for a client whose list of instances is old
     host, *_ = hosts = [service_host(cluster, service) for service in (writer_service(cluster.name), *instances)]
     places = ",".join(f"{each}:{engine.port}" for each in hosts)
     login = f"{engine.scheme}://{user}:{quote(password, safe='')}"
-    return render_secret(
-        cluster,
-        master_name(cluster.name),
-        {
-            "host": host,
-            "port": str(engine.port),
-            "username": user,
-            "user": user,
-            "password": password,
-            "dbname": dbname,
-            "uri": f"{login}@{host}:{engine.port}/{dbname}",
-            **({PROXY_URI: f"{login}@{proxy}:{engine.port}/{dbname}"} if proxy else {}),
-            "hosts": ",".join(hosts),
-            **(_render_multi_host(user, password, f"{places}/{dbname}") if engine is POSTGRESQL else {}),
-            **({"ca.crt": ca} if ca else {}),
-        },
-    )
+    return {
+        "host": host,
+        "port": str(engine.port),
+        "username": user,
+        "user": user,
+        "password": password,
+        "dbname": dbname,
+        "uri": f"{login}@{host}:{engine.port}/{dbname}",
+        **({PROXY_URI: f"{login}@{proxy}:{engine.port}/{dbname}"} if proxy else {}),
+        "hosts": ",".join(hosts),
+        **(_render_multi_host(user, password, f"{places}/{dbname}") if engine is POSTGRESQL else {}),
+        **({"ca.crt": ca} if ca else {}),
+    }
 
 
 def _render_multi_host(user: str, password: str, place: str) -> dict[str, str]:
@@ -89,10 +113,19 @@ def _render_multi_host(user: str, password: str, place: str) -> dict[str, str]:
 
 
 def render_database(
-    cluster: Cluster, password: str, proxy_password: str = "", *, inherited: bool = False
+    cluster: Cluster,
+    password: str,
+    proxy_password: str = "",
+    *,
+    inherited: bool = False,
+    declared: Sequence[DeclaredDatabase | DeclaredRole] = (),
+    more: Extensions | None = None,
 ) -> DatabaseSpec:
-    """Return what the writer must set up in SQL; the digest changes when anything in it does."""
-    spec, extensions = cluster.spec, render_extensions(cluster)
+    """Return what the writer must set up in SQL; the digest changes when anything in it does.
+
+    `more` are the extensions of declared databases.
+    """
+    spec, extensions = cluster.spec, render_extensions(cluster, more)
     parts = (
         cluster.uid,
         spec.master_username,
@@ -101,6 +134,7 @@ def render_database(
         *([repr(extensions)] if extensions else []),
         *([proxy_password] if proxy_password else []),
         *([INHERITED] if inherited else []),
+        *(each.digest for each in declared),
     )
     return DatabaseSpec(
         master_username=spec.master_username,
@@ -110,13 +144,15 @@ def render_database(
         extensions=extensions,
         proxy_password=proxy_password,
         inherited=inherited,
+        databases=tuple(each for each in declared if isinstance(each, DeclaredDatabase)),
+        roles=tuple(each for each in declared if isinstance(each, DeclaredRole)),
     )
 
 
-def render_extensions(cluster: Cluster) -> Extensions:
+def render_extensions(cluster: Cluster, more: Extensions | None = None) -> Extensions:
     """Return the extensions of each database by its name; `spec` may leave out the name of the first database."""
     found = dict[str, set[str]]()
-    for database, names in cluster.spec.extensions.items():
+    for database, names in (*cluster.spec.extensions.items(), *(more or {}).items()):
         found.setdefault(database or cluster.spec.database_name or cluster.spec.engine.default_database, set()).update(
             names
         )

@@ -14,9 +14,11 @@ from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.host.errors import SpecInvalid
+from borealis_engine.mysql.sql.declared import MysqlCatalog
 from borealis_engine.mysql.sql.keyless import watch_keyless
 from borealis_engine.mysql.sql.schema import MASTER_RIGHTS, STATE, TEMPLATE
 from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Row, Session, Sessions
+from borealis_engine.sql_engine.declared import apply_declared
 
 log = logging.getLogger(__name__)
 CREATED: Final = "first database"  # a row of STATE
@@ -67,6 +69,10 @@ class MysqlProvisioner:
                 f"the Secret names database {spec.database_name}, which was dropped, and is not made again: create "
                 "one of that name, or have applications name another"
             )
+
+    async def keep_declared(self, spec: DatabaseSpec) -> Mapping[str, str]:
+        """Apply them. No declaration can name a privilege that the master user lacks."""
+        return await apply_declared(MysqlCatalog(self._sessions), spec)
 
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:
         """Return nothing: the schema of a DBCluster refuses extensions for MySQL."""

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.postgres.sql.collations import watch_collations
 from borealis_engine.postgres.sql.database import apply_spec, keep_master
+from borealis_engine.postgres.sql.declared.catalog import keep_declared
 from borealis_engine.postgres.sql.extensions import ensure_extensions
 from borealis_engine.postgres.sql.session import SqlAddress, sql_errors
 
@@ -31,6 +32,11 @@ class PostgresProvisioner:
             before, self._verifier = self._verifier, await keep_master(self._sql_address, spec, self._verifier)
         if before and before != self._verifier and not spec.inherited:
             log.warning("the master user's password was changed by SQL; the Secret's is in force again")
+
+    async def keep_declared(self, spec: DatabaseSpec) -> Mapping[str, str]:
+        """Apply them with the master user's privileges."""
+        with sql_errors():
+            return await keep_declared(self._sql_address, spec)
 
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:
         """Run CREATE EXTENSION as the superuser."""

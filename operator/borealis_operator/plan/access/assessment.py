@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from borealis_engine.contract.status import DatabaseSpec
 
+from borealis_operator.plan.access.declared.assessment import Judged, judge_declarations
 from borealis_operator.plan.access.inherited_password import choose_recipient, decide_fingerprint
 from borealis_operator.plan.access.instance_endpoints import list_named
 from borealis_operator.plan.access.password import master_password
@@ -27,6 +28,7 @@ class AccessAssessment:
     named: tuple[str, ...]  # the DBInstances that get a Service
     lagging: tuple[LaggingReader, ...]
     database: DatabaseSpec | None  # roles, password, first database and extensions; None without a recipient
+    declared: tuple[Judged, ...]
     recipient: Pod | None  # of `database`
     fingerprint: str  # of a password that no writer may set; empty if there is none
 
@@ -61,7 +63,16 @@ def assess_access(instances: InstancesAssessment) -> AccessAssessment:
     recipient, fingerprint = choose_recipient(facts), decide_fingerprint(facts, password)
     tls = assess_tls(facts, named)
     proxy = assess_proxy(instances, tls)
-    database = render_database(facts.cluster, password, proxy.password, inherited=bool(fingerprint))
+    declared = tuple(judge_declarations(facts))
+    entries = [(each.entry, each.declaration.extensions) for each in declared if each.entry]
+    database = render_database(
+        facts.cluster,
+        password,
+        proxy.password,
+        inherited=bool(fingerprint),
+        declared=[entry for entry, _ in entries],
+        more={entry.name: extensions for entry, extensions in entries if extensions and not entry.drop},
+    )
     return AccessAssessment(
         facts=facts,
         instances=instances,
@@ -71,6 +82,7 @@ def assess_access(instances: InstancesAssessment) -> AccessAssessment:
         named=named,
         lagging=find_lagging(facts),
         database=database if recipient and password else None,
+        declared=declared,
         recipient=recipient,
         fingerprint=fingerprint,
     )

@@ -13,6 +13,7 @@ from borealis_engine.contract.operations import WaitReason
 
 from borealis_operator.api.errors import OperatorError, StateBroken
 from borealis_operator.api.names import DELETING
+from borealis_operator.plan.access.declared.steps import declaration_steps, role_secret_steps
 from borealis_operator.plan.access.endpoints import endpoint_steps
 from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps, database_steps, further_service_steps
@@ -82,6 +83,7 @@ def plan_pass(a: Assessment) -> PassPlan:
         *further_service_steps(a.access),
         *gateway_service_steps(a.facts),
         *proxy_steps(a.access.proxy),
+        *role_secret_steps(a.access),
     )
     return PassPlan(actions=actions, delay=_decide_delay(a, acted=bool(actions or [*database_steps(a.access)])))
 
@@ -106,6 +108,7 @@ def plan_report(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action
         *turn_steps(a),
         *backtrack_steps(a.facts, a.storage.agenda),
         *resync_steps(a.facts),
+        *declaration_steps(a.access),
     )
 
 

@@ -13,6 +13,7 @@ from borealis_engine.contract.status import Role
 from borealis_operator.api.errors import OperatorError
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.api.names import DELETING, GATEWAY, INSTANCE, MATERIALIZER, PROXY, STOPPED, STOPPING, STORAGE
+from borealis_operator.plan.access.declared.steps import declaration_steps
 from borealis_operator.plan.access.endpoints import endpoint_steps
 from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps
@@ -91,7 +92,7 @@ def report_shutdown(a: Assessment, operation: OperationRequest, *, refusal: Oper
     """Plan events and statuses. Conditions that rest on pods go, so that none stays True on old evidence."""
     status = dict(render_status(a, trouble=refusal or a.trouble))
     report = _report_stop if operation.kind is Operation.STOP else _report_deletion
-    return (*report(a, status), *backtrack_steps(a.facts, a.storage.agenda))
+    return (*report(a, status), *backtrack_steps(a.facts, a.storage.agenda), *declaration_steps(a.access))
 
 
 def _report_deletion(a: Assessment, status: dict[str, Any]) -> Iterator[Action]:

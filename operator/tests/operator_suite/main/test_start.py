@@ -55,8 +55,9 @@ async def test_the_operator_waits_for_each_of_its_kinds_and_says_once_which(capl
     assert api.listed == 1
     assert [record.getMessage() for record in caplog.records] == [
         "the API server does not answer yet: no answer",
-        "the API server knows no backtracks, dbclusters, dbinstances, snapshots yet; apply the CRDs",
-        "the API server knows no backtracks, dbinstances, snapshots yet; apply the CRDs",
+        "the API server knows no backtracks, databaseroles, databases, dbclusters, dbinstances, snapshots yet; "
+        "apply the CRDs",
+        "the API server knows no backtracks, databaseroles, databases, dbinstances, snapshots yet; apply the CRDs",
         "the API server knows no snapshots yet; apply the CRDs",
     ]
 

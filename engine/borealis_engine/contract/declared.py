@@ -1,0 +1,50 @@
+"""The databases and roles that users declare by objects of the kinds Database and DatabaseRole (decision 109).
+
+The operator gives each one a digest of its content. The writer reports by that digest whether SQL agrees with it.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from borealis_engine.contract.formats import JsonValue
+
+OWN_PREFIX: Final = "borealis_"  # of the roles that Borealis creates for itself
+NOT_ADOPTED: Final = "spec.adopt: {} exists already; set spec.adopt to true to manage it, or choose another spec.name"
+NO_DATABASE: Final = "spec.grants: there is no database {}; declare it with a Database, or correct the name"
+
+
+class Access(StrEnum):
+    """What a grant allows in one database, also for tables that are created later."""
+
+    READ = "read"
+    WRITE = "write"  # also changes rows
+    OWNER = "owner"  # also creates, alters and drops objects
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeclaredDatabase(JsonValue):
+    """One database. Its locales and its collation count only when it is created."""
+
+    name: str
+    digest: str = ""
+    locale: str = ""
+    icu_locale: str = ""
+    collation: str = ""
+    adopt: bool = False  # it may exist already
+    drop: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeclaredRole(JsonValue):
+    """One role that logs in."""
+
+    name: str
+    digest: str = ""
+    password: str = field(default="", repr=False)
+    connection_limit: int = 0  # 0: none
+    member_of: tuple[str, ...] = ()
+    grants: Mapping[str, Access] = field(default_factory=dict)  # by database
+    adopt: bool = False  # it may exist already
+    drop: bool = False

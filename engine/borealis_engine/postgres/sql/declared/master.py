@@ -1,0 +1,86 @@
+"""Runs statements with the master user's privileges, so that PostgreSQL itself refuses whatever goes beyond them."""
+
+import hashlib
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Final
+
+import psycopg
+from psycopg import sql
+
+from borealis_engine.contract.declared import OWN_PREFIX, Access
+from borealis_engine.host.errors import ServerDied, SpecInvalid
+from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
+
+LONGEST_NAME: Final = 63  # bytes
+_REMEDIES: Final = {  # by SQLSTATE
+    "2BP01": "drop or reassign what it owns, and revoke what was granted to it, or set spec.deletionPolicy to Retain",
+    "42501": "the master user lacks that privilege",
+    "55006": "end those sessions",
+    "55P03": "end the transaction that holds the lock",
+}
+
+
+def name_group(database: str, access: Access) -> str:
+    """Return the name of the role whose members have this access to a database."""
+    name = f"{OWN_PREFIX}{access}_{database}".encode()
+    if len(name) <= LONGEST_NAME:
+        return name.decode()
+    return f"{name[: LONGEST_NAME - 9].decode(errors='ignore')}_{hashlib.sha256(name).hexdigest()[:8]}"
+
+
+@dataclass(frozen=True, slots=True)
+class MasterSession:
+    """A session of the agent in one database. It reads as the superuser."""
+
+    connection: Session
+    master: str
+
+    async def run(self, statement: str, *parts: str | sql.Composable) -> None:
+        """Run a statement as the master user. Each string in `parts` is an identifier."""
+        composed = sql.SQL(statement).format(*(sql.Identifier(it) if isinstance(it, str) else it for it in parts))
+        await self.connection.execute(sql.SQL("set role {}").format(sql.Identifier(self.master)))
+        try:
+            await self.connection.execute(composed)
+        finally:  # a failed transaction takes the role back by itself
+            if self.connection.info.transaction_status.name in ("IDLE", "INTRANS"):
+                await self.connection.execute("set role none")
+
+    async def has_role(self, name: str) -> bool:
+        """Return whether a role exists."""
+        return bool(await rows(self.connection, "select from pg_authid where rolname = %s", (name,)))
+
+    async def read_mark(self, role: str) -> str:
+        """Return the comment on a role; empty if it has none, or does not exist."""
+        query = "select shobj_description(oid, 'pg_authid') from pg_authid where rolname = %s"
+        return next((str(mark or "") for (mark,) in await rows(self.connection, query, (role,))), "")
+
+    async def mark(self, role: str, text: str) -> None:
+        """Set the comment on a role. That takes the privilege to administer the role."""
+        await self.run("comment on role {} is {}", role, sql.Literal(text))
+
+    @asynccontextmanager
+    async def blaming(self, field: str) -> AsyncIterator[None]:
+        """Turn PostgreSQL's refusals during a block into SpecInvalid, with the field that has asked for it."""
+        try:
+            yield
+        except psycopg.Error as error:
+            if self.connection.closed or error.sqlstate is None:
+                raise
+            detail = f" ({error.diag.message_detail.splitlines()[0]})" if error.diag.message_detail else ""
+            remedy = _REMEDIES.get(error.sqlstate, "correct it")
+            raise SpecInvalid(f"{field}: PostgreSQL says: {error.diag.message_primary}{detail}; {remedy}") from None
+
+
+@asynccontextmanager
+async def enter(sql_address: SqlAddress, master: str, database: str, field: str) -> AsyncIterator[MasterSession]:
+    """Open a session in a user's database. Raise SpecInvalid if it admits none."""
+    try:
+        async with session(sql_address, database) as connection:
+            await connection.execute(OWN_AGAIN)
+            inside = MasterSession(connection, master)
+            async with inside.blaming(field):
+                yield inside
+    except ServerDied as error:
+        raise SpecInvalid(f"{field}: database {database} cannot be entered: {error}") from None

@@ -1,0 +1,163 @@
+"""Declared databases and roles on a real writer: what each role can do with its own login, and what it cannot."""
+
+import secrets
+from dataclasses import replace
+
+import pytest
+import pytest_asyncio
+from borealis_engine.contract.declared import Access, DeclaredDatabase, DeclaredRole
+from borealis_engine.contract.engines import MYSQL
+from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.agents import ask
+
+from .sources import SPEC, writing
+
+pytestmark = [pytest.mark.postgres, pytest.mark.asyncio(loop_scope="module")]
+PASSWORD = "the role's password"
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def writer(shared_folder):
+    async with writing(StorageNodes(shared_folder, lease_s=6.0)) as agent:
+        yield agent
+        assert '"trace"' not in agent.log()
+        assert PASSWORD not in agent.log()
+
+
+def role(name, password=PASSWORD, **grants):
+    return DeclaredRole(name=name, password=password, grants={at: Access(access) for at, access in grants.items()})
+
+
+def login(name, database, password=PASSWORD):
+    return replace(SPEC, master_username=name, master_password=password, database_name=database)
+
+
+async def declare(writer, *entries):
+    """Have the writer check these once, and return the problems by name."""
+    sealed = [replace(each, digest=secrets.token_hex(8)) for each in entries]
+    databases = tuple(each for each in sealed if isinstance(each, DeclaredDatabase))
+    roles = tuple(each for each in sealed if isinstance(each, DeclaredRole))
+    assert await writer.apply(replace(SPEC, digest=secrets.token_hex(8), databases=databases, roles=roles)) == 200
+    found = (await writer.until(lambda status: sealed[0].digest in status.declared)).declared
+    return {each.name: found[each.digest] for each in sealed if found[each.digest]}
+
+
+async def is_denied(writer, who, statement):
+    try:
+        await ask(writer, who, statement)
+    except writer.dialect.error as error:
+        assert any(word in str(error).lower() for word in ("denied", "must be owner", "authentication failed")), error  # noqa: PT017
+        return True
+    return False
+
+
+async def test_grants_cover_later_tables_and_tenants_cannot_read_each_other(writer, engine):
+    entries = [DeclaredDatabase(name="orders"), DeclaredDatabase(name="billing"), role("other", billing="owner")]
+    entries += [role(name, orders=access) for name, access in dict(a="owner", b="owner", w="write", r="read").items()]
+    assert await declare(writer, *entries) == {}
+    first, second, changer, reader, master = (
+        *(login(name, "orders") for name in "abwr"),
+        replace(SPEC, database_name="orders"),
+    )
+    schema = "orders" if engine == MYSQL.name else "later"
+    await ask(
+        writer,
+        first,
+        *([] if engine == MYSQL.name else ["create schema later"]),
+        f"create table {schema}.t (i serial primary key, n int)",
+    )
+    await ask(writer, second, f"alter table {schema}.t add s text")
+    await ask(writer, master, "create table of_master (i int primary key)")
+    await ask(
+        writer,
+        changer,
+        f"insert into {schema}.t (n) values (1)",
+        f"update {schema}.t set n = 2",
+        "delete from of_master",
+    )
+    assert await ask(writer, reader, "select * from of_master", f"select n from {schema}.t") == [(2,)]
+    assert await is_denied(writer, reader, f"delete from {schema}.t")
+    assert await is_denied(writer, changer, f"drop table {schema}.t")
+    assert await is_denied(writer, changer, "create table mine (i int primary key)")
+    assert await is_denied(writer, login("other", "orders"), "select 1")
+    assert await is_denied(writer, first, "create user another")
+
+    before = (await writer.status()).durable_lsn
+    assert await declare(writer, *entries) == {}
+    assert (await writer.status()).durable_lsn - before < 2000, "it has written although nothing differs"
+
+    assert await declare(writer, *entries[:3], role("a", orders="read"), role("w")) == {}
+    assert await is_denied(writer, first, f"delete from {schema}.t")
+    assert await ask(writer, first, f"select n from {schema}.t") == [(2,)]
+    assert await is_denied(writer, changer, "select 1")
+    assert await ask(writer, reader, f"select n from {schema}.t") == [(2,)], "a role that is no longer declared stays"
+
+
+async def test_changes_by_sql_are_repaired_and_own_grants_stay(writer, engine):
+    entries = DeclaredDatabase(name="drift"), replace(role("d", drift="write"), connection_limit=7)
+    assert await declare(writer, *entries) == {}
+    master = replace(SPEC, database_name="drift")
+    await ask(writer, master, "create table t (i int primary key)", "create role extra", "grant extra to d")
+    if engine == MYSQL.name:
+        await ask(writer, master, "alter user d identified by 'other' account lock", "revoke insert on drift.* from d")
+    else:
+        await ask(
+            writer, master, "alter role d nologin password 'other'", "revoke insert on t from borealis_write_drift"
+        )
+    assert await declare(writer, *entries) == {}
+    await ask(writer, login("d", "drift"), "insert into t values (1)", "set role extra")
+    assert await declare(writer, role("d", "a rotated password", drift="write")) == {}
+    assert await is_denied(writer, login("d", "drift"), "select 1")
+    assert await ask(writer, login("d", "drift", "a rotated password"), "select i from t") == [(1,)]
+
+
+async def test_nothing_that_exists_is_taken_or_dropped_without_a_request(writer):
+    await ask(writer, SPEC, "create database legacy", "create database beside", "create user old")
+    master = replace(SPEC, database_name="legacy")
+    await ask(writer, master, "create table t (i int primary key)", "insert into t values (1)")
+    database, old = DeclaredDatabase(name="legacy"), role("old", legacy="owner")
+    problems = await declare(writer, database, old, role("fine", legacy="read"))
+    assert {name: why.partition(":")[0] for name, why in problems.items()} == {
+        "legacy": "spec.adopt",
+        "old": "spec.adopt",
+    }
+    assert await declare(writer, replace(database, drop=True), replace(old, drop=True)) == {}
+    assert await ask(writer, login("fine", "legacy"), "select i from t") == [(1,)]
+
+    assert await declare(writer, replace(database, adopt=True), replace(old, adopt=True)) == {}
+    await ask(writer, login("old", "legacy"), "alter table t add n int")
+    assert await is_denied(writer, login("old", "legacy"), "drop database beside")
+    assert await declare(writer, replace(database, drop=True), replace(old, drop=True)) == {}
+    await ask(writer, SPEC, "create database legacy", "create user old", "drop database beside")
+
+
+async def test_a_wrong_one_names_its_field_and_holds_up_no_other(writer, engine):
+    odd = 'o"d`d; drop table t --%s'
+    beyond = "nobody" if engine == MYSQL.name else "pg_execute_server_program"
+    problems = await declare(
+        writer,
+        DeclaredDatabase(name="sorted", **{"collation" if engine == MYSQL.name else "locale": "no such"}),
+        DeclaredDatabase(name=odd),
+        replace(role("member"), member_of=("later",)),
+        replace(role("greedy"), member_of=(beyond,)),
+        role("half", nowhere="read", **{odd: "owner"}),
+        role("later", **{odd: "read"}),
+    )
+    field = "spec.collation" if engine == MYSQL.name else "spec.locale"
+    assert {name: why.partition(":")[0] for name, why in problems.items()} == {
+        "sorted": field,
+        "greedy": "spec.memberOf",
+        "half": "spec.grants",
+    }
+    await ask(writer, login("half", odd), "create table t (i int primary key)", "create view v as select 1 as i")
+    assert await ask(writer, login("member", odd), "select count(*) from t") == [(0,)]
+
+
+async def test_a_role_that_owns_something_is_not_dropped(writer, engine):
+    assert await declare(writer, DeclaredDatabase(name="kept"), role("maker", kept="owner")) == {}
+    as_itself = [] if engine == MYSQL.name else ["set role none"]
+    await ask(writer, login("maker", "kept"), *as_itself, "create view v as select 1 as i")
+    assert "spec.deletionPolicy" in (await declare(writer, replace(role("maker"), drop=True)))["maker"]
+    await ask(writer, login("maker", "kept"), *as_itself, "drop view v")
+    assert await declare(writer, replace(role("maker"), drop=True)) == {}
+    assert await is_denied(writer, login("maker", "kept"), "select 1")

@@ -1,0 +1,106 @@
+"""Databases and DatabaseRoles: create, list and find them, and wait until the writer has applied them."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from borealis_manage.errors import AlreadyExists, NotFound, Refused, Unavailable
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations import access, clusters
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.progress import Progress
+
+DATABASE, ROLE = "Database", "DatabaseRole"
+_PASSING: Final = ("Pending", "NoEvidence")  # reasons that end without the user
+
+
+def name_in_sql(declared: Object) -> str:
+    """Return the name of an object's database or role."""
+    return str(declared["spec"].get("name") or declared["metadata"]["name"].replace("-", "_").replace(".", "_"))
+
+
+def list_declared(client: ApiClient, kind: str, cluster: str = "") -> list[Object]:
+    """Return the objects of a kind, of one cluster or of all, by cluster and name."""
+    found = (each for each in client.items(_path(client, kind)) if cluster in ("", each["spec"]["clusterName"]))
+    return sorted(found, key=lambda each: (each["spec"]["clusterName"], name_in_sql(each)))
+
+
+def declare(client: ApiClient, kind: str, cluster: Object, name: str, fields: Mapping[str, Any]) -> Object:
+    """Create an object for the database or role `name`, or return an equal one. Empty fields are left out."""
+    owner = cluster["metadata"]["name"]
+    clusters.require_running(cluster)
+    clusters.require_primary(cluster, "change its databases and roles")
+    spec = {"clusterName": owner, "name": name, **{key: value for key, value in fields.items() if value}}
+    if (present := _find(client, kind, owner, name)) is None:
+        manifest = clusters.render_object(kind, f"{owner}-{name.replace('_', '-').strip('-')}", spec)
+        return client.create(_path(client, kind), manifest)
+    if {key: value for key, value in present["spec"].items() if key != "passwordRevision"} | {"name": name} != spec:
+        called = present["metadata"]["name"]
+        remedy = f"change it with `kubectl edit {kind.lower()} {called}`"
+        raise AlreadyExists(f"{kind} {called} declares {name} with other settings", remedy=remedy)
+    return present
+
+
+def select_role(client: ApiClient, cluster: Object, name: str) -> Object:
+    """Return the DatabaseRole of a role, or raise NotFound."""
+    owner = cluster["metadata"]["name"]
+    if (found := _find(client, ROLE, owner, name)) is None:
+        known = ", ".join(map(name_in_sql, list_declared(client, ROLE, owner)))
+        raise NotFound(f"no DatabaseRole of {owner} declares {name!r}", remedy=f"name one of {known}" if known else "")
+    return found
+
+
+def rotate_password(client: ApiClient, role: Object) -> Object:
+    """Ask for a new generated password, and return the changed DatabaseRole."""
+    if own := role["spec"].get("passwordSecret"):
+        raise Refused(f"its password is that of Secret {own['name']}", remedy="write a new one there")
+    revision, metadata = role["spec"].get("passwordRevision", 0) + 1, role["metadata"]
+    patch = {"metadata": {"uid": metadata["uid"]}, "spec": {"passwordRevision": revision}}
+    return dict(
+        client.request("PATCH", _path(client, ROLE, metadata["name"]), patch, kind="application/merge-patch+json")
+    )
+
+
+def find_role_login(client: ApiClient, cluster: Object, role: Object, *, reader: bool) -> access.Login:
+    """Return the login of a role at the cluster IP of an endpoint. It needs no access to the master user's Secret."""
+    name, engine = (role.get("status") or {}).get("secretName"), clusters.engine_of(cluster)
+    values = access.read_secret(client, client.namespace, name) if name else None
+    if values is None:
+        raise Unavailable(f"{name_in_sql(role)} has no Secret yet: {_explain(role)}")
+    host = access.find_address(client, cluster, access.endpoint_name(cluster, reader=reader))
+    user, password, database = (values[key].decode() for key in ("username", "password", "dbname"))
+    login = access.Login(host=host, port=engine.port, user=user, password=password, database=database, engine=engine)
+    return login if client.local else replace(login, host=access.endpoint_name(cluster, reader=reader))
+
+
+def await_applied(client: ApiClient, kind: str, declared: Object, progress: Progress, seconds: float) -> Object:
+    """Return an object once it is Ready."""
+    name = declared["metadata"]["name"]
+    wait = Wait(progress, seconds, f"{kind} {name} is not applied")
+    return wait.for_object(client, _path(client, kind, name), declaration_progress)
+
+
+def declaration_progress(declared: Object) -> Verdict:
+    """Judge an object; Refused has the reason of its condition."""
+    ready = conditions_of(declared).get("Ready", {})
+    if not clusters.is_observed(declared):
+        return Pending(FOR_THE_OPERATOR, noticed=False)
+    if ready.get("status") == "True":
+        return DONE
+    if ready.get("reason") in _PASSING:
+        return Pending(_explain(declared), reason=ready["reason"])
+    kind, name = declared["kind"], declared["metadata"]["name"]
+    remedy = f"edit or delete it with kubectl, as in `kubectl edit {kind.lower()} {name}`"
+    raise Refused(f"{kind} {name}: {_explain(declared)}", reason=ready.get("reason", ""), remedy=remedy)
+
+
+def _find(client: ApiClient, kind: str, cluster: str, name: str) -> Object | None:
+    return next((each for each in list_declared(client, kind, cluster) if name_in_sql(each) == name), None)
+
+
+def _explain(declared: Object) -> str:
+    return conditions_of(declared).get("Ready", {}).get("message", FOR_THE_OPERATOR)
+
+
+def _path(client: ApiClient, kind: str, name: str = "") -> str:
+    return clusters.object_path(f"{kind.lower()}s", client.namespace, name)

@@ -1,0 +1,113 @@
+"""Judge each Database and DatabaseRole: what the writer is to have for it, or why it gets nothing.
+
+Invariant: a generated password reaches the writer only after it is in the role's Secret.
+"""
+
+import base64
+import hashlib
+import hmac
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
+
+from borealis_operator.api.declared import DROPS, LABEL_CONSENT, Declaration
+from borealis_operator.api.fields import section
+from borealis_operator.plan.access.password import Flaw, read_password
+from borealis_operator.plan.facts import Facts
+from borealis_operator.render.secrets import ANNOTATION_REVISION
+
+INVALID: Final = "ConfigInvalid"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Judged:
+    """One object, as a pass sees it."""
+
+    declaration: Declaration
+    entry: DeclaredDatabase | DeclaredRole | None = None  # for the writer; None: it leaves the database or role alone
+    password: str = field(default="", repr=False)  # for the role's Secret; empty: the Secret is not written
+    problem: tuple[str, str] | None = None  # reason and message of what the operator has found by itself
+
+
+def judge_declarations(facts: Facts) -> Iterator[Judged]:
+    """Judge all objects. Of two that name the same database or role, the older one counts."""
+    owners: dict[tuple[str, str], str] = {}
+    for each in sorted(facts.declarations, key=lambda it: (it.created, it.name)):
+        if each.wanted is None:
+            yield Judged(declaration=each, problem=(INVALID, each.fault))
+        elif (owner := owners.setdefault((each.kind, each.wanted.name), each.name)) != each.name:
+            message = f"spec.name: {each.kind} {owner} manages {each.wanted.name} already; delete one of them"
+            yield Judged(declaration=each, problem=("NameTaken", message))
+        elif conflict := _find_conflict(facts, each, each.wanted):
+            yield Judged(declaration=each, problem=(INVALID, conflict))
+        elif each.deleting:
+            is_due = each.drops and DROPS in each.finalizers
+            yield Judged(
+                declaration=each, entry=_seal(facts, each, replace(each.wanted, drop=True)) if is_due else None
+            )
+        elif isinstance(each.wanted, DeclaredRole):
+            yield _judge_role(facts, each, each.wanted)
+        else:
+            yield Judged(declaration=each, entry=_seal(facts, each, each.wanted))
+
+
+def _find_conflict(facts: Facts, declaration: Declaration, wanted: DeclaredDatabase | DeclaredRole) -> str:
+    """Say where an object contradicts its DBCluster; empty if it does not."""
+    spec = facts.cluster.spec
+    if isinstance(wanted, DeclaredDatabase):
+        is_needed = declaration.drops and wanted.name == spec.database_name
+        return "spec.deletionPolicy: the master user's Secret names this database; use Retain" if is_needed else ""
+    if wanted.name == spec.master_username:
+        return "spec.name: is the master user; choose another name"
+    if spec.master_username in wanted.member_of:
+        return "spec.memberOf: names the master user; use spec.grants"
+    if spec.iam and any(mapping.role == wanted.name for mapping in spec.iam.mappings):
+        return "spec.name: logs in by a token, see spec.iam.roleMappings of the DBCluster; choose another name"
+    return ""
+
+
+def _judge_role(facts: Facts, declaration: Declaration, role: DeclaredRole) -> Judged:
+    """Choose the password. While the user's Secret cannot be used, the last good one stays in force."""
+    name, live = declaration.secret_name, facts.live("Secret", declaration.secret_name)
+    if live is None and name in facts.user_secrets:
+        message = f"metadata.name: Secret {name!r} exists already and is not this cluster's; rename one of them"
+        return Judged(declaration=declaration, problem=("NameTaken", message))
+    found = read_password(live) if live else ""
+    stored, problem = found if isinstance(found, str) else "", ""
+    if declaration.password_secret:
+        password, problem = _read_own_password(facts, declaration.password_secret)
+        password = password or stored
+    elif section(live or {}, "metadata", "annotations").get(ANNOTATION_REVISION) != str(declaration.password_revision):
+        random = hmac.digest(facts.entropy.encode(), f"password of {declaration.name}".encode(), "sha256")
+        password = base64.urlsafe_b64encode(random[:24]).decode()
+    else:
+        password = stored
+        problem = f"Secret {name!r} {found.problem}; {found.remedy}" if isinstance(found, Flaw) else ""
+    entry = _seal(facts, declaration, replace(role, password=password)) if password and password == stored else None
+    return Judged(
+        declaration=declaration,
+        entry=entry,
+        password=password,
+        problem=("PasswordUnusable", problem) if problem else None,
+    )
+
+
+def _read_own_password(facts: Facts, name: str) -> tuple[str, str]:
+    """Return the password in a user's Secret, or why it is not used."""
+    secret, where = facts.user_secrets.get(name), f"spec.passwordSecret.name: Secret {name!r}"
+    if secret is None:
+        return "", f"{where} does not exist; create it, with the key 'password'"
+    if section(secret, "metadata", "labels").get(LABEL_CONSENT) != "true":
+        return "", f"{where} is not meant for roles; allow it with: kubectl label secret {name} {LABEL_CONSENT}=true"
+    found = read_password(secret)
+    return (found, "") if isinstance(found, str) else ("", f"{where} {found.problem}; {found.remedy}")
+
+
+def _seal(
+    facts: Facts, declaration: Declaration, entry: DeclaredDatabase | DeclaredRole
+) -> DeclaredDatabase | DeclaredRole:
+    """Return the entry with the digest by which the writer reports on it."""
+    content = "\0".join((facts.cluster.uid, declaration.kind, entry.to_json()))
+    return replace(entry, digest=hashlib.sha256(content.encode()).hexdigest()[:16])

@@ -1,0 +1,117 @@
+"""Keep the Secrets, the finalizers and the statuses of Databases and DatabaseRoles."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from borealis_engine.contract.declared import DeclaredRole
+from borealis_engine.contract.extensions import extension_place
+from borealis_engine.contract.status import InstanceStatus
+
+from borealis_operator.api.declared import DROPS, ROLE, Declaration
+from borealis_operator.api.fields import section
+from borealis_operator.plan.access.assessment import AccessAssessment
+from borealis_operator.plan.access.declared.assessment import Judged
+from borealis_operator.plan.access.instance_endpoints import find_published
+from borealis_operator.plan.actions import Action, Delete, Patch
+from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition, stamp_conditions
+from borealis_operator.plan.ensure import ensure_object
+from borealis_operator.plan.facts import Facts
+from borealis_operator.render.objects import rfc3339
+from borealis_operator.render.secrets import ANNOTATION_REVISION, PROXY_URI, render_role_secret
+
+READY: Final = "Ready"
+GIVE_UP: Final = "to delete the object without dropping anything, set spec.deletionPolicy to Retain"
+
+
+def role_secret_steps(a: AccessAssessment) -> Iterator[Action]:
+    """Keep a Secret for each DatabaseRole, and delete those of roles that are gone."""
+    facts = a.facts
+    instances = list(find_published(facts, a.named).values()) if a.declared else []
+    for each in a.declared:
+        declaration, role = each.declaration, each.declaration.wanted
+        if each.password and isinstance(role, DeclaredRole):
+            wanted = render_role_secret(
+                facts.cluster,
+                declaration,
+                role,
+                each.password,
+                ca=a.tls.published,
+                instances=instances,
+                proxy=a.proxy.host,
+            )
+            yield from ensure_object(facts, wanted)
+            if not a.proxy.host and PROXY_URI in section(facts.live("Secret", declaration.secret_name) or {}, "data"):
+                yield Patch(kind="Secret", name=declaration.secret_name, body={"data": {PROXY_URI: None}})
+    kept = {each.secret_name for each in facts.declarations if each.kind == ROLE}
+    for (kind, name), live in facts.objects.items():
+        if kind == "Secret" and name not in kept and ANNOTATION_REVISION in section(live, "metadata", "annotations"):
+            yield Delete(kind=kind, name=name, uid=live["metadata"]["uid"])
+
+
+def declaration_steps(a: AccessAssessment) -> Iterator[Patch]:
+    """Hold each object whose deletion has yet to drop something, and write the statuses."""
+    for each in a.declared:
+        declaration, ready = each.declaration, _judge_readiness(a.facts, each)
+        is_over = each.entry is None or ready["status"] == "True"
+        holds = declaration.drops and not (declaration.deleting and is_over)
+        if holds != (DROPS in declaration.finalizers) and not (holds and declaration.deleting):
+            yield _set_finalizer(declaration, present=holds)
+        elif holds and declaration.deleting:
+            yield from _write(declaration, {**ready, "message": f"{ready['message']}; {GIVE_UP}"}, now=a.facts.now)
+        elif not declaration.deleting:
+            yield from _write(declaration, ready, now=a.facts.now)
+
+
+def orphan_declaration_steps(declaration: Declaration, *, now: float) -> Iterator[Patch]:
+    """Write that an object has no cluster, or let it go if it is being deleted."""
+    if not declaration.deleting:
+        message = f"spec.clusterName: there is no DBCluster {declaration.cluster!r} in this namespace; create it"
+        yield from _write(declaration, condition(READY, False, "ClusterNotFound", message), now=now)
+    elif DROPS in declaration.finalizers:
+        yield _set_finalizer(declaration, present=False)
+
+
+def _judge_readiness(facts: Facts, judged: Judged) -> Condition:
+    writer = facts.writer.instance_status if facts.writer else None
+    if judged.problem:
+        return condition(READY, False, *judged.problem)
+    if facts.is_secondary:
+        return condition(READY, None, "Secondary", "a secondary region has the databases and roles of its primary")
+    if writer is None:
+        return condition(READY, None, NO_EVIDENCE, f"DBCluster {facts.cluster.name} has no writer")
+    return _read_report(writer, judged)
+
+
+def _read_report(writer: InstanceStatus, judged: Judged) -> Condition:
+    entry = judged.entry
+    places = (
+        [extension_place(name, entry.name) for name in judged.declaration.extensions]
+        if entry and not entry.drop
+        else []
+    )
+    if entry and (problem := writer.declared.get(entry.digest)):
+        return condition(READY, False, "Refused", problem)
+    if entry is None or entry.digest not in writer.declared or not writer.extensions.keys() >= set(places):
+        return condition(READY, False, "Pending", f"{writer.name} applies it, unless it is of an older release")
+    if amiss := [f"{place}: {writer.extensions[place]}" for place in places if writer.extensions[place]]:
+        return condition(READY, False, "Refused", f"spec.extensions: {'; '.join(amiss)}"[:2000])
+    return condition(READY, True, "Applied", f"{entry.name} is as specified")
+
+
+def _set_finalizer(declaration: Declaration, *, present: bool) -> Patch:
+    finalizers = [each for each in declaration.finalizers if each != DROPS] + [DROPS] * present
+    body = {"metadata": {"resourceVersion": declaration.version, "finalizers": finalizers}}
+    return Patch(kind=declaration.kind, name=declaration.name, body=body, optional=True)
+
+
+def _write(declaration: Declaration, ready: Condition, *, now: float) -> Iterator[Patch]:
+    before, generation = declaration.status.get("conditions") or (), declaration.generation
+    status = {
+        "observedGeneration": generation,
+        "conditions": stamp_conditions([ready], before, generation=generation, now=rfc3339(now)),
+        **({"name": declaration.wanted.name} if declaration.wanted else {}),
+        **({"secretName": declaration.secret_name} if declaration.kind == ROLE else {}),
+    }
+    if {key: declaration.status.get(key) for key in status} != status:
+        body = {"metadata": {"resourceVersion": declaration.version}, "status": status}
+        yield Patch(kind=declaration.kind, name=declaration.name, body=body, status=True, optional=True)
