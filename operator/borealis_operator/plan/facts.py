@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from borealis_engine.contract.logins import KubernetesIssuer
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.regions import GatewayStatus, GlobalConfig
 from borealis_engine.contract.status import WRITING, InstanceStatus, Role, StorageStatus
@@ -202,12 +203,21 @@ class Waited:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Requested:
+    """Where the writer's log ended when the operator first saw the request for an operation, and when that was."""
+
+    lsn: int
+    ago: float  # seconds
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Memory:
     """All that the operator remembers of its earlier passes over a cluster."""
 
     asked: Asked | None = None  # keeps a pass from promoting a second reader at once
     blocked: Blocked | None = None
     waited: Mapping[MemberId, Waited] = field(default_factory=dict)  # as the last pass left it
+    requested: Mapping[Operation, Requested] = field(default_factory=dict)
     elapsed: float = 0.0  # seconds since the last pass, at most the usual time between two
 
 

@@ -1,13 +1,14 @@
 """Keep what one pass hands to the next, for each cluster: the pod asked to become the writer, and the waits."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.volume import MemberId
 
 from borealis_operator.api.cluster import ClusterKey
-from borealis_operator.plan.facts import Asked, Blocked, Memory, Waited
+from borealis_operator.plan.facts import Asked, Blocked, Memory, Requested, Waited
 from borealis_operator.plan.instances.switchover import LATEST_S
 from borealis_operator.plan.storage.waiting import read_waits
 
@@ -23,6 +24,7 @@ class Memories:
     _waits: dict[ClusterKey, tuple[Mapping[MemberId, Waited], float]] = field(default_factory=dict)  # accounts, when
     # epoch, open transactions, and when the first and the last attempt were
     _blocked: dict[ClusterKey, tuple[int, tuple[str, ...], float, float]] = field(default_factory=dict)
+    _requested: dict[ClusterKey, Mapping[Operation, tuple[int, float]]] = field(default_factory=dict)  # LSN, when
 
     def recall(self, key: ClusterKey, status: Mapping[str, Any], *, now: float) -> Memory:
         """Return what is remembered of a cluster; after a start of the operator its `status` stands in.
@@ -33,7 +35,11 @@ class Memories:
         waited, since = self._waits.get(key, (read_waits(status), now))
         asked = Asked(pod=pod, ago=now - at) if pod else None
         blocked = self._recall_blocked(key, now)
-        return Memory(asked=asked, blocked=blocked, waited=waited, elapsed=min(now - since, PASS_S))
+        noted = self._requested.get(key, {})
+        requested = {kind: Requested(lsn=lsn, ago=now - when) for kind, (lsn, when) in noted.items()}
+        return Memory(
+            asked=asked, blocked=blocked, requested=requested, waited=waited, elapsed=min(now - since, PASS_S)
+        )
 
     def keep_asked(self, key: ClusterKey, pod: str, *, now: float) -> None:
         """Remember which pod was asked last to become the writer."""
@@ -56,7 +62,13 @@ class Memories:
         """Remember for how long a pass has waited for each storage node."""
         self._waits[key] = (waited, now)
 
+    def keep_requested(self, key: ClusterKey, kinds: Iterable[Operation], lsn: int, *, now: float) -> None:
+        """Remember the writer's position for each operation that is newly requested, and forget those that are over."""
+        before = self._requested.get(key, {})
+        self._requested[key] = {kind: before.get(kind, (lsn, now)) for kind in kinds}
+
     def forget_waits(self, key: ClusterKey) -> None:
         """Forget the waits of a cluster that is gone."""
         self._waits.pop(key, None)
+        self._requested.pop(key, None)
         self._blocked.pop(key, None)

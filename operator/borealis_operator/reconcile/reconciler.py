@@ -156,6 +156,9 @@ class Reconciler:
         if shutdown and shutdown.kind is Operation.DELETE and not (shutdown.step or awaits_last_commits(raw)):
             return FAILED_S  # the handler of the deletion removes it
         self._memories.keep_waits(key, assessment.storage.waited, now=self.clock())
+        writer = facts.writer.instance_status if facts.writer else None
+        kinds = [each.kind for each in assessment.storage.agenda.requests] if writer else []
+        self._memories.keep_requested(key, kinds, writer.durable_lsn if writer else 0, now=self.clock())
         if not shutdown and await self._move_writer(assessment):
             return 0.0
         plan = plan_shutdown(assessment, shutdown) if shutdown else plan_pass(assessment)

@@ -12,6 +12,8 @@ available (decision 053).
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from borealis_engine.contract.operations import Operation
+
 from borealis_operator.api.clone import Clone
 from borealis_operator.api.fields import Raw, section
 from borealis_operator.api.names import DELETING, SKIP_BACKUP
@@ -105,7 +107,7 @@ def deletion_conditions(facts: Facts) -> Iterator[Condition]:
     cluster = facts.cluster
     is_outlived = wants_backup(facts) or bool(facts.regions and facts.regions.peers)
     waits = cluster.deleting and is_outlived and not (cluster.gives_up_commits or service_ended(cluster.status.raw))
-    if waits and (only_copy := find_unreplayed(facts, asked=cluster.status.condition(ONLY_COPY))):
+    if waits and (only_copy := find_unreplayed(facts, Operation.DELETE)):
         message = (
             f"the deletion waits until the backup and other regions can get every commit, because {only_copy.message}; "
             f"to give those commits up: {describe_skip(facts)}"

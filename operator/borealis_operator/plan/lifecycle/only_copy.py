@@ -4,25 +4,22 @@ Stop, deletion, rollout, rebuild and the disruption budgets ask before they act.
 copy only once it has reported an end of the log that an election has fixed.
 """
 
-from collections.abc import Mapping
 from enum import Enum, auto
-from typing import Any, Final, assert_never
+from typing import Final, assert_never
 
 from borealis_engine.contract.mandates import has_whole_log
-from borealis_engine.contract.operations import WaitReason
+from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.regions import RelayState, UnfitReason, read_unfit_reason
-from borealis_engine.contract.status import BackupStatus
+from borealis_engine.contract.status import BackupStatus, Role
 
-from borealis_operator.api.fields import timestamp
 from borealis_operator.api.snapshot import pinned_position
-from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.facts import Facts, Requested
 from borealis_operator.plan.lifecycle.agenda import Wait
 from borealis_operator.plan.lifecycle.stranded import find_resyncing
 
 # Such a secondary may have all of the log, and yet be unable to take over without its primary
 UNUSABLE: Final = (UnfitReason.NOT_SEEDED, UnfitReason.STORAGE_FULL, UnfitReason.NO_QUORUM)
-LAG_ERROR_S: Final = 5.0  # by so much a reported lag may be too low: the log and the status travel in batches
-UNKNOWN_LAG_S: Final = 120.0  # assumed of a replica that is silent or starting, so that it holds up nothing for ever
+PATIENCE_S: Final = 120.0  # for a replica that is silent or starting, so that it holds up nothing for ever
 
 
 class Removed(Enum):
@@ -49,20 +46,19 @@ def find_only_copy(facts: Facts, removed: Removed, *, backup: BackupStatus | Non
             assert_never(removed)
 
 
-def find_unreplayed(facts: Facts, *, asked: Mapping[str, Any]) -> Wait | None:
+def find_unreplayed(facts: Facts, kind: Operation) -> Wait | None:
     """Return why the writer must not end without a successor: a failure of replay is known, or may be yet to show.
 
-    `asked` is the condition that has been written since the request, or empty. Later commits are not waited for.
+    The operation does not wait for commits from after its request.
     """
     writer = facts.writer.instance_status if facts.writer else None
     if (known := _check_replicas(facts)) or writer is None or not facts.replicas:
         return known
-    waited = facts.now - (timestamp(asked.get("lastTransitionTime")) or facts.now)
-    heard = {pod.name for pod in facts.pods if pod.answers}
-    for name, status in facts.replicas.items():
-        lag = status.lag_seconds if name in heard and status.ready else None
-        if status.replay_lsn >= writer.durable_lsn or (UNKNOWN_LAG_S if lag is None else lag) + LAG_ERROR_S <= waited:
-            return None
+    request = facts.memory.requested.get(kind, Requested(lsn=writer.durable_lsn, ago=0.0))
+    if any(each.replay_lsn >= request.lsn for each in facts.replicas.values()):
+        return None
+    if request.ago >= PATIENCE_S and not any(pod.serves(Role.READER, Role.MATERIALIZER) for pod in facts.pods):
+        return None
     return Wait(WaitReason.ONLY_COPY, "no replica has replayed the latest commits yet")
 
 
@@ -70,7 +66,7 @@ def check_restart(facts: Facts) -> Wait | None:
     """Return why a rollout must not restart the writer. With readers, the switchover waits for one to catch up."""
     if len(facts.instance_pods) > 1:
         return _check_replicas(facts)
-    return find_unreplayed(facts, asked=facts.cluster.status.condition("InstancesUpToDate"))
+    return find_unreplayed(facts, Operation.INSTANCE_ROLLOUT)
 
 
 def _check_replicas(facts: Facts) -> Wait | None:

@@ -164,7 +164,7 @@ def _find_stop(facts: Facts) -> OperationRequest | None:
     can_take = facts.leader is not None and facts.leader.serves(Role.WRITER, Role.GATEWAY) and not facts.awaits_seed
     if due := [each.name for each in facts.snapshots if each.is_due and can_take]:
         return request(blocker=Wait(WaitReason.SNAPSHOT_PENDING, f"it waits for Snapshot {due[0]}"))
-    return request(blocker=find_unreplayed(facts, asked=facts.cluster.status.condition(STOP)))
+    return request(blocker=find_unreplayed(facts, Operation.STOP))
 
 
 def _find_deletion(facts: Facts) -> OperationRequest | None:

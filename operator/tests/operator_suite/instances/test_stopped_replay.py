@@ -160,18 +160,21 @@ async def test_a_lone_writer_serves_until_the_commits_from_before_the_request_ar
     else:
         change(stage, instance={"dbInstanceClass": "db.medium"})
 
-    async def lag_for(passes: int) -> None:
-        for _ in range(passes):
-            for uid, status in stage.world.statuses.items():
-                if getattr(status, "role", None) is Role.MATERIALIZER:
-                    stage.world.statuses[uid] = replace(status, replay_lsn=1, lag_seconds=60.0)
-            await stage.reconciler.once(KEY)
-            stage.world.run()
-            stage.now += 5
+    [first] = (it.durable_lsn for it in stage.world.statuses.values() if getattr(it, "role", None) is Role.WRITER)
 
-    await lag_for(12)
+    async def write_and_replay_to(lsn: int) -> None:
+        for _ in range(12):
+            for uid, status in stage.world.statuses.items():
+                if getattr(status, "role", None) is Role.MATERIALIZER:  # it has not even heard of the commits
+                    stage.world.statuses[uid] = replace(status, replay_lsn=lsn, lag_seconds=0.0)
+            await stage.reconciler.once(KEY)
+            commit(stage, first + len(stage.kube.writes) + int(stage.now))
+            stage.world.run()
+            stage.now += 20
+
+    await write_and_replay_to(first - 1)
     assert (waits(stage), stage.world.writers()) == ({request_: "OnlyCopy"}, [writer])
-    await lag_for(8)
+    await write_and_replay_to(stage.reconciler._memories.recall(KEY, {}, now=0).requested[request_].lsn)
     assert writer not in stage.world.writers()
 
 
