@@ -26,7 +26,12 @@ FENCE = re.compile(r"^(\s*)```(\w*)\s*$")
 MARK = re.compile(r"^\s*<!-- run: (local|kind|no, .+) -->\s*$")
 
 # Each of these starts a local cluster of its own, and purges it.
-LOCAL_PAGES = ("docs/start/quickstart.md", "docs/start/connect.md", "docs/guides/time-travel.md")
+LOCAL_PAGES = (
+    "docs/start/quickstart.md",
+    "docs/start/connect.md",
+    "docs/guides/time-travel.md",
+    "docs/guides/databases.md",
+)
 # These run in this order on one DBCluster, `quickstart`: the first page creates it, and the last one deletes it.
 # A page in between deletes the objects that it makes.
 KIND_PAGES = (

@@ -134,7 +134,7 @@ def rotate(
     timeout: TimeoutOption = 300.0,
     form: OutputOption = None,
 ) -> None:
-    """Give a role a new password. Its sessions go on, and new logins need the new one from its Secret.
+    """Replace the password of a role. Its sessions go on, and new logins need the new one from its Secret.
 
     \b
     Examples:

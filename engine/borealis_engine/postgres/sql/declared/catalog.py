@@ -49,7 +49,7 @@ class PostgresCatalog:
         await roles.drop_role(self._home, name)
 
     async def drop_database(self, name: str) -> None:
-        """Drop it."""
+        """Drop it with its groups."""
         await databases.drop_database(self._home, name)
 
     async def _grant(self, role: str, database: str, access: Access) -> None:

@@ -66,7 +66,7 @@ async def _keep_group(session: MasterSession, group: str) -> None:
 
 
 async def _take_over(inside: MasterSession, database: str, owner: str, group: str) -> None:
-    """Give the group a database, and what its owner has in it. That owner keeps its access, as a member."""
+    """Transfer a database to the group, with its owner's objects. That owner keeps its access, as a member."""
     async with inside.connection.transaction():
         await _keep_group(inside, group)
         others = await rows(inside.connection, _OTHERS, (owner, database))
