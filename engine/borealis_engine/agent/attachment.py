@@ -8,7 +8,7 @@ Invariant: a replica's server is stopped first, and then its directory is delete
 import asyncio
 import logging
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -118,7 +118,7 @@ class Attachment:
         """Return the part of the status that every role has."""
         (epoch, durable), replica, seen, tuning = self.where, self.replica, self.following, self.tuning
         faults, shown = (replica.faults, replica.server.certificate) if replica else (None, "")
-        restarts, held, too_low = self._describe_limits()
+        restarts, held, too_low = self.limits.describe(replica, self.state.role)
         return InstanceStatus(
             name=self._identity.name,
             role=self.state.role,
@@ -154,11 +154,6 @@ class Attachment:
             log_versions=LOG_VERSIONS,
             message=self.state.message,
         )
-
-    def _describe_limits(self) -> tuple[tuple[str, ...], tuple[str, ...], Mapping[str, str]]:
-        if self.replica is None or self.state.role not in (Role.READER, Role.WRITER):
-            return (), (), {}
-        return self.limits.describe(self.replica, is_writer=self.state.role is Role.WRITER)
 
     @property
     def replay_error(self) -> str:
@@ -416,6 +411,6 @@ def _has_own_fault(attachment: Attachment, replica: Replica | None) -> bool:
 def _note_end(attachment: Attachment, replica: Replica) -> None:
     """Count a crash of replay that other replicas would have too, and remember the limits that it needed."""
     attachment.limits.note_end(replica)
-    if not _has_own_fault(attachment, replica):
+    if not (_has_own_fault(attachment, replica) or replica.server.read_limits().lacking):
         reached = max(replica.image.end, attachment.following.progress.replay)
         attachment.crashes.note_end(replica.server.replay_failure, reached)

@@ -31,7 +31,7 @@ from borealis_engine.agent.travel.backtrack import Backtracker
 from borealis_engine.agent.travel.branching import Branching
 from borealis_engine.agent.travel.first_attempts import FirstAttempts
 from borealis_engine.agent.travel.origin import OpenOrigin
-from borealis_engine.agent.travel.resync import Resync
+from borealis_engine.agent.travel.resync import Resync, find_obstacle
 from borealis_engine.client.borrowing import Borrower
 from borealis_engine.client.errors import Cause, LeadershipEnded
 from borealis_engine.client.log.leadership import Leadership
@@ -251,7 +251,7 @@ class Instance:
             is_promoted = self._wanted.is_set() and await self._become_writer()
             if not is_promoted and attachment.replica is not None:
                 await serve_as_reader(attachment, attachment.replica, self._wanted)
-        if await self._resync.serve(self._role, self._find_resync_obstacle):
+        if await self._resync.serve(self._role, lambda: find_obstacle(self.status, self._backtracker.is_busy)):
             return True
         self._role.leadership.ended.result()
         return False
@@ -269,11 +269,6 @@ class Instance:
             return
         owner = self._leadership if await self._become_writer() else None
         await backtracker.abandon(owner.elected.result().history if owner else ())
-
-    def _find_resync_obstacle(self) -> str:
-        """A shutdown would wait for commits that are held, and the image for room on the volume."""
-        status = self.status
-        return "a backtrack is under way" if self._backtracker.is_busy else status.full or status.held
 
     async def drain(self, serving: asyncio.Task[None]) -> None:
         """Serve until no new clients come, then end the sessions. A writer serves until it is asked to resign."""

@@ -103,7 +103,8 @@ _SIZE: Final = re.compile(r"([0-9]{1,20})([KMGT]?)", re.IGNORECASE)
 
 def choose_defaults(place: LocalSettings) -> dict[str, str]:
     """Return the defaults for an instance. mysqld would size its temporary tables by the machine, not by the pod."""
-    return {**DEFAULTS, "temptable_max_ram": str(max(16 * MIB, place.shared_buffers // 2))}
+    pool = place.shared_buffers
+    return {**DEFAULTS, BUFFER_POOL: str(pool), "temptable_max_ram": str(max(16 * MIB, pool // 2))}
 
 
 def choose_class_defaults(size: ClassSize, memory: int) -> dict[str, str]:
@@ -127,7 +128,6 @@ def choose_options(
     return {
         **FORMAT,
         **choose_defaults(place),
-        BUFFER_POOL: str(place.shared_buffers),
         **created,
         **{name: value for name, value in parameters.items() if name not in NO_OPTIONS},
         **REPLICATION,

@@ -80,7 +80,7 @@ class PostgresServer:
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)
         self.slots = Slots(self.sql_address, lambda: self.file.current)
         self.stale_plan = asyncio.Event()
-        self._redo_failure, self._limits = RedoFailure(), Limits(data)
+        self.replay_failure, self._limits = "", Limits(data)
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._binaries, self._setup, self._data, self._consistent = binaries, setup, data, image.end
         self._postmaster: Postmaster | None = None  # None until `start`
@@ -122,14 +122,8 @@ class PostgresServer:
         """Return the bytes of the buffers and of the WAL between checkpoints."""
         return self.file.current.working_space
 
-    @property
-    def replay_failure(self) -> str:
-        """Return the record at which the startup process has ended, unless higher limits would get past it."""
-        reason = self._redo_failure.reason
-        return "" if not reason or self.read_limits().lacking else reason
-
     def read_limits(self) -> ReplayLimits:
-        """Read pg_control."""
+        """Read them from pg_control."""
         return self._limits.read(self.file.current)
 
     def complete_directory(self) -> None:
@@ -157,16 +151,17 @@ class PostgresServer:
         if not directory.startable(self._data):
             raise AttachFailed(f"{self._data} is no standby's directory; it would open read-write")
         setup, tail, loop = self._setup, deque[str](maxlen=LAST_LINES), asyncio.get_running_loop()
-        first = self.file.current
+        first, redo_failure = self.file.current, RedoFailure()
         arguments = command_line(self._binaries.major, has_clients=bool(setup.place.addresses), is_hot=first.is_hot)
 
         def pass_on(text: str) -> None:
             on_text(text)
-            self._redo_failure.read(text)
+            redo_failure.read(text)
+            self.replay_failure = redo_failure.reason
             if self._promotion is None or not self._promotion.begun:
                 self._limits.note_text(text)
                 if INSUFFICIENT in text:  # a standby with sessions pauses there
-                    loop.call_soon_threadsafe(self._give_up_if_lacking)
+                    loop.call_soon_threadsafe(_give_up_if_lacking, self)
             if STALE_PLAN in text and not self.stale_plan.is_set():
                 loop.call_soon_threadsafe(self.stale_plan.set)
             report_plaintext(text, self.file.current.admission)
@@ -182,7 +177,7 @@ class PostgresServer:
         except ServerDied as error:
             if too_low := self._limits.explain_end(first):
                 raise too_low from error
-            if self._give_up_if_lacking():
+            if _give_up_if_lacking(self):
                 raise AttachFailed(self.feed.records.gone) from error
             raise StartFailed(str(error), "; ".join(tuple(tail))) from error
         self._bounding = start_task(self.slots.keep_bounded(), "the watch over replication slots")
@@ -238,9 +233,14 @@ class PostgresServer:
 
     def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
         """Return the tasks that pass hot standby feedback on, and that put a renewed certificate into force."""
+
+        async def reload() -> None:
+            with sql_errors():
+                await self.file.change(lambda current: replace(current, tls=True))
+
         return (
             tell_feedback(self.feed, members, self._setup.place.name, lambda: self.promotion.begun),
-            self._certificate.follow_secret(self._reload_certificate),
+            self._certificate.follow_secret(reload),
         )
 
     def quiesced(self) -> AbstractAsyncContextManager[StillPoint | None]:
@@ -258,18 +258,6 @@ class PostgresServer:
             with sql_errors():
                 await recovery.disable_subscriptions(self.sql_address)
         return await recovery.shut_down(self.process, self._data)
-
-    def _give_up_if_lacking(self) -> bool:
-        """Stop following the log if it needs higher limits than this hot standby has. Return whether it does."""
-        lacking = self.read_limits().lacking if self.file.current.is_hot else {}
-        if lacking:
-            needs = ", ".join(f"{name} = {value}" for name, value in lacking.items())
-            self.feed.records.gone = f"the server restarts, because the WAL requires {needs}"
-        return bool(lacking)
-
-    async def _reload_certificate(self) -> None:
-        with sql_errors():
-            await self.file.change(lambda current: replace(current, tls=True))
 
     def _spawn(self, arguments: Sequence[str], variables: Mapping[str, str], on_text: Callable[[str], object]) -> None:
         """Start the postmaster. One that has a lease may become the writer, so it loads the library with its rules."""
@@ -331,6 +319,15 @@ class PostgresServer:
                 since = clock() - patience
             await asyncio.sleep(POLL_S)
         raise ServerDied(f"PostgreSQL admits no session, and has made no progress for {START_S:g} s")
+
+
+def _give_up_if_lacking(server: PostgresServer) -> bool:
+    """Have a hot standby stop following the log if that needs higher limits. Return whether it does."""
+    lacking = server.read_limits().lacking if server.configuration.is_hot else {}
+    if lacking:
+        needs = ", ".join(f"{name} = {value}" for name, value in lacking.items())
+        server.feed.records.gone = f"the server restarts, because the WAL requires {needs}"
+    return bool(lacking)
 
 
 def _require_memory(

@@ -83,9 +83,15 @@ def refusal(client: ApiClient, kind: str, spec: dict[str, Any], name: str = "bad
             id="unknown version",
         ),
         pytest.param(
-            {"parameters": {"fsync": "off"}},
-            'spec: Invalid value: "object": spec.parameters: fsync is set by Borealis itself; leave it out',
+            {"parameters": {"port": 5433}},
+            'spec: Invalid value: "object": spec.parameters: port is set by Borealis itself; leave it out',
             id="reserved parameter",
+        ),
+        pytest.param(
+            {"parameters": {"synchronous_commit": "off"}},
+            'spec.parameters: Invalid value: "object": spec.parameters: synchronous_commit is set by Borealis itself; '
+            "leave it out, or give on",
+            id="reserved parameter with another value",
         ),
         pytest.param(
             {"parameters": {"Work_Mem": "4MB"}},

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from borealis_engine.agent.replica import Replica
+from borealis_engine.contract.status import Role
 from borealis_engine.host.errors import LimitTooLow
 from borealis_engine.images.image_choice import ImageReader, newest_usable
 from borealis_engine.images.starting_image import LaterImage, StartingImage
@@ -62,11 +63,13 @@ class LimitWatch:
             why = error.reason if name == error.name else f"it is lowered together with {error.name}"
             self._refused[name] = limits.wanted[name], why
 
-    def describe(self, replica: Replica, *, is_writer: bool) -> tuple[tuple[str, ...], tuple[str, ...], dict[str, str]]:
+    def describe(self, replica: Replica | None, role: Role) -> tuple[tuple[str, ...], tuple[str, ...], dict[str, str]]:
         """Return the limits that need a restart, those that the log holds up, and the refused ones with the reasons."""
+        if replica is None or role not in (Role.READER, Role.WRITER):
+            return (), (), {}
         limits = replica.server.read_limits()
         refused = {name: why for name, (value, why) in self._refused.items() if limits.wanted[name] == value}
-        restarts = find_restarts(limits, is_writer=is_writer, has_image=self._has_image)
+        restarts = find_restarts(limits, is_writer=role is Role.WRITER, has_image=self._has_image)
         return restarts, tuple(name for name in limits.excess if name not in restarts), refused
 
     async def watch(self, replica: Replica) -> None:

@@ -22,7 +22,7 @@ from borealis_engine.agent.travel.branching import Branching, Overtaken
 from borealis_engine.agent.travel.restoration import FAILURES, Restored
 from borealis_engine.client.errors import BlobsLost
 from borealis_engine.contract.formats import JsonValue
-from borealis_engine.contract.status import ResyncStatus, Role
+from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.history import STRANDED, backtracks, branch_start
 from borealis_engine.core.messages import History
@@ -63,6 +63,11 @@ def find_rest(history: History, now: float) -> float:
     return min(REST_S * 2.0 ** min(len(recent) - 1, 16), LONGEST_REST_S) if recent else 0.0
 
 
+def find_obstacle(status: InstanceStatus, is_backtracking: bool) -> str:
+    """Say why a writer cannot begin. A shutdown would wait for commits that are held, and the image for free space."""
+    return "a backtrack is under way" if is_backtracking else status.full or status.held
+
+
 class Resync:
     """The resynchronizations of one instance."""
 
@@ -95,7 +100,7 @@ class Resync:
         self._wanted.clear()
         self._report(None)
 
-    async def serve(self, writing: Writing, find_obstacle: Callable[[], str]) -> bool:
+    async def serve(self, writing: Writing, explain_wait: Callable[[], str]) -> bool:
         """Return False when the leadership ends, or True after a resynchronization has ended it."""
         leadership, replica, began = writing.leadership, self._attachment.replica, time.monotonic()
         assert replica is not None
@@ -111,7 +116,7 @@ class Resync:
             self._tell(f"it begins {rest:.0f} s after the last one, so that clients can work in between")
             await asyncio.wait({leadership.ended}, timeout=left)
         while not leadership.ended.done():
-            obstacle = await self._check_disk(replica.changes, history) or find_obstacle()
+            obstacle = await self._check_disk(replica.changes, history) or explain_wait()
             if not obstacle and not leadership.ended.done():
                 await self._run(writing, replica, replica.changes)
                 return True

@@ -22,6 +22,7 @@ from borealis_engine.host import directories
 from borealis_engine.host.errors import InstanceError, ServerDied
 from borealis_engine.postgres.server import CLOSED
 from borealis_engine.sql_engine.setup import InstanceSetup
+from borealis_engine.sql_engine.values import ReplayLimits
 
 DEADLINE_S = 20.0
 NOTHING = cast(Any, None)
@@ -118,7 +119,7 @@ async def test_the_next_incarnation_does_not_wait_for_the_deletion_of_a_director
 
     async def live(instance: ScriptedInstance, number: int) -> None:
         if number == 1:
-            instance.attachment.replica = AsyncMock()
+            instance.attachment.replica = AsyncMock(server=Mock(read_limits=ReplayLimits, stop=AsyncMock()))
         else:
             stopping.set()
             threading.Timer(0.05, begun.set).start()

@@ -108,4 +108,3 @@ async def test_the_limits_are_read_from_the_control_file_and_origins_from_the_se
         await replayed(reader, volume.end)
     await reader.aclose()
     assert reader.server.read_limits().lacking == ({SLOTS: MOST_SLOTS} if binaries.major < 18 else {})
-    assert not reader.server.replay_failure
