@@ -27,7 +27,7 @@ REFUSED: dict[str, tuple[dict[str, Any], tuple[str, ...]]] = {
     "engine": ({"engine": "oracle"}, ("spec.engine", "postgresql", "mysql")),
     "mysql-parameter": ({"engine": "mysql", "parameters": {"sync_binlog": 0}}, ("sync_binlog", "leave it out")),
     "version": ({"engineVersion": "9.6"}, ("spec.engineVersion", '"17"')),
-    "reserved-parameter": ({"parameters": {"fsync": "off"}}, ("spec.parameters", "fsync", "leave it out")),
+    "reserved-parameter": ({"parameters": {"fsync": "on"}}, ("spec.parameters", "fsync", "leave it out")),
     "parameter-name": ({"parameters": {"Work Mem": "4MB"}}, ("spec.parameters", "lower case")),
     "min-above-max": (
         {"readerAutoscaling": AUTOSCALING, "readers": 1},

@@ -1,4 +1,4 @@
-"""Pods log in with the token of their ServiceAccount, which Kubernetes itself has signed."""
+"""Pods log in with the token of their ServiceAccount, which Kubernetes has signed, or with the Secret of a role."""
 
 import json
 import time
@@ -6,11 +6,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+import yaml
 
 from e2e.database import Database
 from e2e.images import Images
 from e2e.kind import Kind
-from e2e.process import wait_until
+from e2e.process import ROOT, wait_until
 from e2e.report import Scenario
 from e2e.user import User
 from e2e.volume import fetch_metrics
@@ -53,6 +54,28 @@ def test_service_accounts(scenario: Scenario, user: User, quickstart: Database, 
     assert REFUSED in _log_in(web, quickstart.name)
     assert _log_in(other, quickstart.name) == ROLE
     assert quickstart.pod_uids() == before
+
+
+@pytest.mark.core
+def test_declared_roles(scenario: Scenario, cluster: Kind, published: Images, quickstart: Database) -> None:
+    """A pod uses the Secret of its DatabaseRole, and cannot enter another tenant's database."""
+    _, *declared = yaml.safe_load_all((ROOT / "examples" / "tenants.yaml").read_text())
+    for each in declared:
+        each["spec"] |= {"clusterName": quickstart.name, "deletionPolicy": "Delete"}
+    pod, start = json.loads(manifest(cluster, published.client, name="shop")), time.monotonic()
+    source = {"secretKeyRef": {"name": "shop-role", "key": "uri"}}
+    pod["spec"]["containers"][0].setdefault("env", []).append({"name": "URI", "valueFrom": source})
+    cluster.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all([*declared, pod]))
+    try:
+        cluster.kubectl("wait", "--for=condition=Ready", "databases,databaseroles", "--all", "--timeout=50s")
+        scenario.seconds = time.monotonic() - start
+        cluster.kubectl("wait", "--for=condition=Ready", "pod/shop", "--timeout=50s")
+        shop = ClientPod(kind=cluster, pod="shop")
+        assert shop.shell('psql "$URI" -Atqc "create table t (i int)" -c "select count(*) from t"').strip() == "0"
+        assert "permission denied" in shop.shell('psql "${URI%/*}/billing" -c "select 1" 2>&1', check=False)
+    finally:
+        cluster.kubectl("delete", "pod", "shop", "--wait=false")
+        cluster.kubectl("delete", "databases,databaseroles", "--all", "--timeout=50s")
 
 
 def _pod(cluster: Kind, image: str, account: str, database: Database) -> dict[str, Any]:
