@@ -29,6 +29,8 @@ from .generated_statements import StatementGenerator
 pytestmark = [pytest.mark.engine("mysql"), pytest.mark.long]
 SEEDS = range(*map(int, os.environ.get("STATEMENT_SEEDS", "0-10" if FULL else "0-1").split("-")))
 GROUPS, BATCH = 240, 60  # of statements in all, and between two comparisons
+# A replica of CREATE TABLE ... SELECT spells out the collation that the writer's column has by default
+INCIDENTAL = re.compile(r" AUTO_INCREMENT=\d+| CHARACTER SET \w+| COLLATE \w+")
 
 
 async def read_answers(agent, spec):
@@ -39,7 +41,10 @@ async def read_answers(agent, spec):
         words = ("about", "the", "noir") if "FULLTEXT" in definition else ()
         queries = ("true", *(f"match (s) against ('{word}' in boolean mode)" for word in words))
         rows = [await ask(agent, spec, f"select i, p, n, hex(s) from {table} where {each}") for each in queries]
-        answers[table] = re.sub(r" AUTO_INCREMENT=\d+", "", definition), [sorted(each, key=repr) for each in rows]
+        collations = [
+            (name, collation) for name, _, collation, *_ in await ask(agent, spec, f"show full columns from {table}")
+        ]
+        answers[table] = INCIDENTAL.sub("", definition), collations, [sorted(each, key=repr) for each in rows]
     return answers
 
 
