@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from pathlib import Path
 
 import pytest
 from borealis_engine.contract.mysql_parameters import DOUBTS
@@ -160,5 +161,18 @@ async def test_definitions_are_compared_after_ddl_and_a_long_alter_table_makes_a
         await ask(writer, SPEC, f"insert into t (i) select i from {writer.dialect.series(2, 400)}")
         await ask(writer, SPEC, "alter table t add s char(128) as (sha2(repeat(i, 200000), 512)) stored")
         await maker.until(lambda status: status.image_lsn > before)
+    finally:
+        await maker.kill()
+
+
+async def test_files_of_an_earlier_mysqld_make_an_image_due(pods, folder):
+    (writer, _), maker = pods, Agent(pods[0].nodes, folder, 1, program="materializer")
+    status, history = await writer.status(), Path(f"/proc/{writer.server_pid()}/cwd/mysql_upgrade_history")
+    history.write_text(history.read_text().replace(f'"{status.pg_version}"', '"8.4.0"'))  # noqa: ASYNC240
+    await resync(writer, status.durable_lsn)
+    before = (await writer.until(lambda it: it.image_lsn >= status.durable_lsn)).image_lsn
+    try:
+        await maker.start()
+        await maker.until(lambda it: it.image_lsn > before)
     finally:
         await maker.kill()
