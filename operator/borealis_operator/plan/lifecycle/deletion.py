@@ -12,8 +12,6 @@ available (decision 053).
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from borealis_engine.contract.operations import Operation
-
 from borealis_operator.api.clone import Clone
 from borealis_operator.api.fields import Raw, section
 from borealis_operator.api.names import DELETING, SKIP_BACKUP
@@ -21,7 +19,7 @@ from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Announce, Delete
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.lifecycle.only_copy import find_unreplayed, wants_backup
+from borealis_operator.plan.lifecycle.only_copy import check_deletion, wants_backup
 
 WAITS: Final = "SnapshotsExist"
 CLONES: Final = "ClonesExist"
@@ -107,7 +105,7 @@ def deletion_conditions(facts: Facts) -> Iterator[Condition]:
     cluster = facts.cluster
     is_outlived = wants_backup(facts) or bool(facts.regions and facts.regions.peers)
     waits = cluster.deleting and is_outlived and not (cluster.gives_up_commits or service_ended(cluster.status.raw))
-    if waits and (only_copy := find_unreplayed(facts, Operation.DELETE)):
+    if waits and (only_copy := check_deletion(facts)):
         message = (
             f"the deletion waits until the backup and other regions can get every commit, because {only_copy.message}; "
             f"to give those commits up: {describe_skip(facts)}"

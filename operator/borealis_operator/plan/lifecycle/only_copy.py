@@ -62,6 +62,13 @@ def find_unreplayed(facts: Facts, kind: Operation) -> Wait | None:
     return Wait(WaitReason.ONLY_COPY, "no replica has replayed the latest commits yet")
 
 
+def check_deletion(facts: Facts) -> Wait | None:
+    """Return why a backup or another region could not use all commits. Only the cluster can recover its log."""
+    if facts.has_stopped_replay and not (facts.writer or facts.is_secondary or find_resyncing(facts)):
+        return Wait(WaitReason.ONLY_COPY, "replay has stopped without a writer (condition ReplayRunning has a remedy)")
+    return find_unreplayed(facts, Operation.DELETE)
+
+
 def check_restart(facts: Facts) -> Wait | None:
     """Return why a rollout must not restart the writer. With readers, the switchover waits for one to catch up."""
     if len(facts.instance_pods) > 1:

@@ -146,6 +146,25 @@ async def test_a_stranded_instance_recovers_a_cluster_without_writer_after_a_sna
     assert [(each.point, each.leniency) for each in stage.world.backtracks] == [("latest", "skip")]
 
 
+async def test_a_deletion_with_a_backup_waits_for_the_recovery_of_a_cluster_without_writer(stage: Stage) -> None:
+    stage.declare({"readers": 0, "engine": "mysql", "backup": {"url": "s3://bucket/shop"}})
+    await stage.settle()
+    writer = stage.pod(stage.status["writer"])["metadata"]["uid"]
+    await strand(stage)
+    lost = {"role": Role.ATTACHING, "ready": False, "resync": None, "replay_error": "e", "stranded": True}
+    stage.world.statuses[writer] = replace(stage.world.statuses[writer], **lost, replay_lsn=0x4000000)
+    stage.kube.objects["DBCluster", KEY.namespace, KEY.name]["metadata"]["deletionTimestamp"] = rfc3339(stage.now)
+    for _ in range(6):
+        await stage.reconciler.once(KEY)
+    assert waits(stage) == {"delete": "OnlyCopy"}
+    assert "skip-final-backup" in told(stage)["OnlyCopy"]["message"]
+    spec = {"clusterName": KEY.name, "recover": "apply"}
+    stage.kube.put({"kind": "Backtrack", "metadata": {"namespace": KEY.namespace, "name": "it"}, "spec": spec})
+    for _ in range(6):
+        await stage.reconciler.once(KEY)
+    assert [each.leniency for each in stage.world.backtracks] == ["apply"]
+
+
 @pytest.mark.parametrize("request_", ["stop", "delete", "instance-rollout"])
 async def test_a_lone_writer_serves_until_the_commits_from_before_the_request_are_replayed(
     stage: Stage, request_: str
