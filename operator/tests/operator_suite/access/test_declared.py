@@ -146,3 +146,19 @@ async def test_a_deletion_waits_for_the_drop_and_says_why(running: Stage, end: s
             put(running, "Database", "another")  # has the faked writer check all again
         await running.settle()
     assert not live(running, "Database", "shop")["metadata"]["finalizers"]
+
+
+async def test_a_wrong_edit_does_not_let_a_deletion_skip_the_drop(running: Stage) -> None:
+    wrong = {"grants": [{"database": "Shop", "access": "read"}]}
+    put(running, "DatabaseRole", "web", deletionPolicy="Delete")
+    put(running, "DatabaseRole", "never", deletionPolicy="Delete", **wrong)
+    await running.settle()
+    live(running, "DatabaseRole", "web")["spec"].update(wrong)
+    for name in ("web", "never"):
+        live(running, "DatabaseRole", name)["metadata"]["deletionTimestamp"] = rfc3339(running.now)
+    await running.settle()
+    assert [live(running, "DatabaseRole", it)["metadata"]["finalizers"] for it in ("web", "never")] == [[DROPS], []]
+    assert ready(running, "DatabaseRole", "web")["message"].startswith("spec.grants:")
+    live(running, "DatabaseRole", "web")["spec"]["grants"] = []
+    await running.settle()
+    assert not live(running, "DatabaseRole", "web")["metadata"]["finalizers"]

@@ -52,7 +52,8 @@ def declaration_steps(a: AccessAssessment) -> Iterator[Patch]:
     """Hold each object whose deletion has yet to drop something, and write the statuses."""
     for each in a.declared:
         declaration, ready = each.declaration, _judge_readiness(a.facts, each)
-        is_over = each.entry is None or ready["status"] == "True"
+        is_spoiled = bool(declaration.fault and declaration.status.get("name"))  # its spec was valid before
+        is_over = (each.entry is None and not is_spoiled) or ready["status"] == "True"
         holds = declaration.drops and not (declaration.deleting and is_over)
         if holds != (DROPS in declaration.finalizers) and not (holds and declaration.deleting):
             yield _set_finalizer(declaration, present=holds)
