@@ -32,6 +32,13 @@ def test_stop_and_start_wait_and_can_be_repeated(run, home):
     assert "shop is available" in run("start").stdout
 
 
+def test_a_start_names_the_remedy_if_replay_has_stopped(run, home):
+    run("start", "shop", "--no-wait")
+    stopped = ("ReplayRunning", "False", "ReplayStopped", "run `borealis recover shop`")
+    report(home, ("Ready", "False", "NoWriter", "it is being promoted"), stopped)
+    assert "borealis recover shop" in run("start", *NOW, code=1).stderr
+
+
 def test_what_needs_a_running_cluster_says_how_to_start_it(run, home):
     home.put("DBCluster", "shop", stopped=True)
     refused = ("sql -c x", "snapshot create", "backtrack shop --to -5m", "clone shop copy", "maintenance apply")

@@ -57,4 +57,6 @@ def start_progress(cluster: Object) -> Verdict:
         return Pending(f"{name}: {FOR_THE_OPERATOR}", noticed=False)
     if clusters.is_ready(cluster) and cluster["status"].get("readers", 0) >= clusters.wanted_readers(cluster):
         return DONE
-    return Pending(f"{name}: {creation.describe_wait(cluster)}")
+    replay = conditions_of(cluster).get("ReplayRunning", {})
+    cause = replay["message"] if replay.get("reason") == "ReplayStopped" else creation.describe_wait(cluster)
+    return Pending(f"{name}: {cause}")
