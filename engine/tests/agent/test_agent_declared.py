@@ -131,6 +131,15 @@ async def test_nothing_that_exists_is_taken_or_dropped_without_a_request(writer)
     await ask(writer, SPEC, "create database legacy", "create user old", "drop database beside")
 
 
+async def test_a_refused_declaration_has_no_claim_to_a_database_that_is_created_by_hand(writer, engine):
+    wrong = DeclaredDatabase(name="by_hand", **{"collation" if engine == MYSQL.name else "locale": "no such"})
+    assert await declare(writer, wrong)
+    await ask(writer, SPEC, "create database by_hand")
+    assert (await declare(writer, wrong))["by_hand"].startswith("spec.adopt:")
+    assert await declare(writer, replace(wrong, drop=True)) == {}
+    await ask(writer, replace(SPEC, database_name="by_hand"), "select 1")
+
+
 async def test_a_wrong_one_names_its_field_and_holds_up_no_other(writer, engine):
     odd = 'o"d`d; drop table t --%s'
     beyond = "nobody" if engine == MYSQL.name else "pg_execute_server_program"

@@ -49,15 +49,20 @@ class MysqlCatalog:
         """Create or adopt it."""
         name = database.name
         exists = await self._sessions.rows(_DATABASE, (name,))
-        if await self._recall("database", name) is None:
+        if is_new := await self._recall("database", name) is None:
             if exists and not database.adopt:
                 raise SpecInvalid(NOT_ADOPTED.format(f"database {name}"))
             await self._note("database", name, {})
         if not exists:
             collation = f" collate {_escape(database.collation)}" if database.collation else ""
-            await self._change(
-                "spec.collation" if collation else "spec.name", f"create database {_escape(name)}{collation}"
-            )
+            try:
+                await self._change(
+                    "spec.collation" if collation else "spec.name", f"create database {_escape(name)}{collation}"
+                )
+            except SpecInvalid:
+                if is_new:  # or a database that a user creates would count as managed
+                    await self._forget("database", name)
+                raise
 
     async def keep_role(self, role: DeclaredRole) -> None:
         """Keep login, privileges and roles. A wrong grant holds up no other one."""

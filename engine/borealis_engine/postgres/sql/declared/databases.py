@@ -5,6 +5,7 @@ A declared database belongs to its group for `owner` access. That this group exi
 
 from typing import Final
 
+import psycopg
 from psycopg import sql
 
 from borealis_engine.contract.declared import NOT_ADOPTED, Access, DeclaredDatabase
@@ -49,12 +50,18 @@ async def _create(home: MasterSession, database: DeclaredDatabase, group: str) -
     options: list[sql.Composable] = [sql.SQL("locale {}").format(database.locale)] if database.locale else []
     options += [sql.SQL("locale_provider icu icu_locale {}").format(database.icu_locale)] if database.icu_locale else []
     options += [sql.SQL("template template0")] if options else []
+    is_new = not await home.has_role(group)
     async with home.blaming("spec.icuLocale" if database.icu_locale else "spec.locale" if options else "spec.name"):
         async with home.connection.transaction():
             await _keep_group(home, group)
             if await home.read_mark(group) != CLOSED:
                 await home.mark(group, CLOSED)
-        await home.run("create database {} owner {} {}", database.name, group, sql.SQL(" ").join(options))
+        try:
+            await home.run("create database {} owner {} {}", database.name, group, sql.SQL(" ").join(options))
+        except psycopg.Error:
+            if is_new and not home.connection.closed:  # or a database that a user creates would count as managed
+                await home.run("drop role {}", group)
+            raise
 
 
 async def _keep_group(session: MasterSession, group: str) -> None:
