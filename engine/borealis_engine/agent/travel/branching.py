@@ -12,6 +12,7 @@ Invariants:
 import asyncio
 import logging
 import time
+from collections.abc import Callable
 from typing import Final
 
 from borealis_engine.agent.attachment import InstanceIdentity
@@ -62,9 +63,12 @@ class Branching:
         draft, _ = await self._make_image(restored, DRAFT, NOBODY, time.time())
         await self._images.upload(draft.manifest, draft.blobs)
 
-    async def switch(self, restored: Restored, name: str, *, after: Epoch) -> None:
+    async def switch(
+        self, restored: Restored, name: str, *, after: Epoch, on_full: Callable[[], None] = lambda: None
+    ) -> None:
         """Begin the branch. `after` is the last epoch that may have log, and its leader has ended.
 
+        `on_full` is called whenever a storage node has no room for the image, which then waits.
         Raise Overtaken if a later one has log, and another of `restoration.FAILURES` if the outcome is unknown.
         """
         if self._members.config.is_secondary:
@@ -77,7 +81,7 @@ class Branching:
                 raise Overtaken("another instance has been the writer meanwhile")
             log.info("elected for backtrack %s", name, extra={"epoch": elected.epoch})
             image, record = await self._make_image(restored, elected.end, elected.epoch, mark.at)
-            await unless_ended(leadership, self._images.publish(image.manifest, image.blobs))
+            await unless_ended(leadership, self._images.publish(image.manifest, image.blobs, on_full=on_full))
             log.info("published the image of backtrack %s", name)
             await unless_ended(leadership, append_durably(leadership, elected.end, record))
             log.info("wrote backtrack %s", name, extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)})

@@ -45,6 +45,9 @@ LONGEST_REST_S: Final = 600.0
 RECENT_S: Final = 3600.0
 AGAIN_S: Final = 2.0  # seconds between two attempts
 SHUTDOWN: Final = "shutdown.json"
+NO_ROOM: Final = (
+    "the storage nodes have no room for the changed pages; raise spec.storage.maxSize, or enlarge the claims"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -181,7 +184,9 @@ class Resync:
                 try:
                     history = await self._branching.find_history(after=ended.epoch)
                     restored = restored or await self._describe(await open_changes(), ended, history)
-                    await self._branching.switch(restored, NAME, after=ended.epoch)
+                    await self._branching.switch(
+                        restored, NAME, after=ended.epoch, on_full=partial(self._step, NO_ROOM)
+                    )
                     return
                 except Overtaken as error:
                     log.warning("the resynchronization ends: %s", error)
