@@ -281,7 +281,7 @@ async def _replay(replica: Replica, end: Lsn, tell: Tell) -> Lsn:
                 return reached
             replica.require_following()
             if progress.error:
-                raise ImageNotMade(f"the log cannot be replayed beyond {format_lsn(reached)}; name another point")
+                raise ImageNotMade(f"a transaction before {format_lsn(end)} cannot be replayed; name another point")
             if reached != seen:
                 seen, since = reached, time.monotonic()
             elif time.monotonic() - since > (SOURCE_S if reached >= records.whole else REPLAY_S):

@@ -33,11 +33,12 @@ from borealis_operator.plan.conditions import Condition, condition, stamp_condit
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.backup import EARLIEST, LATEST, READY
+from borealis_operator.plan.instances.copies import REPLAY_RUNNING
 from borealis_operator.plan.instances.materializer import materializer_steps
 from borealis_operator.plan.instances.report import WRITER_AVAILABLE
 from borealis_operator.plan.instances.status import WAITING
 from borealis_operator.plan.lifecycle.agenda import OperationRequest
-from borealis_operator.plan.lifecycle.deletion import CLONES, INCOMPLETE, SHOWN, WAITS
+from borealis_operator.plan.lifecycle.deletion import CLONES, INCOMPLETE, ONLY_COPY, SHOWN, WAITS
 from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy, wants_backup
 from borealis_operator.plan.lifecycle.requests import BACKING_UP, REPLICATING
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
@@ -49,7 +50,7 @@ from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.steps import storage_steps
 from borealis_operator.render.objects import rfc3339
 
-WITHOUT_PODS: Final = (CERTIFICATES_READY, "CertificateAuthority", WAITS, CLONES, "Reconciled")  # conditions that stay
+WITHOUT_PODS: Final = (CERTIFICATES_READY, "CertificateAuthority", WAITS, ONLY_COPY, CLONES, "Reconciled")  # stay
 OF_THE_VOLUME: Final = ("StorageHealthy", "PodsRunning")  # those that stay while storage nodes run
 WHILE_DELETED: Final = (*OF_THE_VOLUME, "TasksRunning", READY, CLONES, "Reconciled")
 LAST_KNOWN: Final = ("durableLsn", "storageUsed", "volume", "backup", EARLIEST, LATEST)  # fields that only pods tell
@@ -109,6 +110,7 @@ def _report_deletion(a: Assessment, status: dict[str, Any]) -> Iterator[Action]:
 def _report_stop(a: Assessment, status: dict[str, Any]) -> Iterator[Action]:
     facts, cluster, stop = a.facts, a.facts.cluster, _judge(a)
     kept = (*WITHOUT_PODS, *(OF_THE_VOLUME if _needs_volume(facts) else ()), *(() if is_backed_up(facts) else (READY,)))
+    kept += (REPLAY_RUNNING,) if facts.has_stopped_replay else ()  # a deletion has to know that
     why = f"spec.stopped is true: `borealis start {cluster.name} -n {cluster.key.namespace}` starts the cluster"
     ready = condition("Ready", False, "Stopped", why)
     status["status"] = DELETING if cluster.deleting else STOPPED if stop["status"] == "True" else STOPPING

@@ -119,9 +119,10 @@ def _snapshot_conditions(facts: Facts) -> Iterator[Condition]:
     if not names:
         return
     shown, more = " ".join(names[:SHOWN]), len(names) - SHOWN
+    is_idle = cluster.spec.stopped or facts.has_stopped_replay
     message = (
         f"the deletion waits for {len(names)} Snapshot{'s' if len(names) > 1 else ''} of this cluster, and the "
-        f"{'disks stay' if cluster.spec.stopped else 'database is served'} until they are gone: "
+        f"{'disks stay' if is_idle else 'database is served'} until they are gone: "
         f"kubectl -n {cluster.key.namespace} delete snapshot {shown}" + (f" (and {more} more)" if more > 0 else "")
     )
     yield condition(WAITS, True, WAITS, message)

@@ -65,7 +65,8 @@ def find_unreplayed(facts: Facts, kind: Operation) -> Wait | None:
 def check_deletion(facts: Facts) -> Wait | None:
     """Return why a backup or another region could not use all commits. Only the cluster can recover its log."""
     if facts.has_stopped_replay and not (facts.writer or facts.is_secondary or find_resyncing(facts)):
-        return Wait(WaitReason.ONLY_COPY, "replay has stopped without a writer (condition ReplayRunning has a remedy)")
+        remedy = "set spec.stopped to false, then see" if facts.cluster.spec.stopped else "see"
+        return Wait(WaitReason.ONLY_COPY, f"replay has stopped without a writer ({remedy} condition ReplayRunning)")
     return find_unreplayed(facts, Operation.DELETE)
 
 

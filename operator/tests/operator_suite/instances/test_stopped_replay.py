@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
+from borealis_engine.contract.status import BackupStatus, InstanceStatus, ResyncStatus, Role
 from borealis_engine.contract.versions import Level
 from borealis_operator.render.objects import rfc3339
 
@@ -163,6 +163,28 @@ async def test_a_deletion_with_a_backup_waits_for_the_recovery_of_a_cluster_with
     for _ in range(6):
         await stage.reconciler.once(KEY)
     assert [each.leniency for each in stage.world.backtracks] == ["apply"]
+
+
+async def test_a_stop_does_not_make_a_deletion_forget_that_replay_has_stopped(stage: Stage) -> None:
+    stage.declare({"readers": 0, "engine": "mysql", "backup": {"url": "s3://bucket/shop"}})
+    await stage.settle()
+    writer = stage.pod(stage.status["writer"])["metadata"]["uid"]
+    await strand(stage)
+    lost = {"role": Role.ATTACHING, "ready": False, "resync": None, "replay_error": "e", "stranded": True}
+    stage.world.statuses[writer] = replace(stage.world.statuses[writer], **lost, replay_lsn=0x4000000)
+    change(stage, stopped=True)
+    await stage.settle()
+    await report(stage, stage.status["materializer"], backup=BackupStatus(finishing=True, final=True))
+    assert (stage.named("Pod"), state(stage)) == ([], ("False", "ReplayStopped"))
+    claims = stage.named("PersistentVolumeClaim")
+    live = stage.kube.objects["DBCluster", KEY.namespace, KEY.name]
+    live["metadata"]["deletionTimestamp"] = rfc3339(stage.now)
+    await stage.settle()
+    assert (waits(stage), stage.named("PersistentVolumeClaim")) == ({"delete": "OnlyCopy"}, claims)
+    assert "spec.stopped" in told(stage)["OnlyCopy"]["message"]
+    change(stage, stopped=False)
+    await stage.settle()  # this time, the faked pods replay everything
+    assert stage.status["operation"]["step"] == "backing-up"
 
 
 @pytest.mark.parametrize("request_", ["stop", "delete", "instance-rollout"])
