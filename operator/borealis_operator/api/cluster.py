@@ -193,6 +193,7 @@ class Cluster:
     spec: ClusterSpec
     status: ClusterStatus
     created: float = 0.0  # seconds since 1970
+    deleted: float = 0.0  # when the deletion was requested
     wrong_fields: tuple[str, ...] = ()  # of the spec; `api.forgiving` has left them out
     version: str = ""  # resourceVersion
     applies_maintenance: bool = False  # a user has asked for all pending restarts now
@@ -234,6 +235,7 @@ def parse_cluster(raw: Raw, catalogue: Catalogue) -> Cluster:
         spec=spec,
         status=status,
         created=created,
+        deleted=timestamp(meta.get("deletionTimestamp")),
         version=meta.get("resourceVersion", ""),
         applies_maintenance=section(meta, "annotations").get(ANNOTATION_APPLY) == "true",
         gives_up_commits=section(meta, "annotations").get(SKIP_BACKUP) == "true",

@@ -20,6 +20,7 @@ from borealis_operator.plan.lifecycle.stranded import find_resyncing
 # Such a secondary may have all of the log, and yet be unable to take over without its primary
 UNUSABLE: Final = (UnfitReason.NOT_SEEDED, UnfitReason.STORAGE_FULL, UnfitReason.NO_QUORUM)
 PATIENCE_S: Final = 120.0  # for a replica that is silent or starting, so that it holds up nothing for ever
+UNREPLAYED: Final = Wait(WaitReason.ONLY_COPY, "no replica has replayed the latest commits yet")
 
 
 class Removed(Enum):
@@ -59,15 +60,20 @@ def find_unreplayed(facts: Facts, kind: Operation) -> Wait | None:
         return None
     if request.ago >= PATIENCE_S and not any(pod.serves(Role.READER, Role.MATERIALIZER) for pod in facts.pods):
         return None
-    return Wait(WaitReason.ONLY_COPY, "no replica has replayed the latest commits yet")
+    return UNREPLAYED
 
 
 def check_deletion(facts: Facts) -> Wait | None:
     """Return why a backup or another region could not use all commits. Only the cluster can recover its log."""
-    if facts.has_stopped_replay and not (facts.writer or facts.is_secondary or find_resyncing(facts)):
+    if facts.writer or facts.is_secondary or find_resyncing(facts):
+        return find_unreplayed(facts, Operation.DELETE)
+    if facts.has_stopped_replay:
         remedy = "set spec.stopped to false, then see" if facts.cluster.spec.stopped else "see"
         return Wait(WaitReason.ONLY_COPY, f"replay has stopped without a writer ({remedy} condition ReplayRunning)")
-    return find_unreplayed(facts, Operation.DELETE)
+    is_behind = facts.replicas and all(each.replay_lsn < each.durable_lsn for each in facts.replicas.values())
+    if is_behind and facts.now - facts.cluster.deleted < PATIENCE_S:  # the log may end with an incomplete record
+        return UNREPLAYED
+    return None
 
 
 def check_restart(facts: Facts) -> Wait | None:

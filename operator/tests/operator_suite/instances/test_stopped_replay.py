@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 from borealis_engine.contract.status import BackupStatus, InstanceStatus, ResyncStatus, Role
 from borealis_engine.contract.versions import Level
+from borealis_operator.plan.lifecycle.only_copy import PATIENCE_S
 from borealis_operator.render.objects import rfc3339
 
 from ..cluster.test_snapshots import commit, declare, ready, said
@@ -163,6 +164,26 @@ async def test_a_deletion_with_a_backup_waits_for_the_recovery_of_a_cluster_with
     for _ in range(6):
         await stage.reconciler.once(KEY)
     assert [each.leniency for each in stage.world.backtracks] == ["apply"]
+
+
+async def test_a_deletion_without_a_writer_gives_replay_the_time_to_fail(stage: Stage) -> None:
+    stage.declare({"readers": 0, "backup": {"url": "s3://bucket/shop"}})
+    await stage.settle()
+    stage.kube.objects["DBCluster", KEY.namespace, KEY.name]["metadata"]["deletionTimestamp"] = rfc3339(stage.now)
+
+    async def replay_for(seconds: float) -> None:
+        stage.now += seconds
+        for _ in range(3):
+            for uid, status in stage.world.statuses.items():
+                if isinstance(status, InstanceStatus):
+                    role = Role.MATERIALIZER if status.role is Role.MATERIALIZER else Role.ATTACHING
+                    stage.world.statuses[uid] = replace(status, role=role, replay_lsn=1, durable_lsn=2)
+            await stage.reconciler.once(KEY)
+
+    await replay_for(PATIENCE_S - 10)
+    assert waits(stage) == {"delete": "OnlyCopy"}
+    await replay_for(20)
+    assert stage.status["operation"]["step"] == "backing-up"
 
 
 async def test_a_stop_does_not_make_a_deletion_forget_that_replay_has_stopped(stage: Stage) -> None:
