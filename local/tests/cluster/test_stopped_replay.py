@@ -37,6 +37,13 @@ def find_writer(shop):
     return Injector(shop).processes({"metadata": {"name": shop.status()["writer"]}})
 
 
+def find_materializer(shop):
+    """Return its agent. After a start of the cluster, it comes later than the writer."""
+    shop.until(lambda: condition(shop, "ReplayRunning")["status"] == "True", "no materializer replays")
+    [agent] = Injector(shop).processes({"metadata": {"name": shop.status()["materializer"]}})[:1]
+    return agent
+
+
 def break_replay(shop, key):
     """Change a row that only the writer has, and commit another one afterwards."""
     socket = Path(read_variable(find_writer(shop)[0], "BOREALIS_RUN_DIR"), "mysql", "sql")
@@ -103,7 +110,7 @@ def test_each_example_is_refused_or_outlives_the_writer(shop, readers, fate):
 
 
 def test_a_stop_waits_for_a_failure_that_is_yet_to_show(shop):
-    [materializer] = Injector(shop).processes({"metadata": {"name": shop.status()["materializer"]}})[:1]
+    materializer = find_materializer(shop)
     signal_all(signal.SIGSTOP, [materializer])
     break_replay(shop, -2)
     shop.borealis("stop", "shop", "--no-wait")
@@ -115,7 +122,7 @@ def test_a_stop_waits_for_a_failure_that_is_yet_to_show(shop):
 
 
 def test_a_command_recovers_the_commits_of_a_writer_that_was_lost(shop):
-    [materializer] = Injector(shop).processes({"metadata": {"name": shop.status()["materializer"]}})[:1]
+    materializer = find_materializer(shop)
     signal_all(signal.SIGSTOP, [materializer])  # so that nobody asks the writer to resynchronize
     break_replay(shop, 3)
     signal_all(signal.SIGKILL, [*find_writer(shop), materializer])

@@ -10,7 +10,7 @@ from typing import Final, assert_never
 from borealis_engine.contract.mandates import has_whole_log
 from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.regions import RelayState, UnfitReason, read_unfit_reason
-from borealis_engine.contract.status import BackupStatus, Role
+from borealis_engine.contract.status import BackupStatus, InstanceStatus, Role
 
 from borealis_operator.api.snapshot import pinned_position
 from borealis_operator.plan.facts import Facts, Requested
@@ -52,8 +52,10 @@ def find_unreplayed(facts: Facts, kind: Operation) -> Wait | None:
 
     The operation does not wait for commits from after its request.
     """
-    writer = facts.writer.instance_status if facts.writer else None
-    if (known := _check_replicas(facts)) or writer is None or not facts.replicas:
+    writer = facts.writer.instance_status if facts.writer else _recall_writer(facts)
+    known = _check_replicas(facts) or (_find_failed_replica(facts) if writer else None)
+    has_replica = facts.replicas or any(pod.node for pod in facts.materializer_pods)  # it may not have answered yet
+    if known or writer is None or not has_replica:
         return known
     request = facts.memory.requested.get(kind, Requested(lsn=writer.durable_lsn, ago=0.0))
     if any(each.replay_lsn >= request.lsn for each in facts.replicas.values()):
@@ -61,6 +63,13 @@ def find_unreplayed(facts: Facts, kind: Operation) -> Wait | None:
     if request.ago >= PATIENCE_S and not any(pod.serves(Role.READER, Role.MATERIALIZER) for pod in facts.pods):
         return None
     return UNREPLAYED
+
+
+def _recall_writer(facts: Facts) -> InstanceStatus | None:
+    """Return the last status of a writer that is silent or not ready. It may only be slow, and still have its files."""
+    agents = (pod.agent for pod in facts.instance_pods if not pod.terminating)
+    told = (each.status for each in agents if each.silent_for < PATIENCE_S and not each.refused)
+    return next((it for it in told if isinstance(it, InstanceStatus) and it.role is Role.WRITER), None)
 
 
 def check_deletion(facts: Facts) -> Wait | None:

@@ -41,6 +41,25 @@ async def test_a_quiet_cluster_without_readers_has_a_materializer_whose_standsti
     assert not stage.named("Pod")
 
 
+async def test_a_stop_does_not_end_a_writer_that_is_silent_for_a_moment(stage: Stage) -> None:
+    writer, materializer = await run_alone(stage)
+    await report(stage, materializer, replay_error="error 1032")
+    change(stage, stopped=True)
+    stage.world.unplug(stage.pod(writer)["metadata"]["uid"], silent_for=1.5)
+    for _ in range(3):
+        await stage.reconciler.once(KEY)
+    assert (waits(stage), "deletionTimestamp" in stage.pod(writer)["metadata"]) == ({"stop": "OnlyCopy"}, False)
+
+
+async def test_a_stop_waits_for_a_materializer_that_has_not_answered_yet(stage: Stage) -> None:
+    _, materializer = await run_alone(stage)
+    del stage.world.statuses[stage.pod(materializer)["metadata"]["uid"]]
+    change(stage, stopped=True)
+    for _ in range(3):
+        await stage.reconciler.once(KEY)
+    assert waits(stage) == {"stop": "OnlyCopy"}
+
+
 async def test_a_new_materializer_does_not_release_the_writer_before_it_has_caught_up(stage: Stage) -> None:
     writer, materializer = await run_alone(stage)
     await report(stage, materializer, replay_error="error 1032")
