@@ -13,7 +13,7 @@ SHIPPED = PG_BIN="$(or $(PG_BIN),$(CURDIR)/.programs/postgresql-$(PG_MAJOR)/bin)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check units static test test-long test-files test-all postgresql mysql programs suite background installcheck sim mutants growth demo soak bench images mysql-image s3-image image-names docs manifest e2e clean
+.PHONY: help setup check units static test test-long test-files test-all postgresql mysql programs guests suite background installcheck sim mutants growth demo soak bench images postgis-image mysql-image s3-image image-names docs manifest e2e clean
 
 help:  ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## */\t/' | expand -t 14
@@ -49,14 +49,14 @@ test: setup  ## check, 360 simulated schedules, real PostgreSQL, a whole cluster
 	tools/prepare postgres
 	$(MAKE) --no-print-directory --jobs 2 suite background MARKS="not long" BACKGROUND="static sim SEEDS=300"
 
-test-long: setup programs  ## all other tests but those on kind, and 240 more schedules; needs micromamba (DEPTH=full repeats more)
+test-long: guests  ## all other tests but those on kind, and 240 more schedules; needs micromamba (DEPTH=full repeats more)
 	$(SHIPPED) $(MAKE) --no-print-directory --jobs 2 suite background MARKS=long \
 		BACKGROUND="sim FIRST_SEED=300 SEEDS=$(if $(filter full,$(DEPTH)),1700,200)"
 
 test-files: setup postgresql  ## the tests in FILES=..., on the PostgreSQL of the long suites (PG_MAJOR=16; MARKS=core)
 	$(SHIPPED) $(BIN)/pytest $(FILES) -m "$(MARKS)" -rfEs --durations 5
 
-test-all: setup programs  ## every test of every suite; continues an unfinished run (RESTART=1; ONLY=pattern; RECORD=1 writes the seconds for CI)
+test-all: guests  ## every test of every suite; continues an unfinished run (RESTART=1; ONLY=pattern; RECORD=1 writes the seconds for CI)
 	$(BIN)/python -m tools.ci $(if $(RESTART),--restart) $(if $(ONLY),--only '$(ONLY)') $(if $(RECORD),--record)
 
 postgresql:
@@ -74,6 +74,9 @@ programs: postgresql
 	tools/prepare vault
 	tools/prepare prometheus
 	tools/prepare pgbouncer
+
+guests: setup programs  # both may call apt
+	tools/prepare guests
 
 # The tests of a file share servers and clusters, so a file stays with one worker. Left to itself, xdist begins the
 # files of few tests last. These take minutes, and the other workers would wait.
@@ -127,6 +130,7 @@ BASE ?= debian:trixie-slim
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 OPERATOR_IMAGE ?= borealis/operator:$(VERSION)
 ENGINE_IMAGE ?= borealis/engine:$(PG_MAJOR)-$(VERSION)
+POSTGIS_IMAGE ?= borealis/engine-postgis:$(PG_MAJOR)-$(VERSION)
 MYSQL_IMAGE ?= borealis/engine-mysql:8.4-$(VERSION)
 CLIENT_IMAGE ?= borealis/client:$(VERSION)
 # An index of one's own for pip inside the builds, if the environment names one.
@@ -137,6 +141,9 @@ images:  ## operator, engine and client images (BASE=..., PG_MAJOR=..., OPERATOR
 	$(BUILD) --file images/operator.Dockerfile --tag $(OPERATOR_IMAGE) .
 	$(BUILD) --file images/engine.Dockerfile --build-arg PG_MAJOR=$(PG_MAJOR) --tag $(ENGINE_IMAGE) .
 	$(BUILD) --file images/client.Dockerfile --build-arg ENGINE=$(ENGINE_IMAGE) --tag $(CLIENT_IMAGE) .
+
+postgis-image:  ## the engine image with PostGIS, after `make images` (ENGINE_IMAGE=..., POSTGIS_IMAGE=...)
+	docker build --quiet --file images/postgis.Dockerfile --build-arg ENGINE=$(ENGINE_IMAGE) --build-arg PG_MAJOR=$(PG_MAJOR) --tag $(POSTGIS_IMAGE) .
 
 # MYSQL_FROM names an image with MySQL's programs. Without it they are conda-forge's, which need micromamba and Linux.
 STAGE := borealis/engine-stage
@@ -157,7 +164,7 @@ s3-image:
 	@echo $(S3_IMAGE)
 
 image-names:
-	@echo $(OPERATOR_IMAGE) $(ENGINE_IMAGE) $(CLIENT_IMAGE) $(MYSQL_IMAGE)
+	@echo $(OPERATOR_IMAGE) $(ENGINE_IMAGE) $(CLIENT_IMAGE) $(MYSQL_IMAGE) $(POSTGIS_IMAGE)
 
 manifest:  ## deploy/borealis.yaml, rendered from the chart
 	deploy/render > deploy/borealis.yaml.new || { rm deploy/borealis.yaml.new; exit 1; }

@@ -83,6 +83,11 @@ AUDIT_COST: Final = {
     "audit.ddl_ratio": "nothing but DDL, statements a second",
     "audit.login_ratio": "a login for each query, logins a second",
 }
+SLOT_COST: Final = {
+    "slots.borealis_ratio": "Borealis with a consumer / without one",
+    "slots.stock_ratio": "stock PostgreSQL with a consumer / without one",
+    "slots.beyond_ratio": "Borealis with a consumer / without one, plus what the consumer costs stock PostgreSQL",
+}
 LOGINS: Final = {
     "logins.tps_ratio": "commits of one client beside logins by token / beside logins by password",
     "logins.by_token_per_s": "logins a second by token",
@@ -390,6 +395,7 @@ BLOCKS: Final[Blocks] = {
     "logins": ("logins", (figures("200 logins a second are asked for", LOGINS),)),
     "insights": ("insights", (sampling("insights"),)),
     "proxy": ("proxy", (figures("the proxy", {"proxy.tps_ratio": "commits a second, through it / without it"}),)),
+    "slots": ("slots", (figures("CPU time of the writer for a commit", SLOT_COST),)),
     "global": ("global", (figures("two regions, 80 ms a round trip", GLOBAL),)),
     "image cost": ("pages", (figures("what images cost", IMAGE_COST),)),
     "capture": ("capture", (figures("one image", CAPTURE),)),

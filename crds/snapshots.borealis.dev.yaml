@@ -101,6 +101,9 @@ spec:
                   description: When the position was read.
                   type: string
                   format: date-time
+                imageVariant:
+                  description: The spec.imageVariant that its cluster had. A restore needs it too.
+                  type: string
                 engineVersion:
                   description: Major version of the engine that wrote the log.
                   type: string

@@ -569,6 +569,8 @@ spec:
                   message: "spec.engineVersion: is no version of MySQL; use '8.4', or leave it out"
                 - rule: "!has(self.extensions) || !self.engine.endsWith('mysql')"
                   message: "spec.extensions: MySQL has no extensions; leave it out"
+                - rule: "!has(self.binlogRetention) || self.binlogRetention == 0 || self.engine.endsWith('mysql')"
+                  message: "spec.binlogRetention: PostgreSQL has no binlog; leave it out, a replication slot keeps its own WAL"
                 - rule: "!has(self.proxy) || !has(self.proxy.enabled) || !self.proxy.enabled || !self.engine.endsWith('mysql')"
                   message: "spec.proxy.enabled: there is no proxy for MySQL; leave it out, and have the application's pool connect to the writer endpoint and retry"
                 - rule: "has(self.databaseName) && self.engine.endsWith('postgresql') ? !self.databaseName.startsWith('pg_') && !(self.databaseName in ['postgres', 'template0', 'template1']) : true"
@@ -1237,9 +1239,9 @@ spec:
                           x-kubernetes-validations: *trusted
                 extensions:
                   description: >-
-                    Extensions of PostgreSQL to have, in the first database or another one. Condition ExtensionsReady says
-                    which cannot be used, and why. Taking one away here drops nothing. Not needed for those that the
-                    master user can make by CREATE EXTENSION. Refused with MySQL.
+                    Extensions of PostgreSQL to preload, create and update, in the first database or another one. Condition
+                    ExtensionsReady says which cannot be used, and why. Removing one here drops nothing. Not needed for
+                    those that the master user can create with CREATE EXTENSION. Refused with MySQL.
                   type: array
                   maxItems: 100
                   x-kubernetes-list-type: atomic
@@ -1250,17 +1252,18 @@ spec:
                     properties:
                       name:
                         description: >-
-                          Name of the extension. Those that would give files, programs or other processes of the server are
-                          not made.
+                          Name of an extension that the engine image describes, such as pg_cron, vector or postgis. Those
+                          that would give access to files, programs or other processes of the server are refused.
                         type: string
-                        # A test compares the names with those of the engine's contract.
-                        enum: [
-                          amcheck, bloom, btree_gin, btree_gist, citext, cube, dblink, dict_int, fuzzystrmatch,
-                          hstore, intarray, isn, lo, ltree, pg_buffercache, pg_freespacemap, pg_prewarm,
-                          pg_stat_statements, pg_trgm, pg_visibility, pgcrypto, pgrowlocks, pgstattuple,
-                          postgres_fdw, seg, sslinfo, tablefunc, tcn, tsm_system_rows, tsm_system_time,
-                          unaccent, uuid-ossp, vector
-                        ]
+                        maxLength: 63
+                        x-kubernetes-validations:
+                          - rule: "self.matches('^[a-z][-a-z0-9_]*$')"
+                            message: "is not allowed; use lower case letters, digits, '_' and '-', such as pg_cron"
+                          # A test compares the names with those of the engine's contract.
+                          - rule: >-
+                              !(self in ['adminpack', 'auto_explain', 'earthdistance', 'file_fdw', 'pageinspect',
+                              'pg_surgery', 'pg_walinspect', 'pgaudit', 'plperlu', 'plpython3u', 'plpythonu', 'pltclu'])
+                            message: "spec.extensions: is refused in any image; remove it, and see docs/guides/extensions.md"
                       database:
                         description: Name of the database. Left out, it is spec.databaseName, or postgres without one.
                         type: string
@@ -1271,6 +1274,27 @@ spec:
                             message: "is not allowed; use letters, digits, '_', '-', '.' and '$', such as Old-Shop"
                           - rule: "!(self in ['template0', 'template1'])"
                             message: "spec.extensions: is a template of PostgreSQL's own; name another database"
+                imageVariant:
+                  description: >-
+                    Another engine image than the standard one, such as postgis. The chart lists it in engine.images as
+                    VERSION-VARIANT. Running pods take it as they take a minor upgrade.
+                  type: string
+                  maxLength: 32
+                  x-kubernetes-validations:
+                    - rule: "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')"
+                      message: "is not allowed; use lower case letters, digits and '-', such as postgis"
+                runScheduledJobs:
+                  description: >-
+                    Whether extensions such as pg_cron run their jobs. Left out, they do unless the cluster is a clone or
+                    was restored. A change restarts the instances.
+                  type: boolean
+                binlogRetention:
+                  description: >-
+                    For MySQL, the hours for which each instance offers the binlog to outside replicas and to change data
+                    capture. The volume keeps it. Left out, an instance has only its own last 256 MiB.
+                  type: integer
+                  minimum: 0
+                  maximum: 2160
                 allowedClients:
                   description: >-
                     Who may connect to the database, as peers of a NetworkPolicy. Left out, everybody may. It needs a
@@ -2132,6 +2156,34 @@ spec:
                   items:
                     description: Name of a pod.
                     type: string
+                replicationSlots:
+                  description: The writer's replication slots, up to 100. Their sizes are refreshed once a minute.
+                  type: array
+                  items:
+                    description: One slot.
+                    type: object
+                    properties:
+                      name:
+                        description: Name of the slot.
+                        type: string
+                      database:
+                        description: The database that it decodes; empty for a physical slot.
+                        type: string
+                      state:
+                        description: active while a consumer is connected, inactive, or invalidated.
+                        type: string
+                      lagBytes:
+                        description: WAL that the consumer has not confirmed.
+                        type: integer
+                        format: int64
+                      retainedBytes:
+                        description: WAL that the slot keeps.
+                        type: integer
+                        format: int64
+                      limitBytes:
+                        description: WAL above which the slot is dropped.
+                        type: integer
+                        format: int64
                 laggingReaders:
                   description: Readers that the reader endpoint leaves out because of spec.maxReaderLag.
                   type: array
@@ -2633,7 +2685,7 @@ spec:
                     ProxyReady with spec.proxy.enabled; GlobalRole and GlobalReplication with spec.global;
                     ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
-                    TablesHaveKeys while a table of MySQL has no primary key;
+                    TablesHaveKeys while a table of MySQL has no primary key; SlotsHealthy with replication slots;
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
@@ -2919,6 +2971,9 @@ spec:
                   description: When the position was read.
                   type: string
                   format: date-time
+                imageVariant:
+                  description: The spec.imageVariant that its cluster had. A restore needs it too.
+                  type: string
                 engineVersion:
                   description: Major version of the engine that wrote the log.
                   type: string
@@ -3239,7 +3294,7 @@ spec:
             timeoutSeconds: 3
           env:
             - name: BOREALIS_ENGINE_IMAGES
-              value: "{\"17\":\"borealis/engine:17-0.3.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.3.0\"}"
+              value: "{\"17\":\"borealis/engine:17-0.3.0\",\"17-postgis\":\"borealis/engine-postgis:17-0.3.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.3.0\"}"
             # The operator's namespace and labels, for the NetworkPolicies of clusters; without them clusters get none.
             - name: BOREALIS_OPERATOR_PEER
               value: "{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"borealis-system\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"borealis\",\"app.kubernetes.io/name\":\"borealis-operator\"}}}"

@@ -51,6 +51,7 @@ THEMES = (
     "statements",
     "deletion",
     "docs",
+    "application",
     "backup",
     "placement",
     "mysql",

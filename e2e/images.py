@@ -21,23 +21,24 @@ class Images:
     client: str
     s3: str
     mysql: str  # the engine image for MySQL; empty for a release that has none
+    postgis: str = ""  # likewise
 
 
 def build() -> Images:
     """Build all images, and return the names that docker has for them."""
     s3 = run("make", "--no-print-directory", "s3-image", timeout=600).split()[-1]
-    run("make", "images", "mysql-image", timeout=1800)
-    operator, engine, client, mysql = run("make", "--no-print-directory", "image-names").split()
+    run("make", "images", "mysql-image", "postgis-image", timeout=1800)
+    operator, engine, client, mysql, postgis = run("make", "--no-print-directory", "image-names").split()
     refuse_large([operator, engine, mysql])
-    return Images(operator=operator, engine=engine, client=client, s3=s3, mysql=mysql)
+    return Images(operator=operator, engine=engine, client=client, s3=s3, mysql=mysql, postgis=postgis)
 
 
 def publish(kind: Kind, built: Images) -> Images:
     """Bring all images to the cluster."""
-    with ThreadPoolExecutor(2) as threads:  # the client's image has the engine's layers, so it comes last
-        names = (built.engine, built.operator, built.s3, built.mysql, built.client)
-        engine, operator, s3, mysql, client = threads.map(partial(publish_image, kind), names)
-    return Images(operator=operator, engine=engine, client=client, s3=s3, mysql=mysql)
+    with ThreadPoolExecutor(2) as threads:  # the last two have the engine's layers
+        names = (built.engine, built.operator, built.s3, built.mysql, built.client, built.postgis)
+        engine, operator, s3, mysql, client, postgis = threads.map(partial(publish_image, kind), names)
+    return Images(operator=operator, engine=engine, client=client, s3=s3, mysql=mysql, postgis=postgis)
 
 
 def refuse_large(images: list[str]) -> None:

@@ -30,6 +30,7 @@ class Release:
             f"engine.images.{MAJOR}": images.engine,
             f"engine.images.{ABSENT}": "localhost:1/borealis/absent:1",
             **({r"engine.images.8\.4": images.mysql} if images.mysql else {}),
+            **({f"engine.images.{MAJOR}-postgis": images.postgis} if images.postgis else {}),
         }
         command = ["helm", "--kubeconfig", str(self.kind.kubeconfig), "upgrade", "--install", "borealis"]
         command += [str(self.chart), "--namespace", NAMESPACE, "--create-namespace", "--wait", "--timeout", "180s"]

@@ -1,4 +1,4 @@
-# Extensions in two databases, and the library that one of them needs.
+# Extensions in two databases. Borealis preloads the library that one of them needs.
 apiVersion: borealis.dev/v1alpha1
 kind: DBCluster
 metadata:
@@ -7,8 +7,6 @@ spec:
   engine: postgresql
   readers: 1
   databaseName: app
-  parameters:
-    shared_preload_libraries: pg_stat_statements
   extensions:
     - name: pg_stat_statements
     - name: postgres_fdw

@@ -64,7 +64,8 @@ RUN mkdir -p /etc/postgresql-common \
       >> /etc/dpkg/dpkg.cfg.d/slim \
  && apt-get update \
  && apt-get install -y --no-install-recommends "postgresql-$PG_MAJOR" "postgresql-$PG_MAJOR-pgaudit" \
-    "postgresql-$PG_MAJOR-pgvector" pgbouncer \
+    "postgresql-$PG_MAJOR-pgvector" "postgresql-$PG_MAJOR-cron" "postgresql-$PG_MAJOR-partman" \
+    "postgresql-$PG_MAJOR-repack" "postgresql-$PG_MAJOR-wal2json" "postgresql-$PG_MAJOR-hypopg" pgbouncer \
  && ln -s /usr/lib/postgresql/$PG_MAJOR/bin/* /usr/local/bin/ \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/* /usr/share/perl /usr/lib/*/perl
 COPY --from=locales /usr/lib/locale/locale-archive /usr/lib/locale/locale-archive

@@ -12,6 +12,8 @@ MAY_BE_EMPTY = {  # on a healthy cluster of PostgreSQL without a backup, in one 
     "Last failover",
     "Conditions that do not hold",
     "Since the last comparison",
+    "Lag of replication slots",
+    "Retained WAL of replication slots",
     "Backup behind",
     "Role of the region",
     "Lag between regions",

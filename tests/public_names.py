@@ -11,6 +11,7 @@ from typing import Any
 
 import yaml
 from borealis_engine.contract import names as engine_names
+from borealis_engine.contract.extensions import PLAIN
 from borealis_operator.api import names as operator_names
 
 from tools.reference import ROOT
@@ -35,6 +36,7 @@ def find_names() -> set[str]:
 
 
 def _of_crds() -> Iterator[str]:
+    yield from (f"field DBCluster.spec.extensions[].name={name}" for name in PLAIN)  # the schema takes any name
     for spec in read_definitions():
         kind = spec["names"]["kind"]
         yield from (f"resource {name}" for name in (spec["names"]["plural"], *spec["names"].get("shortNames", ())))

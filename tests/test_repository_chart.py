@@ -125,4 +125,5 @@ def test_versions_agree() -> None:
     )
     assert version
     assert chart["version"] == chart["appVersion"] == version[1]
-    assert all(image.endswith(f"{major}-{version[1]}") for major, image in values["engine"]["images"].items())
+    for key, image in values["engine"]["images"].items():
+        assert image.endswith(f"{key.partition('-')[0]}-{version[1]}")

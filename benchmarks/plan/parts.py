@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
-from benchmarks import regions
+from benchmarks import regions, slots
 from benchmarks.mysql import plan as mysql
 from benchmarks.peer import cloud, standbys
 from benchmarks.plan import commits, growing, images, instances
@@ -32,6 +32,7 @@ _PLAN: Final[Sequence[Entry]] = (
     _alone("cluster", instances.measure_cluster, 45),
     (("insights", "proxy", "logins"), commits.measure_features, 70),
     _alone("global", regions.measure, 150),
+    _alone("slots", slots.measure, 230),
     _alone("fleet", instances.measure_fleet, 55),
     (mysql.SHARING, mysql.measure_sharing, 220),
     _alone("mysql-large", mysql.measure_large, 185),

@@ -19,7 +19,7 @@ from benchmarks.rounds import Say
 from benchmarks.stock import StockServer
 
 FIRST_PORT: Final = 25390  # below the range of ports that systems use for outgoing connections
-PORTS: Final = (*tpcb.BASELINES, "any4tls", "capture", "standbys", "cloud")
+PORTS: Final = (*tpcb.BASELINES, "any4tls", "capture", "standbys", "cloud", "slots0", "slots1")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -65,6 +65,8 @@ class Size:
     pairs: int  # of turns with and without a feature
     pair_s: float  # of one such turn
     idle_s: float  # for which an idle writer is watched; CPU time is counted in ticks
+    slot_rounds: int
+    slot_s: float  # of one round
     encrypted_gb: float
     encrypted_readers: int
     fleet: int  # clusters of one operator
@@ -88,6 +90,7 @@ FULL: Final = Size(
     backup_rounds=2, backup_s=2, restore_gb=(0.1,), disasters=2, backed_up_gb=1,
     database_gb=(1, 8), tables_gb=1, attach_history_gb=0.25, base_backups=1, history_gb=0.1, history_readers=1,
     capture_scale=160, capture_mb=(10, 100, 1000), capture_s=3, clones=15,
+    slot_rounds=6, slot_s=30,
     pairs=5, pair_s=1, idle_s=3, encrypted_gb=0.1, encrypted_readers=1, fleet=500,
     standbys_scale=60, standbys_rounds=5, standbys_s=5, cloud_scale=86, cloud_s=20,
     global_lag_s=12, global_pairs=15, global_turn_s=2, global_transaction_gb=1,
@@ -115,6 +118,7 @@ QUICK: Final = Size(
     backup_rounds=1, backup_s=2, restore_gb=(0.1,), disasters=1, backed_up_gb=0.1, tpcb_rounds=1,
     database_gb=(0.1, 0.2), tables_gb=0.1, attach_history_gb=0.25, base_backups=1, history_gb=0.1, history_readers=1,
     capture_scale=10, capture_mb=(1, 10), capture_s=2, clones=2,
+    slot_rounds=2, slot_s=2,
     pairs=2, pair_s=1, idle_s=2, encrypted_gb=0.1, encrypted_readers=1, fleet=20,
     standbys_scale=10, standbys_rounds=2, standbys_s=2, cloud_scale=10, cloud_s=2,
     global_lag_s=3, global_pairs=2, global_turn_s=1, global_transaction_gb=0.1,
@@ -142,6 +146,7 @@ _DESCRIPTIONS: Final = {  # what the page says below a part's table, if the tabl
     "encrypted": f"{_PAIRS}; new readers: {{encrypted_readers}} of {{encrypted_gb}} GB",
     "audit": _PAIRS,
     "logins": "pairs of turns: {rounds} of {pair_s} s",
+    "slots": "rounds: {slot_rounds} of {slot_s} s",
     "insights": f"{_PAIRS}; idle for {{idle_s}} s",
     "proxy": _PAIRS,
     "global": "lag for {global_lag_s} s; pairs: {global_pairs} of {global_turn_s} s; switchovers: {switchovers}",

@@ -40,9 +40,10 @@ operator:
 
 engine:
   # Image of storage nodes and instances for each engineVersion: "15" to "18" are PostgreSQL, "8.4" is MySQL. The highest of
-  # an engine is its default.
+  # an engine is its default. A key such as "17-postgis" names the image for spec.imageVariant: postgis.
   images:
     "17": borealis/engine:17-0.3.0
+    "17-postgis": borealis/engine-postgis:17-0.3.0
     "8.4": borealis/engine-mysql:8.4-0.3.0
 
 # Names for sizes of instances (spec.instance.dbInstanceClass), each as db.tiny: {cpu: 250m, memory: 512Mi}.

@@ -40,6 +40,12 @@ def offered_majors(environ: Mapping[str, str]) -> list[str]:
     return [major for engine in _FINDERS for major in engine_majors(environ, engine) or engine.versions[-1:]]
 
 
+def offered_images(environ: Mapping[str, str]) -> list[str]:
+    """Return the keys of the operator's images. The chart's variant runs this machine's programs, like any image."""
+    majors = offered_majors(environ)
+    return [*majors, *(f"{major}-postgis" for major in majors if major in POSTGRESQL.versions)]
+
+
 def choose_engine(environ: Mapping[str, str]) -> EngineProfile:
     """Return the engine of a first cluster: PostgreSQL, unless this machine has only MySQL."""
     only_mysql = not environ.get(ENV_PG_BIN) and not engine_majors(environ) and engine_majors(environ, MYSQL)

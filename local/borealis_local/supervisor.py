@@ -32,7 +32,7 @@ from borealis_local.control.garbage import GarbageCollector
 from borealis_local.control.provisioner import Provisioner
 from borealis_local.control.proxy import Proxies
 from borealis_local.control.scheduler import Scheduler
-from borealis_local.engines import offered_majors
+from borealis_local.engines import offered_images
 from borealis_local.errors import bad_request
 from borealis_local.node import kubelet, process
 from borealis_local.node.addresses import AddressBook
@@ -234,7 +234,7 @@ class Supervisor:
 def operator_command(state: State, identity: Identity) -> Command:
     """Return the command that starts the operator, with the same options as anywhere else."""
     env = {**process.base_environment(os.environ), "KUBECONFIG": str(state.kubeconfig)}
-    env["BOREALIS_ENGINE_IMAGES"] = json.dumps(dict.fromkeys(offered_majors(os.environ), IMAGE))
+    env["BOREALIS_ENGINE_IMAGES"] = json.dumps(dict.fromkeys(offered_images(os.environ), IMAGE))
     env |= {k: v for k in OPERATOR_SETTINGS if (v := os.environ.get(k))}
     return Command(argv=("borealis-operator", "--plain-logs", "--probe-address", identity.address), env=env)
 

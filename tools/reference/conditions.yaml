@@ -108,6 +108,13 @@ conditions:
       unknown:
         NoEvidence: No instance or materializer is reachable.
         NotCompared: None of the present pods has compared yet.
+    SlotsHealthy:
+      means: Each replication slot can be read. Present only while the writer has a slot, or has dropped one within the last hour.
+      true:
+        Healthy: Each slot has its WAL.
+      false:
+        SlotNearLimit: The named slots retain more than three quarters of the WAL above which they are dropped.
+        SlotLost: A slot was dropped or invalidated. The message names slot and cause.
     PodsCompatible:
       means: All pods speak a common version of the log protocol.
       true:

@@ -52,6 +52,10 @@ borealis_instance_reigns_ended_total: constant
 borealis_instance_replay_lsn: near `receive_lsn`
 borealis_instance_replay_stopped: '0'
 borealis_instance_role: one `writer`, one `materializer` at most, else `reader`
+borealis_instance_slot_lag_bytes: near 0 while the consumer runs
+borealis_instance_slot_limit_bytes: three quarters of the space that the log could take, or `max_slot_wal_keep_size` if that is less
+borealis_instance_slot_retained_bytes: far below `slot_limit_bytes`
+borealis_instance_slots_lost: '0'
 borealis_instance_tokens_accepted_total: rises with logins by identity
 borealis_instance_tls: '1'
 borealis_operator_actions_total: rises when something changes, is constant otherwise

@@ -10,7 +10,7 @@ import logging
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import aclosing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, TypeAlias
 
@@ -94,7 +94,7 @@ class Attachment:
         self._connections = Connections(members)  # for second opinions on D
         self.state = RoleState(on_change, self._note_ready)
         self.counters = Counters()
-        self.tuning = Tuning(engine, setup, settings or Settings(), purpose, self.counters.logins)
+        self.tuning = Tuning(engine, setup, settings or Settings(), purpose, self.counters.logins, on_change)
         self.counters.load.switch(on=self.tuning.wanted.insights)
         self.images = ImageClient(members, zone=identity.zone)
         # Pins an image until the instance is ready and has all pages
@@ -144,6 +144,7 @@ class Attachment:
             refused={**tuning.refused, **too_low},
             pending_restart=(*tuning.pending, *restarts),
             held_limits=held,
+            consumers=replica.server.consumers if replica else None,
             tls=replica is not None and replica.server.tls,
             certificates=(*self._members.certificates, *filter(None, [shown])),
             logs=self._setup.logs.status if self._setup.logs else None,
@@ -171,7 +172,8 @@ class Attachment:
         seen, faults = self.following, self.replica.faults if self.replica else None
         pages = (faults.left, faults.error) if faults else None
         stopped = seen.standstill.reason, self.replay_error
-        return seen.progress, seen.lag_seconds, stopped, pages, self._members.config.version, self.is_disk_full
+        others = self._members.config.version, self.is_disk_full, self.replica and self.replica.server.consumers
+        return seen.progress, seen.lag_seconds, stopped, pages, others
 
     @property
     def is_disk_full(self) -> bool:
@@ -354,7 +356,7 @@ class Attachment:
             self._source,
             history=history,
             durable=durable,
-            configuration=configuration,
+            configuration=replace(configuration, binlog_retention=lambda: self._members.config.binlog_retention),
             on_progress=partial(state.tell_progress, f"reading image {image.name[:12]}"),
         )
         replica.records.knows_more = partial(knows_more, self._connections)

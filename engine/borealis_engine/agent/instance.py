@@ -150,6 +150,7 @@ class Instance:
             backtrack=self._backtracker.status,
             resync=self._resync.status,
             turn=self.succession.turn,
+            topology=self.attachment.tuning.topology if self._engine.has_topology and status.ready else None,
             reason="" if status.ready else self._first.reason,
             missing_libraries=self._libraries.missing,
         )

@@ -43,6 +43,7 @@ class Keepers:
         leadership, members = self._leadership, self._members
         space = SpaceKeeper(writer, leadership, leadership.elected.result().end, self._hold_writing)
         self._attachment.accompany(space.run(), *writer.chores(members))
+        self._retention.consumed = lambda: writer.pin
         leadership.tasks.spawn(self._retention.run(lambda: leadership.ticker.is_still))
         leadership.tasks.spawn(self._recovery_point.run())
         leadership.tasks.spawn(writer.keep_checkpoints(members, lambda: self._retention.newest))

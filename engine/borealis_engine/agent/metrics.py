@@ -1,7 +1,7 @@
 """The status and counters of an instance as Prometheus metrics, rendered when they are scraped.
 
 Invariant: names are stable, and each label has a fixed set of values. Only those of the load name what is busiest now,
-and each of them has a bounded number of values.
+and those of the slots their slot; each of them has a bounded number of values.
 """
 
 import time
@@ -14,6 +14,7 @@ from prometheus_client.registry import Collector
 from borealis_engine.agent.counters import Counters, ImageCounters
 from borealis_engine.client.errors import Cause
 from borealis_engine.client.log.latency import BOUNDS_S, Latency
+from borealis_engine.contract.consumers import SlotStatus
 from borealis_engine.contract.load import TOP, Load
 from borealis_engine.contract.logins import IdentityKind
 from borealis_engine.contract.status import InstanceStatus, Role
@@ -81,6 +82,23 @@ def _of_status(status: InstanceStatus) -> Iterator[Metric]:
     for role in Role:
         roles.add_metric([role.value], float(role is status.role))
     yield roles
+    yield from _of_slots(status.consumers.slots if status.consumers else ())
+
+
+def _of_slots(slots: Sequence[SlotStatus]) -> Iterator[Metric]:
+    """Yield the metrics of the writer's replication slots, whose number `max_replication_slots` bounds."""
+    lost = sum(bool(slot.invalidated or slot.dropped) for slot in slots)
+    yield _gauge("slots_lost", "Replication slots that are invalidated, or were dropped within the last hour.", lost)
+    for name, text in (
+        ("lag", "WAL that the consumer of a replication slot has not confirmed; on the writer only."),
+        ("retained", "WAL that a replication slot keeps; on the writer only."),
+        ("limit", "WAL above which a replication slot is dropped; on the writer only."),
+    ):
+        sizes = GaugeMetricFamily(f"borealis_instance_slot_{name}_bytes", text, labels=["slot"])
+        for slot in slots:
+            if not slot.dropped:
+                sizes.add_metric([slot.name], getattr(slot, name))
+        yield sizes
 
 
 def _of_counters(counters: Counters) -> Iterator[Metric]:

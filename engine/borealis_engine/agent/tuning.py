@@ -16,6 +16,7 @@ from borealis_engine.agent.admission import ClientLogins, require_well_formed
 from borealis_engine.agent.kept_settings import keep_settings, read_kept_settings
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.settings import Settings
+from borealis_engine.contract.topology import Topology
 from borealis_engine.host.errors import CommandFailed, ServerDied, StartFailed
 from borealis_engine.host.memory import memory, memory_limit
 from borealis_engine.logins.attempts import LoginCounters
@@ -44,6 +45,8 @@ def parse_settings(text: str | bytes) -> Settings:
         raise ValueError("insights must be true or false")
     if settings.size and not all(isinstance(each, int) for each in (settings.size.cpu, settings.size.memory)):
         raise ValueError("size must have whole numbers")
+    if not all(isinstance(name, str) for names in settings.extensions.values() for name in names):
+        raise ValueError("extensions must map databases to lists of names")
     if settings.logins:
         require_well_formed(settings.logins)
     return settings
@@ -62,11 +65,13 @@ class Tuning:
         wanted: Settings,
         purpose: Purpose = Purpose.CLIENTS,
         counters: LoginCounters | None = None,
+        on_topology: Callable[[], None] = lambda: None,
     ) -> None:
         """`wanted` are the settings of the pod's environment. Those that an earlier container has kept come first."""
         self._wanted = read_kept_settings(setup.run) or wanted  # the latest settings from the operator
         self.logins = ClientLogins(engine, counters or LoginCounters(), setup.logs)
         self._full = False  # the storage nodes have no space, so the server is read-only whatever the user wants
+        self.topology, self._on_topology = Topology(), on_topology  # the latest from the operator
         self.in_force: Settings | None = None  # None while no server runs
         self.refused: Mapping[str, str] = {}  # name -> reason
         self.pending: tuple[str, ...] = ()  # names that need a restart of the server
@@ -158,7 +163,17 @@ class Tuning:
     def _choose(self, base: ServerConfiguration, settings: Settings, vetted: Vetted) -> ServerConfiguration:
         """Return a configuration with all that the settings decide."""
         read_only, admission = settings.read_only or self._full, self.logins.admission(settings.logins)
-        return replace(base, parameters=vetted.accepted, read_only=read_only, admission=admission)
+        return replace(
+            base, parameters=vetted.accepted, read_only=read_only, admission=admission, topology=self.topology
+        )
+
+    async def set_topology(self, topology: Topology, server: Callable[[], Server | None]) -> None:
+        """Take the operator's topology, and give it to the server if one runs. Raise ServerDied if that fails."""
+        async with self._lock:
+            if self.in_force is not None and (running := server()) is not None:
+                await running.configure(replace(running.configuration, topology=topology))
+            self.topology = topology
+        self._on_topology()
 
     async def restrict(self, server: Server, full: bool) -> None:
         """Make new transactions read-only because the storage nodes are `full`, or end that.
@@ -179,6 +194,8 @@ class Tuning:
         """
         parameters = {**self._choose_defaults(settings), **settings.parameters}
         async with self._vetting:
+            if settings.extensions:
+                parameters = await asyncio.to_thread(self._engine.add_extension_parameters, parameters, settings)
             if self._asked[0] != parameters:
                 vetted = await asyncio.to_thread(self._engine.vet, self._setup, parameters)
                 self._asked, self._tried = (parameters, vetted), False

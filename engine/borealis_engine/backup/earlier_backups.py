@@ -15,7 +15,7 @@ from typing import Final
 
 from borealis_engine.backup.expiry import expire_ended, remove_backup
 from borealis_engine.backup.snapshot_copy import ReadBlob, copy_snapshot
-from borealis_engine.backup.store.contents import ABOUT, NAMESPACE, Contents
+from borealis_engine.backup.store.contents import ABOUT, IMAGE_VARIANT, NAMESPACE, Contents
 from borealis_engine.backup.store.errors import StoreFailed
 from borealis_engine.backup.store.holds import CHECK_S, HoldKeeper, find_images, list_holds, release_holds
 from borealis_engine.backup.store.key_ring import keep_key_ring
@@ -125,6 +125,8 @@ class EarlierBackups:
             await copy_snapshot(contents, image, self._read_blob, pin=pin, version=config.version, keys=self._keys)
             about = replace(await self._present.about(), uid=contents.uid, began_at=contents.earliest)
             await self._store.put(contents.folder + NAMESPACE, self._place.namespace.encode())
+            if variant := self._place.image_variant:
+                await self._store.put(contents.folder + IMAGE_VARIANT, variant.encode())
             async with self._appearing:
                 await self._store_key_ring(contents)
                 await self._store.put(contents.folder + ABOUT, about.to_json())

@@ -24,7 +24,7 @@ from borealis_engine.backup.image_copier import LOOK_S, ImageCopier
 from borealis_engine.backup.log_copier import LogCopier
 from borealis_engine.backup.replay_proof import ReplayProof
 from borealis_engine.backup.store.choice import PointNotReached, choose_restorable
-from borealis_engine.backup.store.contents import ABOUT, NAMESPACE, About, Contents
+from borealis_engine.backup.store.contents import ABOUT, IMAGE_VARIANT, NAMESPACE, About, Contents
 from borealis_engine.backup.store.errors import ObjectMissing, StoreFailed
 from borealis_engine.backup.store.holds import HoldKeeper
 from borealis_engine.backup.store.key_ring import keep_key_ring
@@ -225,8 +225,10 @@ class BackupMaker:
         await contents.require_volume(history)
         if (config := self._members.config).key_ring is not None:
             await keep_key_ring(contents, config.key_ring, config.version)
-        if self._place.namespace and not await contents.namespace():
+        if self._place.namespace and not await contents.read_text(NAMESPACE):
             await contents.store.put(contents.folder + NAMESPACE, self._place.namespace.encode())
+        if (variant := self._place.image_variant) and variant != await contents.read_text(IMAGE_VARIANT):
+            await contents.store.put(contents.folder + IMAGE_VARIANT, variant.encode())
 
     async def _store_key_ring(self, contents: Contents, earlier: EarlierBackups) -> None:
         """Store the ring, and report its version once all backups of the cluster have it."""

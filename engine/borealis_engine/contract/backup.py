@@ -24,6 +24,7 @@ class BackupPlace(JsonValue):
     verify_schedule: str = ""  # when the maker restores the backup to check it, as for cron; empty: never
     uid: str = ""  # of the cluster whose backup is read; empty: the only cluster that had the name
     namespace: str = ""  # of the cluster that is backed up; it tells people which of several with one name it is
+    image_variant: str = ""  # of the cluster that is backed up: replay may need the libraries of that image
 
 
 def allow_for_verification(size: int) -> float:

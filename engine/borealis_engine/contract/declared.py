@@ -12,7 +12,10 @@ from borealis_engine.contract.formats import JsonValue
 
 OWN_PREFIX: Final = "borealis_"  # of the roles that Borealis creates for itself
 NOT_ADOPTED: Final = "spec.adopt: {} exists already; set spec.adopt to true to manage it, or choose another spec.name"
-NO_DATABASE: Final = "spec.grants: there is no database {}; declare it with a Database, or correct the name"
+NO_DATABASE: Final = (
+    "spec.grants: there is no database {}; declare it with a Database, or correct the name: it is the one in SQL, "
+    "which has _ where the name of a Database has -"
+)
 
 
 class Access(StrEnum):

@@ -1,21 +1,21 @@
-"""The extensions that Borealis creates on request, and the reasons for refusing the others.
+"""The extensions that need no description in an engine image, and those that Borealis refuses in any image.
 
-The agent creates extensions as PostgreSQL's superuser. So an extension is in `ALLOWED` only if it gives its users no
-access to files, programs or other processes of the server, and no way past PostgreSQL's own checks of pages and WAL.
-Operator and agent both refuse all others.
+The agent creates extensions as PostgreSQL's superuser. So it creates only those that give their users no access to
+files, programs or other processes of the server, and no way past PostgreSQL's own checks of pages and WAL.
 """
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
-ALLOWED: Final = frozenset({
+PLAIN: Final = frozenset({  # the standard image has them, and their scripts are safe in any schema
     "amcheck", "bloom", "btree_gin", "btree_gist", "citext", "cube", "dblink", "dict_int", "fuzzystrmatch", "hstore",
     "intarray", "isn", "lo", "ltree", "pg_buffercache", "pg_freespacemap", "pg_prewarm", "pg_stat_statements",
     "pg_trgm", "pg_visibility", "pgcrypto", "pgrowlocks", "pgstattuple", "postgres_fdw", "seg", "sslinfo", "tablefunc",
     "tcn", "tsm_system_rows", "tsm_system_time", "unaccent", "uuid-ossp", "vector",
 })  # fmt: skip
 SCHEMA: Final = "public"  # in which the agent creates them
-PRELOADED: Final = frozenset({"pg_stat_statements"})  # these work only if shared_preload_libraries contains them
+NAME: Final = r"[a-z][-a-z0-9_]{0,62}"
 _FILES: Final = "it reads or writes files of the server"
 _PROGRAMS: Final = "its functions run as programs of PostgreSQL's operating system user"
 _BYTES: Final = "it reads or writes pages and log beneath all checks"
@@ -27,12 +27,11 @@ REFUSED: Final[Mapping[str, str]] = {
     "pgaudit": "Borealis loads it itself: set spec.audit",
     "auto_explain": "it is a library and no extension: name it in spec.parameters.session_preload_libraries",
 }
-OTHERWISE: Final = "it is not among those that are known to lead to no file, program or process of the server"
 
 
 def find_refusal(name: str) -> str:
-    """Return why an extension is refused, or an empty string if it is allowed."""
-    return "" if name in ALLOWED else REFUSED.get(name, OTHERWISE)
+    """Return why an extension is refused in any image, or an empty string."""
+    return REFUSED.get(name, "") if re.fullmatch(NAME, name) else "a name has only a to z, digits, '_' and '-'"
 
 
 def extension_place(name: str, database: str) -> str:

@@ -21,6 +21,7 @@ RESYNC: Final = "/resync"  # POST ResyncRequest -> 202; the status answers; idem
 BACKTRACK: Final = "/backtrack"  # POST BacktrackRequest -> 202; the status answers; idempotent; 409 if not the writer
 DATABASE: Final = "/database"  # PUT DatabaseSpec -> 200 once true in SQL on the writer; 409 if not the writer
 SETTINGS: Final = "/settings"  # PUT Settings -> 200 once reloaded, 202 before PostgreSQL is up; instances only
+TOPOLOGY: Final = "/topology"  # PUT Topology -> 200; only for instances whose status has one
 TURN: Final = "/turn"  # PUT Turn -> 200; only for instances whose status has a turn
 CLAIM: Final = "/claim"  # PUT Claim -> 200: the node uses no more bytes than that; storage nodes only
 FINISH: Final = "/finish"  # POST {} -> 202; the materializer ends the log and the backup; idempotent; 409 without one

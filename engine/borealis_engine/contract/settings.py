@@ -116,9 +116,11 @@ class Settings(JsonValue):
     logins: LoginPolicy | None = None  # None: each role gives its password, with or without TLS
     insights: bool = True  # the instance samples its active sessions
     size: ClassSize | None = None  # None: the defaults are the same for every class
+    extensions: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # by database; some need parameters
+    runs_jobs: bool = True  # False: no extension runs scheduled jobs
 
     def to_json(self) -> str:
         """Return one line of JSON. With the defaults of later fields it is that of earlier releases, as are digests."""
-        later = (("logins", None), ("insights", True), ("size", None))
-        raw = {name: value for name, value in render_value(self).items() if (name, value) not in later}
+        later: dict[str, object] = {"logins": None, "insights": True, "size": None, "extensions": {}, "runs_jobs": True}
+        raw = {name: value for name, value in render_value(self).items() if (name, value) not in later.items()}
         return json.dumps(raw, separators=(",", ":"))

@@ -5,10 +5,12 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.encryption import KeyStatus, WrappedRing
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.regions import GatewayStatus
+from borealis_engine.contract.topology import Topology
 
 NO_ROOM: Final = "no room for log: nothing but the reserve is left"  # in the message of a node that refuses plain log
 
@@ -236,6 +238,8 @@ class InstanceStatus(JsonValue):
     departing: bool = False  # this writer stops in a moment, so a proxy is to begin no transaction on it
     stale_plans: int = 0  # grows when a prepared statement fails because its result type has changed
     turn: Turn | None = None  # as the operator last set it; None: its release or program never campaigns unasked
+    topology: Topology | None = None  # as the operator last set it; None: its release or program takes none
+    consumers: Consumers | None = None  # None: its server has not said yet, or its release never does
     fetch_error: str = ""  # a file or source whose pages cannot be had, and why; empty if there is none
     image_lsn: int = 0  # where the newest image begins that this writer or materializer knows to be complete
     disk_needed: int = 0  # bytes, if its disk does not hold what this materializer needs for one image

@@ -145,6 +145,8 @@ class VolumeConfig:
     key_ring: WrappedRing | None = None  # its data keys never change; nothing is written before it is here
     regions: GlobalConfig | None = None  # None: the cluster is no part of a global database
     sized_defaults: bool = False  # defaults of parameters follow the instance class; not on a volume of release 0.2.0
+    binlog_retention: float = 0.0  # seconds for which instances offer the binlog to outside consumers
+    consumed_from: Lsn = Lsn(0)  # the volume keeps its log from here on for them, without an image; 0: it keeps none
     # Fields of a later release (contract.formats) as JSON text, by the place of their object. So a member or a pin
     # keeps them for as long as it exists, although the operator builds its value anew.
     unknown: str = field(default="", repr=False)
@@ -163,6 +165,11 @@ class VolumeConfig:
     def rebuilds(self) -> int:
         """How often the volume has begun anew with the log of another region."""
         return self.regions.rebuilds if self.regions else 0
+
+    @property
+    def failovers(self) -> int:
+        """How often a region has taken over without waiting for the log of the one before."""
+        return self.regions.mandate.failovers if self.regions else 0
 
     @property
     def backup_uid(self) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from borealis_engine.contract.volume import Lsn, MemberId, VolumeConfig
+from borealis_engine.contract.volume import Lsn, MemberId, Pin, VolumeConfig
 from borealis_engine.core.history import backtracks, includes
 from borealis_engine.core.journal import NOWHERE
 from borealis_engine.core.messages import History, ImageList
@@ -21,6 +21,7 @@ from borealis_engine.core.quorum import elects, sixes
 ATTACH_S: Final = 20.0
 SUPERSEDED_S: Final = 5.0  # the image before the newest one stays this long: an instance may just have chosen it
 ATTACHING: Final = "an instance that attaches"
+CONSUMERS: Final = "spec.binlogRetention or a replication slot"
 UNKNOWN_PINS: Final = "Snapshots that only a later configuration of the volume names"
 
 
@@ -72,6 +73,7 @@ def plan_retention(
     before: Retention,
     alignment: int,
     now: float,
+    consumed: Pin | None = None,
 ) -> Retention:
     """Return what to keep, by the lists of the nodes that answered.
 
@@ -79,7 +81,7 @@ def plan_retention(
     one says nothing of pins. A pin is in force once a write quorum knows it.
 
     `history` is that of the leader, and `before` the plan that it followed last. `alignment` is that of the log, in
-    bytes. `now` is in seconds.
+    bytes. `now` is in seconds. `consumed` is log that the writer needs for outside consumers, who need no image.
     """
     if not elects(sixes(config), lists):
         return before
@@ -96,14 +98,16 @@ def plan_retention(
     if now - since < SUPERSEDED_S:
         named += [_Demand(images=(each,), met=True) for each in candidates if each.name and each.name == previous]
     demands = [latest, *pinned, *named]
-    lowest = min(demands, key=lambda demand: demand.floor)
+    streams = [pin for pin in (consumed, Pin(name=CONSUMERS, lsn=config.consumed_from)) if pin and pin.lsn]
+    needs = [*((each.floor, each.reason) for each in demands), *((p.lsn - p.lsn % alignment, p.name) for p in streams)]
+    floor, reason = min(needs, key=lambda need: need[0])
     kept = _choose_kept(candidates, demands)
     return Retention(
         revision=config.revision,
-        floor=max(before.floor, lowest.floor),
+        floor=max(before.floor, Lsn(floor)),
         images=tuple(image.name for image in kept),
         newest=newest,
-        held_by=lowest.reason if lowest.floor < latest.floor else "",
+        held_by=reason if floor < latest.floor else "",
         counted=tuple(image.name for image in kept if image.certain),
         previous=previous,
         since=since,

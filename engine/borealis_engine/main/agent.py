@@ -9,6 +9,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract import names
 from borealis_engine.contract.engines import DEFAULT_ENGINE
 from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, PromotionRequest, ResyncRequest, Turn
+from borealis_engine.contract.topology import Topology
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.control.server import Reply
 from borealis_engine.host.errors import InstanceError, SpecInvalid
@@ -56,6 +57,21 @@ async def set_turn(instance: Instance, body: bytes) -> Reply:
     return Reply(status=200)
 
 
+async def set_topology(instance: Instance, body: bytes) -> Reply:
+    """Carry out the command that names the instances of the cluster."""
+    attachment = instance.attachment
+    try:
+        topology = Topology.from_json(body)
+        await attachment.tuning.set_topology(
+            topology, lambda: attachment.replica.server if attachment.replica else None
+        )
+    except (TypeError, ValueError) as error:
+        return Reply(status=400, body={"error": str(error)})
+    except InstanceError as error:
+        return Reply(status=503, body={"error": str(error)})
+    return Reply(status=200)
+
+
 def commands(instance: Instance) -> Commands:
     """Return the operator's commands to an instance, by HTTP method and path.
 
@@ -98,6 +114,7 @@ def commands(instance: Instance) -> Commands:
         ("POST", names.RESYNC): resync,
         ("PUT", names.DATABASE): database,
         ("PUT", names.SETTINGS): partial(tune, instance),
+        ("PUT", names.TOPOLOGY): partial(set_topology, instance),
         ("PUT", names.TURN): partial(set_turn, instance),
     }
 

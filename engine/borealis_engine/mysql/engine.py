@@ -6,7 +6,7 @@ from pathlib import Path
 from borealis_engine.client.log.log_format import LogFormat, Relocation
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.engines import MYSQL
-from borealis_engine.contract.settings import ClassSize
+from borealis_engine.contract.settings import ClassSize, Settings
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.errors import BinariesMissing
 from borealis_engine.images.starting_image import StartingImage
@@ -28,6 +28,8 @@ from borealis_engine.sql_engine.values import Vetted
 class MysqlEngine:
     """The server programs of one series."""
 
+    has_topology = False
+
     def __init__(self, binaries: MysqlBinaries) -> None:
         """Raise BinariesMissing without Borealis's libraries: no commit would wait for the volume."""
         if missing := [each.name for each in (preload.LIBRARY, plugin.LIBRARY) if not each.exists()]:
@@ -48,6 +50,10 @@ class MysqlEngine:
     def choose_defaults(self, size: ClassSize, memory: int) -> Mapping[str, str]:
         """Return connections, the applier's workers, and the buffer pool."""
         return choose_class_defaults(size, memory)
+
+    def add_extension_parameters(self, parameters: Mapping[str, str], settings: Settings) -> dict[str, str]:
+        """Add none: MySQL has no extensions."""
+        return dict(parameters)
 
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
         """Let `mysqld --help` read the parameters."""

@@ -16,6 +16,7 @@ from typing import Any, Final
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.client.members import Members
 from borealis_engine.contract.audit import LogEvent, RecordKind, render_time
+from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.account import make_private, own
 from borealis_engine.host.disk_space import DiskSpace
@@ -27,6 +28,8 @@ from borealis_engine.mysql import settings
 from borealis_engine.mysql.binaries import MysqlBinaries
 from borealis_engine.mysql.creation import read_creation_options
 from borealis_engine.mysql.formats.binlog import FEED_ID
+from borealis_engine.mysql.history.cuts import write_cuts
+from borealis_engine.mysql.history.files import BinlogFiles
 from borealis_engine.mysql.image_files import drop_redo, has_room_for_all, is_of_other_version
 from borealis_engine.mysql.log.comparison import ReplicaComparison
 from borealis_engine.mysql.log.doubts import Doubts
@@ -46,6 +49,7 @@ from borealis_engine.mysql.sql.checksums import require_intact
 from borealis_engine.mysql.sql.passwords import has_password
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.mysql.sql.variables import Variables
+from borealis_engine.sql_engine.library_requests import serve_requests
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY, ServerCertificate
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
@@ -99,6 +103,8 @@ class MysqlServer:
             comparison=None if self._purpose is Purpose.RECOVERY else comparison,
             mender=Mender(records, sessions, configuration.leniency, Doubts(sessions, binaries, self._folder)),
         )
+        self._binlog = BinlogFiles(data, setup.account, records, image.end, configuration.binlog_retention)
+        self._own_binlog = data  # the first file that mysqld writes; `complete_directory` sets it
         self._plugin = PluginHost(binaries, setup, self._folder, sessions)
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._options: dict[str, str] = {}  # empty until `complete_directory`
@@ -130,6 +136,11 @@ class MysqlServer:
         """Return the digest of the certificate that mysqld has read; empty if there is no usable one."""
         return self._certificate.digest
 
+    @property
+    def consumers(self) -> Consumers | None:
+        """Return where the binlog begins that this server offers, or that its images do."""
+        return Consumers(needed_lsn=self._binlog.needed_lsn) if self._running else None
+
     def read_limits(self) -> ReplayLimits:
         """Return none: the binlog can be applied with any parameters."""
         return ReplayLimits()
@@ -153,6 +164,7 @@ class MysqlServer:
             "server_id": str(FEED_ID + 1 + secrets.randbelow((1 << 32) - FEED_ID - 1)),
         }
         self._plugin.admit(configuration.admission)
+        self._own_binlog = self._binlog.lay_out(has_clients=self._purpose is Purpose.CLIENTS)
         own(self._data, setup.account)
 
     async def start(
@@ -174,6 +186,7 @@ class MysqlServer:
             MysqlRules(self._folder),
             render_command(self._binaries, self._data, setup.account, self._options),
         )
+        await stack.enter_async_context(serve_requests(rules.requests, {"fill": self._binlog.fill}))
         variables = rules.extend({**environment, **self._plugin.environment})
         process = Mysqld.start(command, self._data, setup.account, variables, pass_on)
         promotion = MysqlPromotion(sessions, self._feed, self._variables, rules, data=self._data, pid=process.pid)
@@ -186,7 +199,11 @@ class MysqlServer:
             said = "\n".join(tuple(tail))
             raise StartFailed(f"{error}: {find_complaint(said)[-400:]}", find_errors(said)) from error
         kept = settings.bound_log(settings.KEPT_BINLOG, self._disk) if self._purpose is Purpose.CLIENTS else 0
-        purging = purge_logs(sessions, self._data, kept, lambda: promotion.unread_file)
+
+        def trim() -> str | None:
+            return self._binlog.trim(promotion.logged, kept=kept, unread=promotion.unread_file)
+
+        purging = purge_logs(sessions, self._data, trim, self._variables.show_retention)
         stack.push_async_callback(stop_tasks, start_task(purging, "the purge of the binlog"))
 
     async def stop(self, grace: float = STOP_GRACE_S) -> None:
@@ -244,7 +261,7 @@ class MysqlServer:
     def quiesced(self) -> AbstractAsyncContextManager[StillPoint | None]:
         """Freeze mysqld between two transactions, right after a checkpoint."""
         process, rules, _ = self._require_started()
-        return quiesced(self._sessions, self._feed, process, rules)
+        return quiesced(self._sessions, self._feed, process, rules, self._binlog)
 
     async def check_integrity(self, tell: Callable[[str], None]) -> None:
         """Run CHECK TABLE on every table."""
@@ -252,11 +269,14 @@ class MysqlServer:
 
     async def shut_down(self, *, is_current: bool = False) -> Lsn:
         """End mysqld cleanly. Its pages have InnoDB's own LSNs, so the log may go on anywhere."""
+        if not is_current:
+            await _mark_branch(self._sessions)
         await self._sessions.aclose()
         await self.process.shut_down(SHUT_DOWN_S)
         if self.process.alive or self.process.died.result():
             raise ServerDied("MySQL did not shut down cleanly at the point")
         await asyncio.to_thread(drop_redo, self._data)
+        write_cuts(self._data, (), b"")  # they lie in a log that does not go on
         return Lsn(0)
 
     def _require_started(self) -> tuple[Mysqld, MysqlRules, MysqlPromotion]:
@@ -276,4 +296,20 @@ class MysqlServer:
         await self._plugin.require_loaded()
         await self._variables.apply(self.configuration)
         await sessions.rows(WITHOUT_REDO)
-        await self._feed.start(await asyncio.to_thread((self._data / f"{settings.BINLOG}.000001").read_bytes))
+        await self._variables.show_retention()
+        if self._purpose is Purpose.IMAGES:
+            [(executed,)] = await sessions.rows("select @@global.gtid_executed")
+            self._binlog.note_cut(self._feed.applier.marks.applied, executed)
+        await self._feed.start(await asyncio.to_thread(self._own_binlog.read_bytes))
+
+
+async def _mark_branch(sessions: Sessions) -> None:
+    """Commit an empty transaction that no binlog will have.
+
+    A consumer from before the restore lacks its GTID, and gets error 1236. It would otherwise go on with other data.
+    """
+    [(server,)] = await sessions.rows("select @@global.server_uuid")
+    async with sessions.open(logged=True) as session:
+        await session.rows("set gtid_next = %s", (f"{server}:1",))
+        await session.rows("commit")
+        await session.rows("set gtid_next = automatic")

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from borealis_engine.client.members import Members
-from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.contract.volume import Epoch, Lsn, Pin
 from borealis_engine.core.messages import HeldImage
 from borealis_engine.host.errors import PromotionFailed, StatementFailed, WritingUnsafe
 from borealis_engine.images.lazy.hot_pages import renew_hot_pages
@@ -31,6 +31,8 @@ POLL_S: Final = 0.01
 
 class MysqlWriter:
     """mysqld during one leadership."""
+
+    pin: Pin | None = None  # the operator has the volume keep the binlog
 
     def __init__(
         self, sessions: Sessions, gate: Gate, variables: Variables, *, epoch: Epoch, data: Path, pid: int

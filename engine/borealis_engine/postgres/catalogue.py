@@ -8,16 +8,18 @@ import re
 import shutil
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
-from functools import cached_property
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.settings import OWN
 from borealis_engine.host.account import make_private
 from borealis_engine.host.errors import CommandFailed
+from borealis_engine.host.installed import ask_once
 from borealis_engine.host.memory import memory
 from borealis_engine.postgres.audit.parameters import explain_reserved
 from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.extensions.descriptions import find_installation
+from borealis_engine.postgres.extensions.parameters import split_libraries
 from borealis_engine.postgres.limits import BOUNDS
 from borealis_engine.postgres.postmaster import LAUNCHER
 from borealis_engine.postgres.settings import BUFFERS, NAME, SLOT_LIMIT, parse_size, render_arguments
@@ -29,6 +31,7 @@ UNFIT: Final[Mapping[str, str]] = {  # parameters with which nobody could connec
     "pre_auth_delay": "it is for developers of PostgreSQL and delays every connection",
     "post_auth_delay": "it is for developers of PostgreSQL and delays every connection",
     "db_user_namespace": "it changes the names by which users log in",
+    "postgis.enable_outdb_rasters": "it would let users read the server's files",
     "dynamic_library_path": "readers could not follow: PostgreSQL finds its own libraries by it",
 }
 WAL_LEVELS: Final = ("replica", "logical")  # readers can replay these levels only
@@ -53,12 +56,6 @@ class Catalogue:
                     refused |= {name: self._explain(name, why) for name, why in each.items() if why}
         return Vetted(accepted={n: v for n, v in rest.items() if n not in refused}, refused=refused)
 
-    @cached_property
-    def names(self) -> frozenset[str]:
-        """Return the names of PostgreSQL's parameters, in lower case."""
-        text = self._ask("--describe-config")
-        return frozenset(line.split("\t")[0].lower() for line in text.splitlines() if line)
-
     def _object(self, name: str, value: str) -> str:
         """Return why Borealis refuses a parameter, or an empty string."""
         if name in OWN:
@@ -75,25 +72,11 @@ class Catalogue:
         return f"this engine image has no library {missing}" if missing else ""
 
     def find_missing(self, libraries: str) -> str:
-        """Return the first library that PostgreSQL would not find.
-
-        The result is empty if all are there or their directory is unknown.
-        """
-        places = self._library_places
-        for library in (each.strip().strip('"') for each in libraries.split(",")):
-            plain = library.removeprefix("$libdir/").removesuffix(".so")
-            if places and library and "/" not in plain and not any((p / f"{plain}.so").exists() for p in places):
-                return library
-        return ""
-
-    @cached_property
-    def _library_places(self) -> tuple[Path, ...]:
-        try:
-            asked = LAUNCHER.run([self._binaries.path("pg_config"), "--pkglibdir"], None, cwd=Path("/"))
-        except CommandFailed:
-            return ()
-        place = Path(asked.strip())
-        return (place, place / "plugins")
+        """Return the first library that PostgreSQL would not find; empty if all are there, or that is unknown."""
+        installation = find_installation(self._binaries)
+        names = (name for name in split_libraries(libraries) if name and "/" not in name)
+        missing = (n for n in names if not (installation.has_library(n) or installation.has_library(f"plugins/{n}")))
+        return next(missing, "") if installation.libraries.exists() else ""
 
     def _complaint(self, scratch: Path, parameters: Mapping[str, str]) -> str:
         """Let the server read these parameters alone. Return its complaint, or an empty string."""
@@ -106,7 +89,7 @@ class Catalogue:
     def _explain(self, name: str, why: str) -> str:
         if "unrecognized configuration parameter" not in why:
             return why
-        return explain_unknown(name, self.names, self._binaries.major)
+        return explain_unknown(name, list_parameters(self._binaries), self._binaries.major)
 
     def _ask(self, *arguments: str) -> str:
         return LAUNCHER.run([self._binaries.path("postgres"), *arguments], self._setup.account, cwd=self._setup.data)
@@ -120,6 +103,16 @@ class Catalogue:
             yield scratch
         finally:
             shutil.rmtree(scratch, ignore_errors=True)
+
+
+def list_parameters(binaries: Binaries) -> frozenset[str]:
+    """Return the names of PostgreSQL's parameters, in lower case. The first call blocks."""
+    return ask_once(binaries.directory / "postgres", _ask_names) or frozenset()
+
+
+def _ask_names(postgres: Path) -> frozenset[str]:
+    text = LAUNCHER.run([str(postgres), "--describe-config"], None, cwd=Path("/"))
+    return frozenset(line.split("\t")[0].lower() for line in text.splitlines() if line)
 
 
 def complaint(text: str) -> str:

@@ -48,13 +48,13 @@ def complete(
 
 def configure(data: Path, configuration: PostgresConfiguration, *, account: Account | None) -> None:
     """Replace postgresql.conf atomically. A running PostgreSQL reads it at its next reload."""
-    _put(data / "postgresql.conf", render_configuration(configuration).encode(), account)
+    put_file(data / "postgresql.conf", render_configuration(configuration).encode(), account)
 
 
 def write_access(data: Path, admission: Admission = BY_PASSWORD, *, account: Account | None = None) -> None:
     """Replace pg_hba.conf and pg_ident.conf atomically. This process's user may connect as the superuser."""
-    _put(data / "pg_hba.conf", render_hba(admission).encode(), account)
-    _put(data / "pg_ident.conf", render_identities(own_name()).encode(), account)
+    put_file(data / "pg_hba.conf", render_hba(admission).encode(), account)
+    put_file(data / "pg_ident.conf", render_identities(own_name()).encode(), account)
 
 
 def refuse_base_backup(data: Path, major: int) -> None:
@@ -83,7 +83,7 @@ def write_histories(data: Path, files: Iterable[tuple[str, bytes]], *, account: 
         if target.exists():
             continue
         if content or blank is None or not _linked(blank, target):
-            _put(target, content, account)
+            put_file(target, content, account)
             blank = blank if content else target
 
 
@@ -111,7 +111,8 @@ def startable(data: Path) -> bool:
     return (data / STANDBY_SIGNAL).exists()
 
 
-def _put(target: Path, content: bytes, account: Account | None) -> None:
+def put_file(target: Path, content: bytes, account: Account | None) -> None:
+    """Create or replace a file of PostgreSQL atomically."""
     partial = target.with_name(f"{target.name}.partial")
     partial.write_bytes(content)
     partial.chmod(0o600)

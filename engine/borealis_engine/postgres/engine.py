@@ -6,11 +6,13 @@ from pathlib import Path
 from borealis_engine.client.log.log_format import LogFormat, Relocation
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.engines import POSTGRESQL
-from borealis_engine.contract.settings import ClassSize
+from borealis_engine.contract.settings import ClassSize, Settings
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.postgres.binaries import Binaries
-from borealis_engine.postgres.catalogue import Catalogue
+from borealis_engine.postgres.catalogue import Catalogue, list_parameters
+from borealis_engine.postgres.extensions.descriptions import find_installation
+from borealis_engine.postgres.extensions.parameters import PLUGINS, add_parameters
 from borealis_engine.postgres.formats.wal_format import WalFormat
 from borealis_engine.postgres.image_files import FILES
 from borealis_engine.postgres.initdb import make_image
@@ -29,6 +31,8 @@ from borealis_engine.sql_engine.values import Vetted
 class PostgresEngine:
     """The server programs of one major version."""
 
+    has_topology = True
+
     def __init__(self, binaries: Binaries) -> None:
         self.name, self.title = POSTGRESQL.name, POSTGRESQL.title
         self.major, self.version, self.program = str(binaries.major), binaries.version, binaries.path("postgres")
@@ -43,6 +47,11 @@ class PostgresEngine:
     def choose_defaults(self, size: ClassSize, memory: int) -> Mapping[str, str]:
         """Return connections, workers, and the memory for the planner and for maintenance."""
         return choose_defaults(size, memory)
+
+    def add_extension_parameters(self, parameters: Mapping[str, str], settings: Settings) -> dict[str, str]:
+        """Add the libraries to preload, and the parameters in the descriptions of the extensions."""
+        lists_plugins = PLUGINS in list_parameters(self._binaries)
+        return add_parameters(find_installation(self._binaries), parameters, settings, lists_plugins=lists_plugins)
 
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
         """Let `postgres -C` read the parameters."""

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.client.members import Members
+from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host import shared_lease
 from borealis_engine.host.account import own
@@ -26,6 +27,8 @@ from borealis_engine.postgres.amcheck import require_intact
 from borealis_engine.postgres.audit.collector import Collector, choose_audit_library
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.configuration_file import ConfigurationFile
+from borealis_engine.postgres.extensions.descriptions import find_installation
+from borealis_engine.postgres.extensions.parameters import list_replay_libraries
 from borealis_engine.postgres.hba import report_plaintext
 from borealis_engine.postgres.limits import INSUFFICIENT, Limits
 from borealis_engine.postgres.log.feed import FeedServer
@@ -34,15 +37,18 @@ from borealis_engine.postgres.log.replay import observe_replay
 from borealis_engine.postgres.log.restartpoint import quiesced
 from borealis_engine.postgres.log.standby_feedback import tell_feedback
 from borealis_engine.postgres.postmaster import START_S, Postmaster, clear_sockets, explain_shortage, is_ready
+from borealis_engine.postgres.preload import LIBRARY
 from borealis_engine.postgres.serverlog import STALE_PLAN, RedoFailure
 from borealis_engine.postgres.settings import PostgresConfiguration, command_line
+from borealis_engine.postgres.slots import library as slot_library
+from borealis_engine.postgres.slots.lasting import LastingSlots
+from borealis_engine.postgres.slots.watch import Slots
 from borealis_engine.postgres.sql.active_sessions import observe_sessions
 from borealis_engine.postgres.sql.backend_stats import count_backends
 from borealis_engine.postgres.sql.login_roles import find_barred_roles
 from borealis_engine.postgres.sql.master_role import has_password
-from borealis_engine.postgres.sql.replication import Slots
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
-from borealis_engine.postgres.writer_rules import WriterRules
+from borealis_engine.postgres.writer_rules import WriterRules, preload
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
@@ -122,6 +128,11 @@ class PostgresServer:
         """Return the bytes of the buffers and of the WAL between checkpoints."""
         return self.file.current.working_space
 
+    @property
+    def consumers(self) -> Consumers | None:
+        """Return the replication slots."""
+        return self.slots.consumers
+
     def read_limits(self) -> ReplayLimits:
         """Read them from pg_control."""
         return self._limits.read(self.file.current)
@@ -131,8 +142,11 @@ class PostgresServer:
         setup, records = self._setup, self.feed.records
         clear_sockets(setup.run)
         self.file.current = self._limits.choose(self.file.current)
-        if library := choose_audit_library(self._binaries, setup):
-            self.file.current = replace(self.file.current, library=library)
+        libraries = (
+            choose_audit_library(self._binaries, setup),
+            *list_replay_libraries(find_installation(self._binaries)),
+        )
+        self.file.current = replace(self.file.current, library=",".join(filter(None, libraries)))
         if self._certificate.install():
             self.file.enable_tls()
         directory.complete(
@@ -172,8 +186,11 @@ class PostgresServer:
             if first.parameters and first.limits == first.wanted_limits:  # what the log needs is not the user's choice
                 await asyncio.to_thread(_require_memory, self._binaries, setup, self._data, arguments, first.buffers)
             await self._stack.enter_async_context(self.feed.serve(setup.run))
-            self._spawn(arguments, environment, pass_on)
-            await self._await_session(while_closed)
+            if lasting := _prepare_slots(self, setup, self._data, environment):
+                await self._stack.enter_async_context(lasting.serve())
+            self._spawn(arguments, {**environment, **(lasting.library.environment if lasting else {})}, pass_on)
+            await _await_session(self, self._data, self._consistent, while_closed)
+            self.slots.lasting = lasting if lasting and lasting.library.is_preloaded else None
         except ServerDied as error:
             if too_low := self._limits.explain_end(first):
                 raise too_low from error
@@ -263,7 +280,8 @@ class PostgresServer:
         """Start the postmaster. One that has a lease may become the writer, so it loads the library with its rules."""
         loop, setup, given_up = asyncio.get_running_loop(), self._setup, asyncio.Event()
         rules = WriterRules(setup.run) if shared_lease.VARIABLE in variables else None
-        variables = rules.preload(variables) if rules else variables
+        if rules or slot_library.VARIABLE in variables:
+            variables = preload({**variables, **(rules.environment if rules else {})})
         program = self._binaries.path("postgres")
         on_given_up, on_end = partial(loop.call_soon_threadsafe, given_up.set), ExitStack()
         self._stack.enter_context(on_end)  # in case no postmaster is started
@@ -291,34 +309,47 @@ class PostgresServer:
             process=self._postmaster,
             given_up=given_up,
             rules=rules,
+            installation=find_installation(self._binaries),
         )
 
-    async def _await_session(self, while_closed: WhileClosed) -> None:
-        """Wait for the first session. PostgreSQL admits none before it has replayed the log up to the image's end.
 
-        It may still admit none after that. The log then began while a transaction had more than 64 subtransactions
-        (PGPROC_MAX_CACHED_SUBXIDS), and a standby knows what is visible only once that transaction has ended
-        (ProcArrayApplyRecoveryInfo, procarray.c). If its writer is dead, this never happens before a promotion.
-        """
-        clock, process, feed, records = asyncio.get_running_loop().time, self.process, self.feed, self.feed.records
-        reached, since = (Lsn(0), Lsn(0), ""), clock()
-        patience, reason = (CLOSED_S, CLOSED) if self.file.current.is_hot else (0.0, "starts with lower limits")
-        while clock() - since < START_S:
-            if not process.alive:
-                raise ServerDied(f"PostgreSQL ended with {process.died.result()}")
-            if records.gone:
-                raise AttachFailed(records.gone)
-            if is_ready(self._data):  # PostgreSQL logs each session that it refuses
-                with suppress(ServerDied):
-                    async with session(self.sql_address):
-                        return
-            if (now := (records.passed, feed.applied, process.replayed_segment)) != reached:
-                reached, since = now, clock()
-            elif feed.applied >= max(self._consistent, records.whole) and clock() - since > patience:
-                await while_closed(reason)
-                since = clock() - patience
-            await asyncio.sleep(POLL_S)
-        raise ServerDied(f"PostgreSQL admits no session, and has made no progress for {START_S:g} s")
+async def _await_session(server: PostgresServer, data: Path, consistent: Lsn, while_closed: WhileClosed) -> None:
+    """Wait for the first session. PostgreSQL admits none before it has replayed the log up to the image's end.
+
+    It may still admit none after that. The log then began while a transaction had more than 64 subtransactions
+    (PGPROC_MAX_CACHED_SUBXIDS), and a standby knows what is visible only once that transaction has ended
+    (ProcArrayApplyRecoveryInfo, procarray.c). If its writer is dead, this never happens before a promotion.
+    """
+    clock, process, feed, records = asyncio.get_running_loop().time, server.process, server.feed, server.feed.records
+    reached, since = (Lsn(0), Lsn(0), ""), clock()
+    patience, reason = (CLOSED_S, CLOSED) if server.file.current.is_hot else (0.0, "starts with lower limits")
+    while clock() - since < START_S:
+        if not process.alive:
+            raise ServerDied(f"PostgreSQL ended with {process.died.result()}")
+        if records.gone:
+            raise AttachFailed(records.gone)
+        if is_ready(data):  # PostgreSQL logs each session that it refuses
+            with suppress(ServerDied):
+                async with session(server.sql_address):
+                    return
+        if (now := (records.passed, feed.applied, process.replayed_segment)) != reached:
+            reached, since = now, clock()
+        elif feed.applied >= max(consistent, records.whole) and clock() - since > patience:
+            await while_closed(reason)
+            since = clock() - patience
+        await asyncio.sleep(POLL_S)
+    raise ServerDied(f"PostgreSQL admits no session, and has made no progress for {START_S:g} s")
+
+
+def _prepare_slots(
+    server: PostgresServer, setup: InstanceSetup, data: Path, environment: Mapping[str, str]
+) -> LastingSlots | None:
+    """Return the slots of a server that may become the writer, or whose files may become the writer's."""
+    is_heir = shared_lease.VARIABLE in environment or server.configuration.purpose is Purpose.IMAGES
+    if not (is_heir and LIBRARY.exists()):
+        return None
+    library = slot_library.SlotLibrary(setup.run)
+    return LastingSlots(server.sql_address, library, server.feed.records, data, setup.account)
 
 
 def _give_up_if_lacking(server: PostgresServer) -> bool:

@@ -82,6 +82,7 @@ DEFAULTS: Final[Mapping[str, str]] = {  # defaults that differ from PostgreSQL's
 BUFFERS: Final = "shared_buffers"
 RESERVED_SINCE: Final = 16  # the major version that can keep connections free for the master user
 RESERVED: Final = 3  # such connections, beside as many for the agent
+TOPOLOGY: Final = ("borealis.instance", "borealis.writer", "borealis.readers")  # `sql.builtins` reads them
 PRELOAD: Final = "shared_preload_libraries"
 WAL_SIZE: Final = "max_wal_size"  # users may set a smaller one
 SLOT_LIMIT: Final = "max_slot_wal_keep_size"  # users set it for their own slots
@@ -99,7 +100,7 @@ class PostgresConfiguration(ServerConfiguration):
 
     place: LocalSettings
     tls: bool = False  # certificate and key are in the data directory
-    library: str = ""  # is preloaded before those of the user's shared_preload_libraries
+    library: str = ""  # a list; these are preloaded before those of the user's shared_preload_libraries
     urgent: bool = False  # a promotion is near, and replay cancels queries at once
     log_limit: int = DEFAULT_LOG_LIMIT  # bytes of log since the last checkpoint, at most; see `checkpoints`
     limits: Mapping[str, int] | None = None  # with which the server was started; None: the wanted ones
@@ -172,6 +173,8 @@ def render_configuration(configuration: PostgresConfiguration) -> str:
     if configuration.library:  # not on the command line, so that a change of the user's list asks for a restart
         theirs = configuration.parameters.get(PRELOAD, "").strip()
         own[PRELOAD] = f"{configuration.library},{theirs}" if theirs else configuration.library
+    if (known := configuration.topology).instance:
+        own |= zip(TOPOLOGY, (known.instance, known.writer, ",".join(known.readers)), strict=True)
     if configuration.read_only:
         own |= {"default_transaction_read_only": "on", "autovacuum": "off"}
     if configuration.purpose is Purpose.RECOVERY:

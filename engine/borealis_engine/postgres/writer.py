@@ -10,7 +10,7 @@ from typing import Any, Final
 from borealis_engine.client.errors import Cause
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.members import Members
-from borealis_engine.contract.volume import Epoch
+from borealis_engine.contract.volume import Epoch, Pin
 from borealis_engine.core.messages import HeldImage
 from borealis_engine.host.errors import PromotionFailed
 from borealis_engine.postgres.configuration_file import ConfigurationFile
@@ -18,6 +18,7 @@ from borealis_engine.postgres.log.checkpoint_keeper import CheckpointKeeper
 from borealis_engine.postgres.log.guard import Guard
 from borealis_engine.postgres.log.logwriter import LogWriter
 from borealis_engine.postgres.log.standby_feedback import heed_feedback
+from borealis_engine.postgres.slots.lasting import LastingSlots
 from borealis_engine.postgres.sql.hot_pages import keep_hot_pages
 from borealis_engine.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.postgres.sql.running_writes import watch_writes
@@ -41,11 +42,19 @@ class PostgresWriter:
         epoch: Epoch,
         given_up: asyncio.Event,
         rules: WriterRules | None,
+        slots: LastingSlots | None,
+        provisioner: PostgresProvisioner,
     ) -> None:
         """`given_up` is set when PostgreSQL's log says that a backend has stopped waiting for the volume."""
-        self.provisioner = PostgresProvisioner(sql_address)
+        self.provisioner = provisioner
         self._sql_address, self._file, self._epoch, self._rules = sql_address, file, epoch, rules
         self._leadership, self._log_writer, self._given_up = leadership, log_writer, given_up
+        self._slots = slots
+
+    @property
+    def pin(self) -> Pin | None:
+        """Return the oldest WAL that a logical slot needs."""
+        return self._slots.pin if self._slots else None
 
     def stream_log(self, *, lease: float, preloaded: bool) -> None:
         """Let the log writer ask for WAL, and start the guard.

@@ -47,6 +47,11 @@ class _ProofTable(ctypes.Structure):
     )
 
 
+def preload(variables: Mapping[str, str]) -> Mapping[str, str]:
+    """Return PostgreSQL's environment with the library in front of those that `variables` preload."""
+    return {**variables, "LD_PRELOAD": f"{name_library(LIBRARY)} {variables.get('LD_PRELOAD', '')}".strip()}
+
+
 class WriterRules:
     """The rules of one PostgreSQL that may be promoted. If it has not loaded the library, there is nothing to prove."""
 
@@ -55,10 +60,10 @@ class WriterRules:
         self._file = folder / FILE
         self._table = _ProofTable.from_buffer(create_table(self._file, bytes(_ProofTable(magic=MAGIC))))
 
-    def preload(self, variables: Mapping[str, str]) -> Mapping[str, str]:
-        """Return PostgreSQL's environment with the library in front of those that `variables` preload."""
-        libraries = f"{name_library(LIBRARY)} {variables.get('LD_PRELOAD', '')}".strip()
-        return {**variables, "LD_PRELOAD": libraries, VARIABLE: str(self._file)}
+    @property
+    def environment(self) -> Mapping[str, str]:
+        """The variable that PostgreSQL needs."""
+        return {VARIABLE: str(self._file)}
 
     async def prove_waiting(self, sql_address: SqlAddress, other: Session) -> None:
         """Commit in a new session, cancel its wait from `other`, and raise WritingUnsafe unless the library notices.

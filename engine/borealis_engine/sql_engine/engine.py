@@ -7,7 +7,7 @@ from typing import Protocol
 
 from borealis_engine.client.log.log_format import LogFormat, Relocation
 from borealis_engine.client.log.record_stream import RecordStream
-from borealis_engine.contract.settings import ClassSize
+from borealis_engine.contract.settings import ClassSize, Settings
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.starting_image import StartingImage
@@ -53,6 +53,10 @@ class SqlEngine(Protocol):
     def files(self) -> FileRules:
         """The rules for the files of a data directory."""
 
+    @property
+    def has_topology(self) -> bool:
+        """Whether its servers report `ServerConfiguration.topology` to drivers."""
+
     def create(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Image:
         """Return image 0: an empty database that was shut down cleanly, and its first log. Leave no files behind.
 
@@ -61,6 +65,9 @@ class SqlEngine(Protocol):
 
     def choose_defaults(self, size: ClassSize, memory: int) -> Mapping[str, str]:
         """Return the defaults of parameters for a cluster of this class, on an instance with so many bytes."""
+
+    def add_extension_parameters(self, parameters: Mapping[str, str], settings: Settings) -> dict[str, str]:
+        """Return the parameters with those that the extensions of the settings need."""
 
     def vet(self, setup: InstanceSetup, parameters: Mapping[str, str]) -> Vetted:
         """Check names and values without starting a server.

@@ -15,6 +15,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeAlias
 
 from borealis_engine.client.members import Members
+from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.process import ServerProcess
 from borealis_engine.images.still_point import StillPoint
@@ -66,6 +67,10 @@ class Server(Protocol):
     @property
     def replay_failure(self) -> str:
         """The record at which replay has ended the server, and why; else empty. The text is the same at each start."""
+
+    @property
+    def consumers(self) -> Consumers | None:
+        """What outside consumers need of the volume's log, as far as this server knows; None if it does not yet."""
 
     def read_limits(self) -> ReplayLimits:
         """Return the limits of replay. This is cheap, and allowed also after the server has ended."""

@@ -10,6 +10,7 @@ from typing import Final, Self
 
 from borealis_engine.contract.names import ENV_DATA_DIR, ENV_RUN_DIR
 from borealis_engine.contract.status import Leniency
+from borealis_engine.contract.topology import Topology
 from borealis_engine.host.account import Account, make_private, own_name, require_reachable
 from borealis_engine.host.directories import list_kept, spread
 from borealis_engine.host.errors import PlaceUnusable
@@ -105,6 +106,9 @@ class ServerConfiguration:
     floor: Mapping[str, int] = field(default_factory=dict)  # `ReplayLimits` that the log is known to need
     # The instance is elected. So its server starts with the wanted limits, even if it then cannot serve as a replica
     leads: bool = False
+    topology: Topology = field(default_factory=Topology)
+    # Returns `VolumeConfig.binlog_retention`, which also a server without parameters needs
+    binlog_retention: Callable[[], float] = field(default=lambda: 0.0, compare=False, repr=False)
 
 
 def listen_addresses(pod_ip: str) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 
 from borealis_engine.client.members import Members
 from borealis_engine.contract.status import DatabaseSpec
-from borealis_engine.contract.volume import Lsn
+from borealis_engine.contract.volume import Lsn, Pin
 from borealis_engine.core.messages import HeldImage
 
 
@@ -59,6 +59,10 @@ class Writer(Protocol):
     @property
     def provisioner(self) -> Provisioner:
         """What applies the operator's specification."""
+
+    @property
+    def pin(self) -> Pin | None:
+        """The log that the volume has to keep for outside consumers, without a page image; None if there is none."""
 
     def stream_log(self, *, lease: float, preloaded: bool) -> None:
         """Send the log to the leadership from now on, and release commits as they become durable.

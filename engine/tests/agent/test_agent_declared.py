@@ -7,6 +7,7 @@ import pytest
 import pytest_asyncio
 from borealis_engine.contract.declared import Access, DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.engines import MYSQL
+from borealis_engine.postgres.sql.declared.roles import OLD_MARK
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import ask
 
@@ -101,14 +102,26 @@ async def test_changes_by_sql_are_repaired_and_own_grants_stay(writer, engine):
     if engine == MYSQL.name:
         await ask(writer, master, "alter user d identified by 'other' account lock", "revoke insert on drift.* from d")
     else:
-        await ask(
-            writer, master, "alter role d nologin password 'other'", "revoke insert on t from borealis_write_drift"
-        )
+        await ask(writer, master, "comment on role d is 'the shop'", "alter role d nologin password 'other'")
+        await ask(writer, master, "revoke insert on t from borealis_write_drift")
     assert await declare(writer, *entries) == {}
     await ask(writer, login("d", "drift"), "insert into t values (1)", "set role extra")
     assert await declare(writer, role("d", "a rotated password", drift="write")) == {}
     assert await is_denied(writer, login("d", "drift"), "select 1")
     assert await ask(writer, login("d", "drift", "a rotated password"), "select i from t") == [(1,)]
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_role_that_an_old_comment_marks_stays_managed_and_may_monitor(writer):
+    granted = f"comment on role marked is '{OLD_MARK}[\"former\"]'"
+    await ask(writer, SPEC, "create role former", "create role marked in role former", granted)
+    marked = replace(role("marked"), member_of=("pg_monitor",))
+    assert await declare(writer, marked) == {}
+    groups = "select roleid::regrole::text from pg_auth_members where member = 'marked'::regrole"
+    assert await ask(writer, SPEC, "comment on role marked is 'mine'", groups) == [("pg_monitor",)]
+    assert await declare(writer, replace(marked, member_of=())) == {}
+    assert await ask(writer, SPEC, groups) == []
+    assert await ask(writer, SPEC, "select shobj_description('marked'::regrole, 'pg_authid')") == [("mine",)]
 
 
 async def test_nothing_that_exists_is_taken_or_dropped_without_a_request(writer):

@@ -18,7 +18,7 @@ from borealis_engine.contract.volume import (
 from borealis_engine.core.history import leads_to_end
 from borealis_engine.core.journal import NOWHERE
 from borealis_engine.core.messages import BacktrackMark, EpochStart, HeldImage, History, ImageList
-from borealis_engine.core.retention import ATTACH_S, SUPERSEDED_S, UNKNOWN_PINS, Retention, plan_retention
+from borealis_engine.core.retention import ATTACH_S, CONSUMERS, SUPERSEDED_S, UNKNOWN_PINS, Retention, plan_retention
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -71,6 +71,14 @@ def test_the_floor_is_the_segment_in_which_the_newest_image_begins() -> None:
     kept = plan(everywhere(image(2150), image(2310)))
     assert (kept.floor, kept.images, kept.newest, kept.held_by) == (2200, ("2310",), "2310", "")
     assert kept.revision == CONFIG.revision
+
+
+def test_outside_consumers_keep_log_and_no_image() -> None:
+    lists, slot = everywhere(image(2150), image(2310)), Pin(name="replication slot s", lsn=Lsn(1550))
+    kept = plan_retention(lists, CONFIG, HISTORY, before=Retention(), alignment=SEGMENT, now=1000.0, consumed=slot)
+    assert (kept.floor, kept.images, kept.held_by) == (1500, ("2310",), slot.name)
+    kept = plan(lists, config=replace(CONFIG, consumed_from=Lsn(1250)))
+    assert (kept.floor, kept.images, kept.held_by) == (1200, ("2310",), CONSUMERS)
 
 
 def test_the_newest_image_is_the_one_from_which_replay_begins_last() -> None:

@@ -81,6 +81,13 @@ groups:
           summary: "A replica of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has other rows than the writer"
           description: A failover to it would make its rows the truth; condition CopiesEqual names pods and tables.
           runbook_url: RUNBOOKS/BorealisCopiesDiffer.md
+      - alert: BorealisSlotAtRisk
+        expr: min by (dbcluster_namespace, dbcluster, reason) (borealis_operator_cluster_condition{condition="SlotsHealthy"}) == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A replication slot of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} needs attention: {{ $labels.reason }}"
+          description: The slot is about to be dropped, or is lost already; condition SlotsHealthy names it.
+          runbook_url: RUNBOOKS/BorealisSlotAtRisk.md
       - alert: BorealisPodsNotRunning
         expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="PodsRunning"}) == 0
         for: 15m

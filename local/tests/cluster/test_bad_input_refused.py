@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from borealis_engine.contract.extensions import ALLOWED
 from borealis_engine.contract.settings import FIXED, OWN
 from borealis_local.cli import background
 from borealis_local.cli.commands import apply_crds
@@ -130,9 +129,8 @@ def refusal(client: ApiClient, kind: str, spec: dict[str, Any], name: str = "bad
         ),
         pytest.param(
             {"extensions": [{"name": "adminpack"}]},
-            '[spec.extensions[0].name: Unsupported value: "adminpack": supported values: '
-            + "".join(f'"{name}", ' for name in sorted(ALLOWED))
-            + f"{UNCHECKED}]",
+            'spec.extensions[0].name: Invalid value: "string": spec.extensions: is refused in any image; remove it, '
+            "and see docs/guides/extensions.md",
             id="extension that gives files",
         ),
         pytest.param(

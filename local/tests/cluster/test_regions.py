@@ -11,7 +11,7 @@ import psycopg
 import pytest
 from borealis_engine.contract.mandates import MoveKind
 from borealis_local.ledger.audit import audit
-from borealis_local.regions.database import NAME, GlobalDatabase, run_regions
+from borealis_local.regions.database import NAME, SMALL, GlobalDatabase, run_regions
 from borealis_local.regions.load import RegionLedger, run_ledger
 from borealis_local.regions.region import OPERATOR, PASSWORD, Region
 from borealis_local.regions.wire import LOOPBACK, Order
@@ -37,7 +37,7 @@ ROWS = "select count(*) from borealis_ledger"
 
 @pytest.fixture(scope="module")
 def joined(scratch: Path) -> Iterator[GlobalDatabase]:
-    with run_regions(scratch) as database:
+    with run_regions(scratch, {**SMALL, "parameters": {"wal_level": "logical"}}) as database:
         database.primary.local.ask("create table notes as select 'before the join' note")
         database.join()
         yield database
@@ -99,6 +99,32 @@ def test_a_secondary_follows_and_the_writer_moves_there_and_back(both: GlobalDat
     write_note(both, "from eu again")
     assert {"from eu", "from us", "from eu again"} <= set(eu.local.ask(NOTES))
     assert [count_rebuilds(each) for each in both.regions] == [0, 0]
+
+
+def test_a_logical_slot_moves_in_a_switchover_and_is_invalidated_by_a_failover(both: GlobalDatabase) -> None:
+    old, new = both.regions
+    inserts = (
+        "select substring(data from '''(.*)''') from pg_logical_slot_peek_changes('s', null, null) where data ~ 'notes'"
+    )
+    old.local.ask("grant borealis_replication to borealis")
+    both.until(
+        lambda: old.peek("select pg_create_logical_replication_slot('s', 'test_decoding')", reader=False), "no slot"
+    )
+    write_note(both, "unread")
+    old.local.ask("select count(pg_logical_emit_message(true, 'x', repeat('x', 1000000))) from generate_series(1, 40)")
+    both.switch_over()
+    write_note(both, "there")
+    assert new.local.ask(inserts) == ["unread", "there"]
+    both.switch_over()
+    write_note(both, "back")
+    assert old.local.ask(inserts) == ["unread", "there", "back"]
+
+    both.fail_over()
+    both.settle()
+    both.until(lambda: "regional failover" in new.condition("SlotsHealthy").get("message", ""), "the slot is not lost")
+    with pytest.raises(psycopg.errors.ObjectNotInPrerequisiteState):
+        new.local.ask(inserts)
+    new.local.ask("select pg_drop_replication_slot('s')")
 
 
 def reach_step(both: GlobalDatabase, step: str) -> int:

@@ -49,6 +49,7 @@ class SpecOptions:
     extension: Annotated[
         list[str] | None, Option(metavar="NAME", help="An extension of PostgreSQL; may be repeated.")
     ] = None
+    image_variant: Annotated[str | None, Option(metavar="NAME", help="Another engine image, such as postgis.")] = None
     fields: Annotated[
         list[str] | None,
         Option("--set", metavar="FIELD=VALUE", help="Any field of the spec, as JSON or text; may be repeated."),
@@ -77,6 +78,7 @@ class SpecOptions:
             "deletionProtection": self.deletion_protection or None,
             "parameters": dict(_split(self.parameter, "--parameter", "work_mem=32MB")) or None,
             "extensions": [{"name": name} for name in self.extension or ()] or None,
+            "imageVariant": self.image_variant,
         }
         given = [(path, value) for path, value in named.items() if value is not None]
         given += [(path, _parse(text)) for path, text in _split(self.fields, "--set", "storage.pageCopies=6")]

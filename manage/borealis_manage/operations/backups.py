@@ -10,7 +10,7 @@ from functools import cache
 from typing import Final
 
 from borealis_engine.backup.store import choice, survey
-from borealis_engine.backup.store.contents import About, Contents
+from borealis_engine.backup.store.contents import IMAGE_VARIANT, About, Contents
 from borealis_engine.backup.store.key_ring import read_key_ring
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.backup.store.report import render_progress
@@ -93,19 +93,21 @@ def find_restored_spec(
 ) -> Object:
     """Return the spec that restores a backup. It has a uid, because several clusters may have had the name."""
 
-    async def describe(opened: ObjectStore) -> tuple[About, WrappedRing | None]:
+    async def describe(opened: ObjectStore) -> tuple[About, WrappedRing | None, str]:
         with _mapping_errors(cluster):
             contents = await _choose(opened, cluster, Point(time=moment), asked=uid, live=store.uid)
         with _mapping_errors(f"{cluster} with uid {contents.uid}"):
             await choice.choose_restorable(contents, Point(time=moment))
-        return await contents.about(), await read_key_ring(contents)
+        return await contents.about(), await read_key_ring(contents), await contents.read_text(IMAGE_VARIANT)
 
-    (about, ring), secret = read_store(store, describe), {"secret": {"name": store.secret}} if store.secret else {}
+    about, ring, variant = read_store(store, describe)
+    secret = {"secret": {"name": store.secret}} if store.secret else {}
     place = {"url": store.url, "cluster": cluster, "uid": about.uid, **secret}
     spec = {
         **inheritance.inherit(store.spec, engine=about.engine),
         "engine": about.engine,
         "engineVersion": about.major,
+        **({"imageVariant": variant} if variant else {}),
         "masterUsername": about.master_username,
         "source": {"backup": place, **({"time": render_time(moment)} if moment else {})},
     }

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 from urllib.parse import unquote, urlsplit
 
 from borealis_engine.contract.engines import MYSQL, POSTGRESQL
-from borealis_engine.contract.extensions import ALLOWED, PRELOADED, SCHEMA
+from borealis_engine.contract.extensions import PLAIN, SCHEMA
 
 from borealis_manage.errors import CommandError, InvalidArgument
 from borealis_manage.importing.importer import FROM, INSIDE, TO, Importer, ServerAway
@@ -68,13 +68,11 @@ def _plan_postgres(source: Database, *, by_dump: bool) -> dict[str, Any]:
     with source.session() as session:
         steps.check_source(session, by_dump=by_dump)
         name, (size,) = session.info.dbname, column(session, "select pg_database_size(current_database())")
-        extensions = ALLOWED & {each for each, schema in survey.find_extensions(session).items() if schema == SCHEMA}
-    libraries = ",".join(sorted(extensions & PRELOADED))
+        extensions = PLAIN & {each for each, schema in survey.find_extensions(session).items() if schema == SCHEMA}
     return {
         "databaseName": name if DATABASE_NAME.fullmatch(name) else OTHER_NAME,
         "storage": {"size": _choose_storage(size)},
         "extensions": [{"name": each} for each in sorted(extensions)],
-        "parameters": {"shared_preload_libraries": libraries} if libraries else {},
     }
 
 

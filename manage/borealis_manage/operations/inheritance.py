@@ -10,7 +10,7 @@ from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
 
 FROM_THE_DATA: Final = ("engineVersion", "source")  # the new cluster has them from the point that it begins with
 REQUESTS: Final = ("failover",)  # they are aimed at the source, and are no settings
-OF_THE_ENGINE: Final = ("parameters", "extensions", "proxy")
+OF_THE_ENGINE: Final = ("parameters", "extensions", "proxy", "imageVariant", "binlogRetention")
 NOT_INHERITED: Final = (
     *("backup", "backupRetentionPeriod", "backtrackWindow"),  # a copy for a test would fill the store and its disks
     *("readers", "readerAutoscaling"),  # it has no clients yet
@@ -19,6 +19,7 @@ NOT_INHERITED: Final = (
     "services",  # their annotations claim the source's addresses and names in the DNS
     *("enableIAMDatabaseAuthentication", "iam"),  # a token for the source's audience or names would open the copy
     "global",  # a copy is another database, and no region of this one
+    "runScheduledJobs",  # they might send mail, or write to other systems
     "deletionProtection",
     "stopped",
 )

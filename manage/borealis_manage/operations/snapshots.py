@@ -72,7 +72,7 @@ def find_source_spec(client: ApiClient, name: str) -> Object:
         "engine": engine is not DEFAULT_ENGINE and engine.name,
         "masterUsername": status.get("backup", {}).get("masterUsername"),
         "storageEncrypted": "kmsKeyId" in status,
-        **{field: status.get(field) for field in ("kmsKeyId", "kmsSecret")},
+        **{field: status.get(field) for field in ("kmsKeyId", "kmsSecret", "imageVariant")},
     }
     return {field: value for field, value in known.items() if value}
 

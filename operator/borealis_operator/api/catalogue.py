@@ -1,10 +1,11 @@
 """Parse the settings of an installation: images of the engine, instance classes, and the operator's own pods.
 
 The images decide which versions are available, so the default is never a version that cannot start. No two
-engines have the same version, so a version alone names its image.
+engines have the same version, so a version alone names its standard image. `VERSION-VARIANT` names another one.
 """
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
@@ -19,6 +20,8 @@ from borealis_operator.api.pods.resources import Resources
 ENV_ENGINE_IMAGES: Final = "BOREALIS_ENGINE_IMAGES"  # JSON: {"17": "image:tag", "8.4": "image:tag", ...}
 ENV_OPERATOR_PEER: Final = "BOREALIS_OPERATOR_PEER"  # JSON: the operator's pods as a peer of a NetworkPolicy
 ENV_OPENSHIFT: Final = "BOREALIS_OPENSHIFT"  # `true` where admission assigns the user of each pod
+VARIANT_FIELD: Final = "spec.imageVariant"
+VARIANT: Final = r"[a-z0-9]([-a-z0-9]{0,30}[a-z0-9])?"
 ENGINE_OF: Final[Mapping[str, EngineProfile]] = {major: e for e in ENGINES.values() for major in e.versions}
 
 
@@ -26,7 +29,7 @@ ENGINE_OF: Final[Mapping[str, EngineProfile]] = {major: e for e in ENGINES.value
 class Catalogue:
     """The settings of one installation."""
 
-    images: Mapping[str, str]  # by major version, of any engine; never empty
+    images: Mapping[str, str]  # by major version of any engine, or by `name_image`; never empty
     classes: Mapping[str, Resources] = field(default_factory=lambda: DEFAULT_CLASSES)
     operator_peer: Peer | None = None  # the operator's own pods; None: clusters get no NetworkPolicy
     openshift: bool = False
@@ -38,13 +41,27 @@ class Catalogue:
         remedy = f'add one for "{engine.versions[-1]}" to engine.images of the chart'
         raise ConfigInvalid("spec.engine", f"{engine.title} has no engine image in this operator", remedy)
 
-    def image(self, engine: EngineProfile, major: str) -> str:
-        """Return the engine image of `major`; ConfigInvalid names the engine's majors that have one."""
+    def image(self, engine: EngineProfile, major: str, variant: str = "") -> str:
+        """Return the engine image of `major`; ConfigInvalid names the majors or variants that have one."""
+        if variant:
+            return self._find_variant(major, variant)
         if major not in self.images:
             there = ", ".join(self.list_majors(engine))
             remedy = f"make the DBCluster anew with one of {there}, or add an image to engine.images of the chart"
             raise ConfigInvalid("spec.engineVersion", f"{major} has no engine image in this operator", remedy)
         return self.images[major]
+
+    def _find_variant(self, major: str, variant: str) -> str:
+        if (key := name_image(major, variant)) in self.images:
+            return self.images[key]
+        there = ", ".join(each.partition("-")[2] for each in sorted(self.images) if each.startswith(f"{major}-"))
+        remedy = (f"use one of {there}, or " if there else "") + f'add "{key}" to engine.images of the chart'
+        raise ConfigInvalid(VARIANT_FIELD, f"this operator has no image {key}", remedy)
+
+
+def name_image(major: str, variant: str) -> str:
+    """Return the key of an image in `engine.images` of the chart."""
+    return f"{major}-{variant}" if variant else major
 
 
 def parse_catalogue(text: str) -> Catalogue:
@@ -57,9 +74,11 @@ def parse_catalogue(text: str) -> Catalogue:
         raise ConfigInvalid(ENV_ENGINE_IMAGES, "is not JSON", remedy) from error
     if not isinstance(raw, dict) or not raw:
         raise ConfigInvalid(ENV_ENGINE_IMAGES, "is not a JSON object with at least one major", remedy)
-    for major, image in raw.items():
-        if major not in ENGINE_OF or not isinstance(image, str) or not image:
-            raise ConfigInvalid(ENV_ENGINE_IMAGES, f"has the unknown entry {major!r}", remedy)
+    for key, image in raw.items():
+        major, has_variant, variant = key.partition("-")
+        is_known = major in ENGINE_OF and (not has_variant or re.fullmatch(VARIANT, variant))
+        if not is_known or not isinstance(image, str) or not image:
+            raise ConfigInvalid(ENV_ENGINE_IMAGES, f"has the unknown entry {key!r}", remedy)
     return Catalogue(images=raw)
 
 

@@ -5,12 +5,13 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from borealis_engine.contract.audit import LogExport
-from borealis_engine.contract.engines import EngineProfile
+from borealis_engine.contract.consumers import BINLOG_RETENTION
+from borealis_engine.contract.engines import MYSQL, EngineProfile
 from borealis_engine.contract.volume import MEMBERS, PAGE_COPIES
 
 from borealis_operator.api.autoscaling import MAX_READERS, Autoscaling, parse_autoscaling
 from borealis_operator.api.backup import Backup, SnapshotSchedule, parse_backup, parse_snapshot_schedule
-from borealis_operator.api.catalogue import Catalogue
+from borealis_operator.api.catalogue import VARIANT, VARIANT_FIELD, Catalogue
 from borealis_operator.api.clients import Peer, parse_clients
 from borealis_operator.api.encryption import KeyReference, parse_encryption
 from borealis_operator.api.engine import parse_database_name, parse_engine, parse_master_username, parse_version
@@ -64,6 +65,7 @@ NODES_PER_ZONE: Final = 2  # members of the volume
 MAX_NODES_PER_ZONE: Final = 100
 WINDOW: Final = "spec.backtrackWindow"
 MAX_WINDOW: Final = 72  # hours
+MAX_BINLOG_RETENTION: Final = 2160  # hours, as in Aurora
 MAX_NAME: Final = 45  # leaves room for "-instance-<n>-<5 characters>" in a label of 63
 SERVICE_NAME: Final = r"[a-z]([-a-z0-9]*[a-z0-9])?"
 
@@ -116,6 +118,7 @@ class ClusterSpec:
     master_secret: str  # name of the user's own Secret; empty: the operator generates a password
     resources: Resources  # of instances; empty if `instance_class` is set
     scratch: Scratch  # of instances
+    image_variant: str = ""
     instance_class: str = ""
     instance_placement: Placement = field(default_factory=Placement)  # also of the materializer
     storage_placement: Placement = field(default_factory=Placement)
@@ -138,6 +141,8 @@ class ClusterSpec:
     tls: TlsSpec = field(default_factory=TlsSpec)
     iam: IamSpec | None = None  # None: logins by identity are off
     extensions: Extensions = field(default_factory=dict)  # by database; "" for the first one
+    runs_jobs: bool = True  # extensions run their scheduled jobs
+    binlog_retention_s: float = 0.0
     kms_key: KeyReference | None = None  # None: not encrypted; counts when the volume is made
     backup: Backup | None = None  # that is made of the cluster
     log_export: LogExport | None = None  # the audit log and the server log; None: neither is exported
@@ -259,10 +264,12 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
     engine = parse_engine(spec, running)
     version = parse_version(spec, engine, running, catalogue)
     parameters, tls = parse_parameters(spec), parse_tls(spec)
+    variant = text(spec, "imageVariant", VARIANT_FIELD, pattern=VARIANT, remedy="use a name such as postgis")
     return ClusterSpec(
         engine=engine,
         engine_version=version,
-        image=catalogue.image(engine, version),
+        image=catalogue.image(engine, version, variant),
+        image_variant=variant,
         readers=number(spec, "readers", "spec.readers", default=DEFAULT_READERS, low=0, high=MAX_READERS),
         storage=_storage(spec),
         database_name=parse_database_name(spec, engine),
@@ -292,6 +299,8 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         tls=replace(tls, required=tls.required or requires_tls(engine, parameters)),
         iam=parse_iam(spec),
         extensions=parse_extensions(spec, engine),
+        runs_jobs=flag(spec, "runScheduledJobs", "spec.runScheduledJobs", default="source" not in spec),
+        binlog_retention_s=_binlog_retention(spec, engine),
         kms_key=parse_encryption(spec),
         backup=parse_backup(spec),
         log_export=parse_log_export(spec),
@@ -300,6 +309,13 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         source=parse_source(spec, created=created),
         regions=parse_global(spec, is_new=not status.epoch),
     )
+
+
+def _binlog_retention(spec: Raw, engine: EngineProfile) -> float:
+    hours = number(spec, "binlogRetention", BINLOG_RETENTION, default=0, low=0, high=MAX_BINLOG_RETENTION)
+    if hours and engine is not MYSQL:
+        raise ConfigInvalid(BINLOG_RETENTION, f"{engine.title} has no binlog", "leave it out: a slot keeps its own WAL")
+    return 3600.0 * hours
 
 
 def _storage(spec: Raw) -> StorageSpec:

@@ -1,13 +1,13 @@
 """Parse `spec.extensions`: the extensions of PostgreSQL that each database should have.
 
-The CRD refuses forbidden names, and this parser does so again, because PostgreSQL's superuser creates the extensions.
+Only the engine image knows which ones it has. This parser refuses those that no image may offer.
 """
 
 from collections.abc import Mapping
 from typing import Any, Final
 
 from borealis_engine.contract.engines import POSTGRESQL, EngineProfile
-from borealis_engine.contract.extensions import ALLOWED, find_refusal
+from borealis_engine.contract.extensions import find_refusal
 
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw, text
@@ -41,7 +41,7 @@ def _entry(raw: Any, where: str) -> tuple[str, str]:
         raise ConfigInvalid(FIELD, f"{where} is no extension", remedy)
     name = str(raw["name"])
     if why := find_refusal(name):
-        raise ConfigInvalid(FIELD, f"{name!r} is not made: {why}", f"use {', '.join(sorted(ALLOWED))}")
+        raise ConfigInvalid(FIELD, f"{name!r} is not made: {why}", "remove it")
     remedy = "use letters, digits, '_', '-', '.' and '$', 63 at most, and no template0 or template1"
     database = text(raw, "database", FIELD, default=FIRST, pattern=DATABASE, remedy=remedy)
     if database in TEMPLATES:

@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from borealis_engine.contract.logins import MAPPINGS_FIELD
 
-from borealis_operator.api.catalogue import Catalogue
+from borealis_operator.api.catalogue import VARIANT_FIELD, Catalogue
 from borealis_operator.api.cluster import Cluster, parse_cluster
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw, section
@@ -34,6 +34,8 @@ def parse_running(raw: Raw, catalogue: Catalogue) -> tuple[Cluster, Faults]:
     spec, wrong_fields = cluster.spec, tuple(fault.field for fault in faults)
     if spec.iam and MAPPINGS_FIELD in wrong_fields:
         spec = replace(spec, iam=salvage_mappings(section(raw, "spec"), spec.iam))
+    if VARIANT_FIELD in wrong_fields:  # the standard image may lack libraries that the data needs
+        spec = replace(spec, image=str(section(raw, "status").get("engineImage") or ""))
     return replace(cluster, spec=spec, wrong_fields=wrong_fields), (*lost, *faults)
 
 

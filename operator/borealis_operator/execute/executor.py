@@ -14,6 +14,7 @@ from typing import TypeAlias, assert_never
 
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Claim, Turn
+from borealis_engine.contract.topology import Topology
 
 from borealis_operator.api.cluster import ClusterReference
 from borealis_operator.api.errors import (
@@ -102,6 +103,8 @@ class Executor:
                     await self._do(cluster, part, now)
             case do.SetSettings():
                 await asyncio.gather(*(self._set_settings(pod, action.settings) for pod in action.pods))
+            case do.SetTopologies():
+                await asyncio.gather(*(self._set_topology(pod, topology) for pod, topology in action.topologies))
             case do.SetTurns():
                 await asyncio.gather(*(self._set_turn(pod, turn) for pod, turn in action.turns))
             case _:
@@ -185,6 +188,12 @@ class Executor:
             await self.agents.set_turn(pod.uid, turn)
         except AgentError as error:
             log.warning("%s did not take its turn: %s", pod.name, error)
+
+    async def _set_topology(self, pod: Pod, topology: Topology) -> None:
+        try:
+            await self.agents.set_topology(pod.uid, topology)
+        except AgentError as error:
+            log.warning("%s did not take the topology: %s", pod.name, error)
 
     async def _put_secret(self, secret: Manifest, live: Manifest | None) -> None:
         await (self.kube.replace(render_replacement(secret, live)) if live else self._create(secret))

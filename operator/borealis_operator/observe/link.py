@@ -13,6 +13,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 import aiohttp
+from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.names import CONTROL_PORT, STATUS
 from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.regions import GatewayStatus, RelayState
@@ -235,6 +236,11 @@ def _of_gateway(seen: GatewayStatus) -> tuple[object, ...]:
     return seen.state, seen.elected_under, seen.seeded, seen.asking, seen.kept, message, peers, unfit
 
 
+def _of_consumers(seen: Consumers) -> tuple[object, ...]:
+    slots = [(slot.name, slot.active, slot.is_near_limit, slot.invalidated, slot.dropped) for slot in seen.slots]
+    return bool(seen.needed_lsn), slots
+
+
 def essence(status: PodStatus | None) -> tuple[object, ...]:
     """Return the parts of a status whose change calls for a pass. Positions of the log are not among them."""
     if isinstance(status, InstanceStatus):
@@ -258,7 +264,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
             status.differing,
             status.compared_at > 0,
         )
-        copy = (status.fetch_error, replay, status.warming)
+        copy = (status.fetch_error, replay, status.warming, status.consumers and _of_consumers(status.consumers))
         regions = (status.held, WRITING in status.faults, status.gateway and _of_gateway(status.gateway))
         return (status.role, status.ready, status.backtrack, copy, backup, regions, *known, *parameters, *security)
     if isinstance(status, StorageStatus):

@@ -20,6 +20,7 @@ from borealis_engine.contract.names import (
     RESYNC,
     SETTINGS,
     STATUS,
+    TOPOLOGY,
     TURN,
     VOLUME,
 )
@@ -35,6 +36,7 @@ from borealis_engine.contract.status import (
     StorageStatus,
     Turn,
 )
+from borealis_engine.contract.topology import Topology
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -147,6 +149,10 @@ class AgentLinks:
     async def promote(self, uid: str, *, succeeds: int = 0) -> None:
         """Ask an instance to become the writer; `succeeds` is that of `PromotionRequest`."""
         await self._command("POST", uid, PROMOTE, PromotionRequest(succeeds=succeeds).to_json(), COMMAND_S)
+
+    async def set_topology(self, uid: str, topology: Topology) -> None:
+        """Tell an instance which instances serve."""
+        await self._command("PUT", uid, TOPOLOGY, topology.to_json(), COMMAND_S)
 
     async def set_turn(self, uid: str, turn: Turn) -> None:
         """Tell an instance whether and when it may campaign unasked."""

@@ -18,6 +18,7 @@ from borealis_engine.contract.status import (
     StorageStatus,
     Turn,
 )
+from borealis_engine.contract.topology import Topology
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -127,6 +128,10 @@ class Agents(Protocol):
 
     async def set_settings(self, uid: str, settings: Settings) -> None:
         """Send the engine's parameters to an instance; AgentOutdated if its release takes none."""
+        ...
+
+    async def set_topology(self, uid: str, topology: Topology) -> None:
+        """Tell an instance which instances serve."""
         ...
 
     async def set_turn(self, uid: str, turn: Turn) -> None:

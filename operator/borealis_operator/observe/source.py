@@ -7,7 +7,7 @@ from borealis_engine.contract.names import IMAGE_POINT, ROLE_GUEST
 from borealis_engine.contract.volume import OriginVolume
 
 from borealis_operator.api.backup import Backup
-from borealis_operator.api.catalogue import ENGINE_OF, Catalogue
+from borealis_operator.api.catalogue import ENGINE_OF, VARIANT_FIELD, Catalogue
 from borealis_operator.api.clone import is_paused
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.encryption import KeyReference
@@ -35,6 +35,7 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
     name, point = source.cluster, source.point
     if source.snapshot:
         snapshot = await _find_snapshot(kube, cluster, source)
+        _require_variant(cluster, snapshot.status)
         if not await _reads_volume(kube, cluster, snapshot):
             return await _with_stored(kube, cluster, source, snapshot, asked, catalogue)
         name, point = snapshot.cluster, IMAGE_POINT + snapshot.image if snapshot.image else str(snapshot.status["lsn"])
@@ -50,6 +51,7 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
             f"spec.source: DBCluster {name!r} is stopped; this one begins after `borealis start {name}`"
         )
     _require_same(cluster, asked, version=version, user=section(live, "spec").get("masterUsername", DEFAULT_MASTER))
+    _require_variant(cluster, section(live, "spec"))
     created = live["metadata"]["creationTimestamp"]
     if source.time and source.time.timestamp() < timestamp(created):
         raise ConfigInvalid("spec.source.time", f"the source was created at {created}", "name a later time")
@@ -109,8 +111,14 @@ async def _with_stored(
 
 
 def _with_version(cluster: Cluster, origin: Origin, version: str, catalogue: Catalogue) -> Cluster:
-    image = catalogue.image(cluster.spec.engine, version)
+    image = catalogue.image(cluster.spec.engine, version, cluster.spec.image_variant)
     return replace(cluster, spec=replace(cluster.spec, origin=origin, engine_version=version, image=image))
+
+
+def _require_variant(cluster: Cluster, source: Raw) -> None:
+    """Raise ConfigInvalid if only the source has a variant of the engine image, whose libraries its data may need."""
+    if (variant := source.get("imageVariant")) and not cluster.spec.image_variant:
+        raise ConfigInvalid(VARIANT_FIELD, f"the source runs the variant {variant}", f"set it to {variant}")
 
 
 def _require_same(cluster: Cluster, asked: Raw, *, version: str, user: str) -> None:

@@ -28,6 +28,7 @@ from borealis_engine.contract.status import (
     StorageStatus,
     Turn,
 )
+from borealis_engine.contract.topology import Topology
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -112,7 +113,7 @@ class FakeWorld:
         pods = [o for (kind, _, _), o in self.kube.objects.items() if kind == "Pod"]
         for pod in pods:
             if own_container(pod).get("name") == PROXY:
-                _run_proxy(self, pod, self._place(pod), self._addresses)
+                _run_proxy(self, pod, _place(self, pod), self._addresses)
             elif not (pod.get("status") or {}).get("podIP"):
                 self._start(pod)
             _load_certificates(self, pod)
@@ -263,6 +264,13 @@ class FakeWorld:
             self._started[uid] = settings
         self.statuses[uid] = _configured(self, status, settings, self._started[uid])
 
+    async def set_topology(self, uid: str, topology: Topology) -> None:
+        """Tell an instance which instances serve."""
+        status = self._hear(uid)
+        assert isinstance(status, InstanceStatus)
+        assert status.topology is not None
+        self.statuses[uid] = replace(status, topology=topology)
+
     async def set_turn(self, uid: str, turn: Turn) -> None:
         """Tell an instance whether and when it may campaign unasked."""
         status = self._hear(uid)
@@ -285,7 +293,7 @@ class FakeWorld:
         config = self.configs[uid] = VolumeConfig.from_json(env[names.ENV_VOLUME])
         generation, revision = int(config.generation), config.revision
         storage = pod["metadata"]["labels"][LABEL_COMPONENT] == STORAGE
-        place = self._place(pod)
+        place = _place(self, pod)
         if (storage and _claim(self, pod) is None) or not place:
             pod["status"] = {"phase": "Pending"}
             return
@@ -298,6 +306,7 @@ class FakeWorld:
                 role=role or Role.STARTING,
                 ready=role is not None,
                 turn=None if role else Turn(),
+                topology=None if role else Topology(),
                 password=None if role else PasswordCheck(),
                 generation=generation,
                 revision=revision,
@@ -320,26 +329,6 @@ class FakeWorld:
             pages_revision=revision,
             protocol=names.PROTOCOL,
         )
-
-    def _place(self, pod: Object) -> str:
-        """Return the node of a disk that exists, else the emptiest one of the zone; empty if there is none."""
-        claim = _claim(self, pod)
-        chosen = (claim["metadata"].get("annotations") or {}).get(ANNOTATION_NODE, "") if claim else ""
-        zones = {
-            name: (o["metadata"].get("labels") or {}).get(LABEL_ZONE, "")
-            for (kind, _, name), o in sorted(self.kube.objects.items())
-            if kind == "Node"
-        }
-        nodes = list(zones)
-        if chosen:
-            return chosen if chosen in nodes else ""
-        terms = pod["spec"]["affinity"].get("nodeAffinity", {})
-        for term in terms.get("requiredDuringSchedulingIgnoredDuringExecution", {}).get("nodeSelectorTerms", ()):
-            for match in term["matchExpressions"]:
-                if match["key"] == LABEL_ZONE:
-                    own = [n for n, zone in zones.items() if zone in match["values"]]
-                    return min(own, key=lambda n: (_count_pods(self.kube, pod, n), n), default="")
-        return min(nodes, key=lambda n: (_count_pods(self.kube, pod, n), n), default="")
 
     def _step(self) -> None:
         """Let the pod with the highest epoch become the writer, and all others follow it."""
@@ -369,6 +358,27 @@ class FakeWorld:
             elif status.role is Role.ATTACHING or (status.role is Role.STARTING and epoch):
                 followed = replace(status, epoch=epoch, replay_lsn=self.lsn, lag_seconds=0.0)
                 self.statuses[uid] = replace(followed, role=Role.READER, ready=True)
+
+
+def _place(world: FakeWorld, pod: Object) -> str:
+    """Return the node of a disk that exists, else the emptiest one of the zone; empty if there is none."""
+    claim = _claim(world, pod)
+    chosen = (claim["metadata"].get("annotations") or {}).get(ANNOTATION_NODE, "") if claim else ""
+    zones = {
+        name: (o["metadata"].get("labels") or {}).get(LABEL_ZONE, "")
+        for (kind, _, name), o in sorted(world.kube.objects.items())
+        if kind == "Node"
+    }
+    nodes = list(zones)
+    if chosen:
+        return chosen if chosen in nodes else ""
+    terms = pod["spec"]["affinity"].get("nodeAffinity", {})
+    for term in terms.get("requiredDuringSchedulingIgnoredDuringExecution", {}).get("nodeSelectorTerms", ()):
+        for match in term["matchExpressions"]:
+            if match["key"] == LABEL_ZONE:
+                own = [n for n, zone in zones.items() if zone in match["values"]]
+                return min(own, key=lambda n: (_count_pods(world.kube, pod, n), n), default="")
+    return min(nodes, key=lambda n: (_count_pods(world.kube, pod, n), n), default="")
 
 
 def _run_proxy(world: FakeWorld, pod: Object, place: str, addresses: Iterator[int]) -> None:

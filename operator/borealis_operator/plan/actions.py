@@ -10,6 +10,7 @@ from typing import TypeAlias
 from borealis_engine.contract.proxy import ProxySettings
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, ResyncRequest, Turn
+from borealis_engine.contract.topology import Topology
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import Cluster
@@ -192,6 +193,13 @@ class SetTurns:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SetTopologies:
+    """Tell several instances at once which instances serve."""
+
+    topologies: tuple[tuple[Pod, Topology], ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class InOrder:
     """Do several things of which each relies on the one before it, such as an event on what it reports.
 
@@ -223,5 +231,6 @@ Action: TypeAlias = (
     | SetSettings
     | SetProxySettings
     | SetTurns
+    | SetTopologies
     | InOrder
 )

@@ -201,6 +201,7 @@ def render_materializer_pod(
             master_username=cluster.spec.master_username,
             retention_days=backup.retention_days,
             verify_schedule=backup.verify_schedule,
+            image_variant=cluster.spec.image_variant,
         )
         container["env"].append({"name": names.ENV_BACKUP, "value": place.to_json()})
         _mount_secret(pod, backup.secret, name=STORE, path=BACKUP_PATH, variable=names.ENV_BACKUP_SECRET_DIR)

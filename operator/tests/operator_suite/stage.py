@@ -78,7 +78,7 @@ def make_reconciler(stage: Stage) -> Reconciler:
     return Reconciler(
         kube=stage.kube,
         agents=stage.world,
-        catalogue=Catalogue(images={"15": "engine:15", "17": "engine:17", "8.4": "engine:8.4"}),
+        catalogue=Catalogue(images={"15": "engine:15", "17": "engine:17", "17-postgis": "gis:17", "8.4": "engine:8.4"}),
         wall=lambda: stage.now,
         clock=lambda: stage.now,
     )

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from itertools import groupby
 from typing import Final
 
-from borealis_engine.backup.store.contents import Contents, Restorable, find_backups
+from borealis_engine.backup.store.contents import NAMESPACE, Contents, Restorable, find_backups
 from borealis_engine.backup.store.errors import ObjectMissing
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.contract.backup import SNAPSHOT_COPY, find_owner
@@ -115,7 +115,7 @@ async def _describe_all(found: Sequence[Contents]) -> str:
 
 
 async def _describe_cluster(contents: Contents) -> str:
-    namespace = await contents.namespace()
+    namespace = await contents.read_text(NAMESPACE)
     where = f"in namespace {namespace}" if namespace else "in an unknown namespace"
     try:
         await contents.read()

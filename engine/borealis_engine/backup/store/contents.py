@@ -36,6 +36,7 @@ from borealis_engine.proto.engine_tag import UNTAGGED, parse_stored, render_stor
 
 ABOUT: Final = "about"  # describes the cluster
 NAMESPACE: Final = "namespace"  # of the cluster, as text; apart from ABOUT, in which older releases refuse new keys
+IMAGE_VARIANT: Final = "image-variant"  # the last `spec.imageVariant` of the cluster that was not empty, as text
 MARKS: Final = "marks"  # a folder; they say up to when the backup is complete, while nothing is committed
 NOTHING: Final = LogSpan(start=Lsn(0), end=Lsn(0))
 READS: Final = 8  # objects that are read at once
@@ -220,10 +221,10 @@ class Contents:
         except (TypeError, ValueError) as error:
             raise ObjectMalformed(f"{self.folder}{ABOUT} is damaged: {error}") from error
 
-    async def namespace(self) -> str:
-        """Return the namespace of the cluster; empty if an older release has made the backup."""
+    async def read_text(self, name: str) -> str:
+        """Return NAMESPACE or IMAGE_VARIANT; empty if the backup lacks it, as one of an older release does."""
         try:
-            return (await self.store.get(self.folder + NAMESPACE)).decode(errors="replace")
+            return (await self.store.get(self.folder + name)).decode(errors="replace")
         except ObjectMissing:
             return ""
 

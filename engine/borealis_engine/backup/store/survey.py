@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from borealis_engine.backup.store.choice import Period, find_histories, find_periods
-from borealis_engine.backup.store.contents import About, Contents, find_backups
+from borealis_engine.backup.store.contents import NAMESPACE, About, Contents, find_backups
 from borealis_engine.backup.store.errors import ObjectMissing, StoreFailed
 from borealis_engine.backup.store.holds import HOLDS, list_holds
 from borealis_engine.backup.store.key_ring import RINGS, read_key_ring
@@ -63,7 +63,7 @@ async def _summarize(cluster: str, contents: Contents) -> BackupSummary:
     summary = BackupSummary(
         cluster=cluster,
         about=await contents.about(),
-        namespace=await contents.namespace(),
+        namespace=await contents.read_text(NAMESPACE),
         size=size,
         periods=(),
         snapshots=(),

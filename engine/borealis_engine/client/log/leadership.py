@@ -94,7 +94,7 @@ class Leadership(LeadershipState):
             raise KeyMissing("the volume is encrypted, and the candidate has no key ring")
         self._loop = asyncio.get_running_loop()
         identity = secrets.token_hex(8)
-        self._members = Members(tls=tls, identity=identity, config=config, listener=self, keys=keys)
+        self.members = Members(tls=tls, identity=identity, config=config, listener=self, keys=keys)
         self._cipher, self._office = LogCipher(keys), office
         self._core = Proposer(
             config=config,
@@ -117,7 +117,7 @@ class Leadership(LeadershipState):
         self.waiting = ""  # why the campaign has not succeeded yet
         self.tasks = Tasks(self.end)  # run beside the leadership; an error in one of them ends it
         self.creating = False  # this leadership creates the volume
-        self.creation = Creation(make_image, self._members, self)
+        self.creation = Creation(make_image, self.members, self)
         self.ticker = Ticker(self._core, self._tick)
         self._announcer = Alarm(
             lambda: self._input(lambda now: self._core.announce())
@@ -128,7 +128,7 @@ class Leadership(LeadershipState):
 
     def start(self) -> None:
         """Begin to connect and to campaign."""
-        self._members.start()
+        self.members.start()
         self._tick()
 
     @property
@@ -172,13 +172,13 @@ class Leadership(LeadershipState):
     def attach(self, writer: LogStream) -> None:
         """Report D to the log writer, which offers log. The native library serves both while it can."""
         self.on_durable = writer.durable
-        broadcast = self._members.broadcast
+        broadcast = self.members.broadcast
         if broadcast is not None and not self._closed:
             entry = self.elected.result().history[-1]
             self._lender = LeaderLender(
                 broadcast.library,
                 core=self._core,
-                members=self._members,
+                members=self.members,
                 sender=broadcast.sender,
                 writer=writer,
                 key=self._cipher.derive_key(entry) if entry.key_id else None,
@@ -205,7 +205,7 @@ class Leadership(LeadershipState):
         """Adopt a configuration if it is higher than the present one."""
         self.take_back()
         self._core.configure(config)
-        self._members.configure(config)
+        self.members.configure(config)
         if not self._closed:
             self._carry_on()
 
@@ -225,13 +225,13 @@ class Leadership(LeadershipState):
         if resign:
             self._core.resign(self._loop.time())
             self._carry_on()
-            is_ousted = self._office.kind is LeaderKind.RELAY and not self._members.config.is_secondary
+            is_ousted = self._office.kind is LeaderKind.RELAY and not self.members.config.is_secondary
             await asyncio.sleep(ADOPTION_S if is_ousted else FAREWELL_S)
         self._closed = True
         self._announcer.close()
         self.ticker.close()
         await self.tasks.aclose()
-        await self._members.aclose()
+        await self.members.aclose()
 
     # --- client.members.Listener ---------------------------------------------------------------------------------
 
@@ -290,7 +290,7 @@ class Leadership(LeadershipState):
 
     def _carry_out(self, effects: list[fx.ProposerEffect]) -> None:
         if len(effects) > 1 and (same := _same_append(effects)):
-            self._members.send_appends(same)
+            self.members.send_appends(same)
         else:
             for effect in effects:
                 self._do(effect)
@@ -298,11 +298,11 @@ class Leadership(LeadershipState):
     def _do(self, effect: fx.ProposerEffect) -> None:  # noqa: PLR0912 - one case for each effect
         match effect:
             case fx.SendTo():
-                self._members.send(effect.member, effect.message)
+                self.members.send(effect.member, effect.message)
             case fx.DurableAdvanced():
                 self.on_durable(effect.lsn)
             case fx.Reconnect():
-                self._members.disconnect(effect.member, effect.reason)
+                self.members.disconnect(effect.member, effect.reason)
             case fx.Waiting(reason=reason, outlived=outlived):
                 if not self.waiting:
                     log.info("not elected yet: %s", reason)
@@ -320,7 +320,7 @@ class Leadership(LeadershipState):
             case fx.LeaseLost():
                 self.end(f"lease lost: {effect.reason}", Cause.LEASE_LOST)
             case fx.ConfigLearned():
-                self._members.configure(effect.config)
+                self.members.configure(effect.config)
             case _:
                 assert_never(effect)
 

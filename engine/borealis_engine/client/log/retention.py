@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, Protocol
 
-from borealis_engine.contract.volume import Lsn, MemberId, VolumeConfig, format_lsn
+from borealis_engine.contract.volume import Lsn, MemberId, Pin, VolumeConfig, format_lsn
 from borealis_engine.core.messages import HeldImage, History, ImageList
 from borealis_engine.core.retention import Retention, plan_retention
 from borealis_engine.service.grid import sleep_on_grid
@@ -51,6 +51,7 @@ class RetentionKeeper:
         alignment: int,
         on_change: Callable[[], None],
     ) -> None:
+        self.consumed: Callable[[], Pin | None] = lambda: None  # returns that argument of `plan_retention`
         self.plan = Retention()  # the plan that the members were told last
         self.newest: HeldImage | None = None  # the newest image that counts; None while none does
         self._leadership, self._images, self._config = leadership, images, config
@@ -77,7 +78,15 @@ class RetentionKeeper:
         self._looked_at = now
         lists = await self._images.list_images()
         before = replace(self.plan, floor=max(self.plan.floor, self._leadership.floor))
-        plan = plan_retention(lists, self._config(), self._history, before=before, alignment=self._alignment, now=now)
+        plan = plan_retention(
+            lists,
+            self._config(),
+            self._history,
+            before=before,
+            alignment=self._alignment,
+            now=now,
+            consumed=self.consumed(),
+        )
         known = {image.manifest: image for each in lists.values() for image in each.images}
         self.newest = known.get(plan.newest, self.newest)
         if plan == self.plan:

@@ -8,8 +8,8 @@ from uuid import UUID
 MAGIC: Final = b"\xfebin"
 FIRST_EVENT: Final = len(MAGIC)  # offset in a file
 EVENT_HEAD: Final = struct.Struct("<IBIIIH")  # time, type, server id, size, end position, flags
-ROTATE, FORMAT_DESCRIPTION, GTID = 4, 15, 33
-BETWEEN_TRANSACTIONS: Final = frozenset({3, ROTATE, FORMAT_DESCRIPTION, 35})  # 3: stop, 35: previous GTIDs
+ROTATE, FORMAT_DESCRIPTION, GTID, PREVIOUS_GTIDS = 4, 15, 33, 35
+BETWEEN_TRANSACTIONS: Final = frozenset({3, ROTATE, FORMAT_DESCRIPTION, PREVIOUS_GTIDS})  # 3: stop
 FEED_ID: Final = 1  # the server id of the feed, which no mysqld has
 GTID_BYTES: Final = 84  # of a GTID event that `parse_gtid` reads at most
 _GTID: Final = struct.Struct("<19xB16sQ9xQ7s")  # flags, UUID, number, sequence number, commit time
@@ -66,15 +66,16 @@ def render_description(own_binlog: bytes) -> bytes:
     size = EVENT_HEAD.unpack_from(own_binlog, FIRST_EVENT)[3]
     description = bytearray(own_binlog[FIRST_EVENT + EVENT_HEAD.size : FIRST_EVENT + size - CHECKSUM])
     description[_CREATED] = bytes(4)
-    return _render_event(FORMAT_DESCRIPTION, bytes(description), 0)
+    return render_event(FORMAT_DESCRIPTION, bytes(description), 0)
 
 
 def render_new_file(number: int, own_binlog: bytes) -> bytes:
     """Return the two events by which a source begins another file."""
     rotation = struct.pack("<Q", FIRST_EVENT) + f"volume.{number:06}".encode()
-    return _render_event(ROTATE, rotation, _ARTIFICIAL) + render_description(own_binlog)
+    return render_event(ROTATE, rotation, _ARTIFICIAL) + render_description(own_binlog)
 
 
-def _render_event(kind: int, body: bytes, flags: int) -> bytes:
+def render_event(kind: int, body: bytes, flags: int) -> bytes:
+    """Return an event of the feed, which has no time and no position."""
     event = EVENT_HEAD.pack(0, kind, FEED_ID, EVENT_HEAD.size + len(body) + CHECKSUM, 0, flags) + body
     return event + zlib.crc32(event).to_bytes(CHECKSUM, "little")

@@ -62,6 +62,11 @@ class BinlogFeed:
         """Return whether mysqld is connected."""
         return self._channel is not None
 
+    @property
+    def description(self) -> bytes:
+        """Return the format description that mysqld gets, after `start`."""
+        return render_description(self._own_binlog)
+
     async def start(self, own_binlog: bytes) -> None:
         """Have mysqld connect, and begin to send. `own_binlog` is the beginning of its binlog."""
         self._own_binlog, self._mender.description = own_binlog, render_description(own_binlog)

@@ -43,6 +43,11 @@ class MysqlPromotion:
         """Return the number of the first file of the binlog that the gate still needs; None on a replica."""
         return self._gate.tail.number if self._gate else None
 
+    @property
+    def logged(self) -> Lsn:
+        """Return an end of a record below which all transactions since the image are in this server's binlog."""
+        return self._gate.answered if self._gate else self._feed.applier.marks.applied
+
     async def replay_to(self, end: Lsn) -> None:
         """Wait until all up to E is applied. The sessions of clients that are in the way are ended."""
         feed, records, applier = self._feed, self._feed.records, self._feed.applier

@@ -14,6 +14,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.images.still_point import StillPoint
+from borealis_engine.mysql.history.files import BinlogFiles
 from borealis_engine.mysql.log.feed import BinlogFeed
 from borealis_engine.mysql.mysqld import Mysqld
 from borealis_engine.mysql.rules import MysqlRules
@@ -27,13 +28,16 @@ WITHOUT_REDO: Final = "alter instance disable innodb redo_log"
 
 @asynccontextmanager
 async def quiesced(
-    sessions: Sessions, feed: BinlogFeed, process: Mysqld, rules: MysqlRules
+    sessions: Sessions, feed: BinlogFeed, process: Mysqld, rules: MysqlRules, binlog: BinlogFiles
 ) -> AsyncIterator[StillPoint]:
     """Let no file change during the block. Raise TimeoutError if the server does not hold still."""
     async with feed.interrupted():
         marks = feed.applier.marks
         log.info("replay has paused for an image")
         await sessions.rows("flush binary logs")  # writes the executed GTIDs into their table: an image has no binlog
+        [(executed,)] = await sessions.rows("select @@global.gtid_executed")
+        binlog.note_cut(marks.applied, executed)
+        binlog.store_cuts(feed.description)
         await sessions.rows("alter instance enable innodb redo_log", seconds=math.inf)
         try:
             await _freeze(process, rules)

@@ -23,6 +23,7 @@ _COMMANDS: Final = {  # mysqld's names for them, by class; all others are `misc`
     "function": "call do",
 }
 CLASSES: Final[Mapping[str, str]] = {name: kind for kind, names in _COMMANDS.items() for name in names.split()}
+MAINTENANCE: Final = ("analyze", "flush", "optimize", "repair")  # a reader runs them, and would log them
 JOINING: Final = ("delete_multi", "update_multi")  # they read without a subquery
 MAY_READ: Final = (*_COMMANDS["write"].split(), "call", "create_table", "do", "set_option")  # by a subquery
 _TITLES: Final = {
@@ -43,6 +44,7 @@ class Duty(IntFlag):
     RECORDED_IF_READING = 32  # for those, if it may have a subquery
     UNRESTRICTED = 64  # it lifts the session's partial revokes: see privileges.h
     ADJUSTED = 128  # it changes the session's variables: see adjustments.h
+    UNLOGGED_ON_READER = 256  # a reader refuses it if it would be logged, as in a stored procedure: see rewrites.h
 
 
 def name_command(command: str) -> str:
@@ -53,7 +55,7 @@ def name_command(command: str) -> str:
 def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
     """Return the duties by command. Those of OTHERS apply to a command that is not named."""
     classes = rules.classes if rules else ()
-    duties = dict.fromkeys((*CLASSES, "set_option", OTHERS), Duty(0))
+    duties = dict.fromkeys((*CLASSES, "set_option", *MAINTENANCE, OTHERS), Duty(0))
     for command in duties:
         if (kind := CLASSES.get(command, "misc")) in classes:
             duties[command] |= Duty.RECORDED if kind in FOR_ALL_ROLES else Duty.RECORDED_FOR_ROLES
@@ -66,4 +68,6 @@ def plan_duties(rules: AuditRules | None) -> dict[str, Duty]:
     duties["alter_table"] |= Duty.ADJUSTED
     duties["create_table"] |= Duty.VETTED_IF_PERMANENT | Duty.ADJUSTED
     duties["set_option"] |= Duty.VETTED_IF_SETTING
+    for command in MAINTENANCE:
+        duties[command] |= Duty.UNLOGGED_ON_READER
     return duties

@@ -136,6 +136,7 @@ OPTIONAL void mysqld_get_restrictions(void *rights, const char *database, unsign
 OPTIONAL void mysqld_set_restrictions(void *rights, const struct restrictions *)
     __asm__("_ZN16Security_context17init_restrictionsERK12Restrictions");
 OPTIONAL extern unsigned mysqld_connections __asm__("_ZN26Connection_handler_manager16connection_countE");
+OPTIONAL extern bool mysqld_is_replica __asm__("opt_super_readonly");
 OPTIONAL extern unsigned long mysqld_max_connections __asm__("max_connections");
 #pragma GCC visibility pop
 #endif

@@ -59,10 +59,13 @@ static bool keeps_value(struct text query) {
   return false;
 }
 
+static bool is_single(struct text query) {
+  return !memchr(query.bytes, ';', query.size) && !memchr(query.bytes, 0, query.size);
+}
+
 static bool may_displace_key(struct text query) {
   return take_word(&query, "alter") && take_word(&query, "table") && query.size <= LONGEST_VETTED &&
-         !memchr(query.bytes, ';', query.size) && !memchr(query.bytes, 0, query.size) &&
-         mentions(query, "\nkey\nauto_increment\nserial\n");
+         is_single(query) && mentions(query, "\nkey\nauto_increment\nserial\n");
 }
 
 /* Return the query with the agent's insertion, which the caller frees. NULL leaves the query to the check that follows. */
@@ -77,6 +80,25 @@ static char *displace_key(struct thread *thread, struct text query) {
   return asprintf(&whole, "%.*s %s %.*s", before, query.bytes, clauses, after, query.bytes + at) < 0 ? NULL : whole;
 }
 
+static bool take_maintenance(struct text *query) {
+  return take_word(query, "flush") || take_word(query, "analyze") || take_word(query, "optimize") ||
+         take_word(query, "repair");
+}
+
+bool logs_on_reader(struct text query) {
+  if (!&mysqld_is_replica || !mysqld_is_replica || !take_maintenance(&query)) return false;
+  return !take_word(&query, "local") && !take_word(&query, "no_write_to_binlog");
+}
+
+/* Return such a statement with LOCAL, which the caller frees; NULL without memory. */
+static char *make_local(struct text query) {
+  struct text rest = query;
+  char *whole;
+  take_maintenance(&rest);
+  const int before = query.size - rest.size, after = rest.size;
+  return asprintf(&whole, "%.*s LOCAL %.*s", before, query.bytes, after, rest.bytes) < 0 ? NULL : whole;
+}
+
 static void replace(const struct text_event *event, const char *text) {
   const char *copy = text ? mysqld_copy(0, text, 0) : NULL;
   if (!copy) return;
@@ -89,6 +111,10 @@ int on_text(struct thread *thread, const struct text_event *event) {
   if (is_of_dump(event->query) || keeps_value(event->query)) replace(event, "DO 0");
   else if (may_displace_key(event->query)) {
     char *whole = displace_key(thread, event->query);
+    replace(event, whole);
+    free(whole);
+  } else if (logs_on_reader(event->query) && is_single(event->query)) {
+    char *whole = make_local(event->query);
     replace(event, whole);
     free(whole);
   }

@@ -2,11 +2,13 @@
 
    - A SET that needs an administrator's privilege does nothing, if it is one of mysqldump's or keeps the value in force.
    - ALTER TABLE that adds the table's own primary key also drops the generated one. keys.py has that rule.
+   - FLUSH, ANALYZE, OPTIMIZE and REPAIR on a reader become LOCAL. They would get a GTID that no other instance has.
 
    Invariant: only the last statement of a query is replaced. mysqld would look for the next one in the wrong buffer. */
 #ifndef BOREALIS_REWRITES_H
 #define BOREALIS_REWRITES_H
 #include "mysqld.h"
 
+bool logs_on_reader(struct text query); /* whether it is one of these, which this reader would write to its binlog */
 int on_text(struct thread *, const struct text_event *);
 #endif

@@ -8,13 +8,14 @@
 #include "adjustments.h"
 #include "privileges.h"
 #include "questions.h"
+#include "rewrites.h"
 #include "session.h"
 #include "words.h"
 
 /* `Duty` of commands.py, and a mark for the table below */
 enum { VETTED = 1, VETTED_IF_PERMANENT = 2, VETTED_IF_SETTING = 4 };
 enum { RECORDED = 8, RECORDED_FOR_ROLES = 16, RECORDED_IF_READING = 32 };
-enum { UNRESTRICTED = 64, ADJUSTED = 128, KNOWN = 256 };
+enum { UNRESTRICTED = 64, ADJUSTED = 128, UNLOGGED_ON_READER = 256, KNOWN = 512 };
 enum { LONGEST_RECORDED = 256 << 10 };
 
 static const char *duty_list;            /* a line "name=duties" for each command, and "*" for all others */
@@ -106,6 +107,9 @@ static int begin(struct thread *thread, const struct statement_event *event, uns
   *answer = KEYLESS; /* only the agent can tell that a generated key is safe */
   const char *refusal = "Borealis cannot record this statement in the audit log: the agent has ended";
   if (record_statement(thread, event, duties, 0)) refusal = vetted ? vet(thread, event->id, answer) : "";
+  if (!*refusal && duties & UNLOGGED_ON_READER && !session.of_agent && logs_on_reader(event->query))
+    refusal = "Borealis refuses this on a reader, whose binlog must have only the writer's transactions. Add LOCAL "
+              "after its first word, as in FLUSH LOCAL";
   if (!*refusal) {
     if (duties & ADJUSTED) adjust_session(thread, event->query, *answer == KEYLESS);
     if (duties & UNRESTRICTED) lift_restrictions(thread);

@@ -17,7 +17,6 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define BINLOG "/binlog."
 #define NO_AGENT "borealis: the agent does not confirm a commit, so the server ends\n"
 
 struct request {

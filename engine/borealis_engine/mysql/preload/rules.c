@@ -5,7 +5,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define MAGIC "borealis-mysql-1" /* the layout of the table: change it with rules.py */
+#define MAGIC "borealis-mysql-2" /* the layout of the table: change it with rules.py */
 
 struct rules *rules;
 

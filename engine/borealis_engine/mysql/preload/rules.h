@@ -4,12 +4,16 @@
 
 #include "preload.h"
 
+#include "agent_request.h"
+
+#define BINLOG "/binlog." /* in the path of each of its files */
+
 struct rules {
   char magic[16];
   uint64_t users;   /* processes that have loaded the library */
   uint64_t replica; /* 1: commits are the volume's own, and need not wait for it */
   uint64_t writing; /* calls under way that change a file */
-  char gate[108];   /* the agent's socket */
+  char gate[SOCKET_PATH_SIZE], requests[SOCKET_PATH_SIZE]; /* the agent's sockets */
 };
 
 #pragma GCC visibility push(hidden)

@@ -42,6 +42,7 @@ class Variables:
         self._report = ParameterReport(refused={}, pending=())
         self._writer = False
         self._read_only = True  # in force
+        self._shown_s = 0  # `binlog_expire_logs_seconds`, once it is set
         self._lock = asyncio.Lock()
 
     @property
@@ -70,6 +71,17 @@ class Variables:
             self._writer = True
             await self._set_parameters()
             await self._set_read_only()
+
+    async def show_retention(self) -> None:
+        """Have `binlog_expire_logs_seconds` say for how long the binlog is kept. mysqld itself deletes none.
+
+        Without a retention that is one second, because 0 would mean for ever.
+        """
+        if (seconds := max(1, int(self.configuration.binlog_retention()))) != self._shown_s:
+            await self._sessions.rows(f"set global binlog_expire_logs_seconds = {seconds}")
+            if self._shown_s == 1:  # the volume may have dropped the beginning of the present file
+                await self._sessions.rows("flush binary logs")
+            self._shown_s = seconds
 
     async def keep_read_only(self) -> None:
         """Try again to make the server read-only while statements under way prevent it, until cancelled."""

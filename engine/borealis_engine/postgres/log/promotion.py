@@ -20,11 +20,14 @@ from borealis_engine.host.errors import PromotionFailed
 from borealis_engine.host.process import ServerProcess
 from borealis_engine.postgres import directory
 from borealis_engine.postgres.configuration_file import ConfigurationFile
+from borealis_engine.postgres.extensions.descriptions import Installation
 from borealis_engine.postgres.formats import timelines
 from borealis_engine.postgres.log.feed import FeedServer
 from borealis_engine.postgres.log.guard import take_first_place
 from borealis_engine.postgres.log.logwriter import connect_log_writer
-from borealis_engine.postgres.sql.replication import Slots
+from borealis_engine.postgres.slots.lasting import Inheritance
+from borealis_engine.postgres.slots.watch import Slots
+from borealis_engine.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.postgres.sql.session import Session, SqlAddress, persist, read_recovery, session, sql_errors
 from borealis_engine.postgres.writer import PostgresWriter
 from borealis_engine.postgres.writer_rules import WriterRules
@@ -51,9 +54,10 @@ class PostgresPromotion:
         process: ServerProcess,
         given_up: asyncio.Event,
         rules: WriterRules | None,
+        installation: Installation,
     ) -> None:
         """`given_up` is set when a backend has stopped waiting for the volume. Without a lease there are no `rules`."""
-        self.rules = rules
+        self.rules, self._installation = rules, installation
         self.begun = False  # PostgreSQL was told to leave recovery; never reset
         self._sql_address, self._feed, self._file, self._slots = sql_address, feed, file, slots
         self._data, self._account, self._process, self._given_up = data, account, process, given_up
@@ -65,8 +69,10 @@ class PostgresPromotion:
         """
 
         async def replay(connection: Session) -> None:
-            await self._slots.reserve(connection)
+            if not self.begun:
+                await self._slots.reserve(connection)
             await _replay(connection, self._feed.records, end)
+            await self._slots.read_stored(connection)
 
         with sql_errors(PromotionFailed):
             self._feed.records.expect(end)
@@ -81,11 +87,23 @@ class PostgresPromotion:
             await persist(self._sql_address, self._slots.release)
 
     async def connect_writer(self, leadership: Leadership, epoch: Epoch, end: Lsn, latency: Latency) -> PostgresWriter:
-        """Connect the log writer as the only synchronous standby. It asks for no WAL yet."""
+        """Load the stored slots, and connect the log writer as the only synchronous standby. It asks for no WAL yet."""
+
+        def measure_free() -> int | None:
+            return None if leadership.horizon is None else max(0, leadership.horizon - leadership.durable)
+
+        inheritance = Inheritance(
+            history=self._feed.records.history,
+            epoch=epoch,
+            end=end,
+            floor=leadership.floor,
+            failovers=leadership.members.config.failovers,
+        )
         connect = partial(
             connect_log_writer, self._sql_address, leadership, start=end, timeline=epoch, latency=latency, held=True
         )
         with sql_errors(PromotionFailed):
+            await self._slots.take_over(inheritance, measure_free, is_promoted=self.begun)
             log_writer = await take_first_place(self._sql_address, connect)
         return PostgresWriter(
             self._sql_address,
@@ -95,6 +113,8 @@ class PostgresPromotion:
             epoch=epoch,
             given_up=self._given_up,
             rules=self.rules,
+            slots=self._slots.lasting,
+            provisioner=PostgresProvisioner(self._sql_address, self._installation),
         )
 
     async def end_recovery(self, epoch: Epoch, end: Lsn) -> None:
@@ -103,6 +123,8 @@ class PostgresPromotion:
             async with session(self._sql_address) as connection:
                 await self._promote(connection, epoch)
                 self._verify(epoch, end)
+                if self._slots.lasting:
+                    await self._slots.lasting.adopt(connection)
                 if self.rules:  # it shares this session: users may have taken all but three connections
                     await self.rules.prove_waiting(self._sql_address, connection)
 

@@ -8,6 +8,8 @@
       next writes a page or extends a file. If it does neither, the write of the log itself waits, from LOG_AHEAD on.
    3. A writer whose lease has passed may have a successor. Its agent stops it then, unless the agent was frozen. Once the
       lease has passed, each `send` to a client fails, and PostgreSQL ends the session.
+   4. Logical decoding reads WAL that is flushed locally, which a failover may discard. Such a read waits for the volume.
+   5. A subscription confirms to its publisher what is flushed locally. Each of its messages waits for the volume.
 
    This library stands in front of the one for missing pages, so no process waits here while it has claimed pages. */
 #include "preload.h"
@@ -30,13 +32,13 @@
 
 static void sleep_ms(long milliseconds) { nanosleep(&(struct timespec){.tv_nsec = milliseconds * 1000000}, NULL); }
 
-/* Whether this process serves a user. The agent connects by a unix socket, and needs answers in any case. */
-static int serves_user(void) {
-  struct sockaddr_storage address;
-  socklen_t size = sizeof address;
-  int fd = client_socket();
-  return fd != -1 && (getsockname(fd, (struct sockaddr *)&address, &size) || address.ss_family != AF_UNIX);
-}
+struct log_page { /* the head of each page of log (access/xlog_internal.h) */
+  uint16_t magic, info;
+  uint32_t timeline;
+  uint64_t position;
+};
+
+static int is_log_page(const struct log_page *page, size_t size) { return size >= sizeof *page && page->magic >> 8 == 0xD1; }
 
 /* --- rule 1 */
 
@@ -88,12 +90,8 @@ static void pause_transaction(void) {
 /* The process holds WALWriteLock. Others need it to tell the log writer's walsender that there is more, and even a query
    needs it to log a hint bit or to evict a page. So this wait is the last resort. */
 static void await_log(const void *data, size_t size) {
-  const struct { /* the head of each page of log (access/xlog_internal.h) */
-    uint16_t magic, info;
-    uint32_t timeline;
-    uint64_t position;
-  } *page = data;
-  if (!layout_proven() || size < PAGE || page->magic >> 8 != 0xD1) return;
+  const struct log_page *page = data;
+  if (!layout_proven() || size < PAGE || !is_log_page(page, size)) return;
   uint64_t limit = LOG_AHEAD + log_buffer_size(), end = page->position + size, durable;
   /* No log is a terabyte ahead: such a page is not of the log. */
   while (durable = confirmed_lsn(FLUSHED), end > durable + limit && end < durable + (1ULL << 40)) {
@@ -119,12 +117,41 @@ ssize_t pwritev(int fd, const struct iovec *data, int count, off_t offset) {
   return next(fd, data, count, offset);
 }
 
-/* --- rule 3 */
+/* --- rule 4 */
+
+/* Wait until the volume has the flushed WAL, or that below `end`. Return 0 if the process is interrupted first. */
+static int await_durable(uint64_t end) {
+  if (!layout_proven() && !proof_pending()) return 1; /* this server never has a volume */
+  int before = errno;
+  while (proof_pending() && !is_interrupted()) sleep_ms(10);
+  uint64_t flushed = layout_proven() ? flushed_lsn() : UINT64_MAX, wanted = end < flushed ? end : flushed;
+  for (int waits = 0; proof_pending() || confirmed_lsn(FLUSHED) < wanted; waits++) {
+    if (is_interrupted()) return 0;
+    sleep_ms(waits < 100 ? 1 : 10);
+  }
+  errno = before;
+  return 1;
+}
+
+#define READ_AT(name, offset_type) \
+  ssize_t name(int fd, void *data, size_t size, offset_type offset) { \
+    NEXT(name); \
+    ssize_t done = next(fd, data, size, offset); \
+    const struct log_page *page = data; \
+    if (done <= 0 || !is_decoding() || !is_log_page(page, (size_t)done) || await_durable(page->position + (size_t)done)) \
+      return done; \
+    errno = ECANCELED; \
+    return -1; \
+  }
+READ_AT(pread, off_t)
+READ_AT(pread64, off64_t)
+
+/* --- rules 3 and 5 */
 
 ssize_t send(int fd, const void *data, size_t size, int flags) {
   NEXT(send);
   witness_answer(data, size, fd);
-  if (lease_passed() && fd == client_socket() && serves_user()) {
+  if ((lease_passed() && fd == client_socket() && serves_user()) || (is_subscriber() && !await_durable(UINT64_MAX))) {
     errno = EPIPE;
     return -1;
   }

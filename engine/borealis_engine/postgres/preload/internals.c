@@ -1,6 +1,11 @@
 /* Reads variables of PostgreSQL 15 to 18 without its headers, so that one build fits all of them. */
 #include "internals.h"
 
+#include <inttypes.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <sys/socket.h>
+
 /* The assumptions. Tests build the library with wrong ones. */
 #ifndef CONFIRMED_AT
 #define CONFIRMED_AT 6 /* word of `lsn` in WalSndCtlData, behind three queues of two pointers (walsender_private.h) */
@@ -24,6 +29,17 @@ extern volatile int QueryCancelPending __attribute__((weak));
 extern volatile int ProcDiePending __attribute__((weak));
 uint32_t GetTopTransactionIdIfAny(void) __attribute__((weak));
 void WalSndWakeup(int physical, int logical) __attribute__((weak)); /* without parameters in PostgreSQL 15 */
+extern void *MyReplicationSlot __attribute__((weak));
+extern void *MyLogicalRepWorker __attribute__((weak));
+extern uint32_t MyDatabaseId __attribute__((weak));
+extern int wal_segment_size __attribute__((weak));
+uint64_t GetFlushRecPtr(uint32_t *timeline) __attribute__((weak));
+uint64_t ReadNextFullTransactionId(void) __attribute__((weak));
+void ProcArraySetReplicationSlotXmin(uint32_t xmin, uint32_t catalog_xmin, bool locked) __attribute__((weak));
+void StartupReplicationSlots(void) __attribute__((weak));
+void *ShmemInitStruct(const char *name, size_t size, bool *found) __attribute__((weak));
+void XLogSetReplicationSlotMinimumLSN(uint64_t lsn) __attribute__((weak));
+uint64_t XLogGetLastRemovedSegno(void) __attribute__((weak));
 
 int process_id(void) { return &MyProcPid ? MyProcPid : 0; }
 int client_socket(void) { return &MyProcPort && MyProcPort ? MyProcPort[SOCKET_AT] : -1; }
@@ -50,4 +66,46 @@ int may_pause_transaction(void) {
 
 void wake_walsenders(void) {
   if (WalSndWakeup) WalSndWakeup(1, 1);
+}
+
+int serves_user(void) {
+  struct sockaddr_storage address;
+  socklen_t size = sizeof address;
+  int fd = client_socket();
+  return fd != -1 && (getsockname(fd, (struct sockaddr *)&address, &size) || address.ss_family != AF_UNIX);
+}
+
+int is_interrupted(void) { return &QueryCancelPending && &ProcDiePending && (QueryCancelPending || ProcDiePending); }
+int is_decoding(void) { return &MyReplicationSlot && MyReplicationSlot && MyDatabaseId; }
+int is_subscriber(void) { return &MyLogicalRepWorker && MyLogicalRepWorker; }
+uint64_t flushed_lsn(void) { return GetFlushRecPtr(NULL); }
+void load_slots(void) { StartupReplicationSlots(); }
+
+/* PostgreSQL assigns no transaction ID once the oldest one in use is 3 million short of 2^31 behind (varsup.c). */
+void hold_catalog_rows(void) {
+  const uint64_t first_normal = 3, oldest_age = (1ULL << 31) - 2000000;
+  if (!ReadNextFullTransactionId) return;
+  uint64_t next = ReadNextFullTransactionId();
+  uint32_t oldest = next > oldest_age ? (uint32_t)(next - oldest_age) : 0;
+  ProcArraySetReplicationSlotXmin(0, oldest < first_normal ? first_normal : oldest, false);
+}
+
+/* `lastRemovedSegNo` follows `replicationSlotMinLSN` in XLogCtlData (xlog.c), which is found by a value that no WAL reaches. */
+uint64_t *hold_wal(size_t size) {
+  const uint64_t mark = 0xFEB04EA115000000;
+  bool found;
+  uint64_t *words = ShmemInitStruct("XLOG Ctl", size, &found), *last_removed = NULL;
+  XLogSetReplicationSlotMinimumLSN(mark);
+  for (size_t at = 0; at + 1 < size / sizeof *words; at++)
+    if (words[at] == mark) last_removed = &words[at + 1];
+  XLogSetReplicationSlotMinimumLSN((uint64_t)wal_segment_size); /* the first segment */
+  return last_removed;
+}
+
+void unremove_segment(uint64_t *last_removed, const char *name) {
+  uint32_t high, low;
+  if (!last_removed || sscanf(name, "%*8x%8" SCNx32 "%8" SCNx32, &high, &low) != 2) return;
+  uint64_t number = high * ((1ULL << 32) / (uint64_t)wal_segment_size) + low, removed = XLogGetLastRemovedSegno();
+  if (number && removed >= number) /* the comparison proves that this is the right word */
+    __atomic_compare_exchange_n(last_removed, &removed, number - 1, false, __ATOMIC_RELAXED, __ATOMIC_RELAXED);
 }

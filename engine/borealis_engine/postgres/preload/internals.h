@@ -17,5 +17,18 @@ uint64_t confirmed_lsn(enum confirmation which); /* by the synchronous standby, 
 uint64_t log_buffer_size(void);                  /* the most bytes of log that one call writes */
 int may_pause_transaction(void);                 /* whether it has changed data, and is neither committing nor cancelled */
 void wake_walsenders(void);
+int serves_user(void);     /* whether its client has come by TCP. The agent connects by a unix socket */
+int is_interrupted(void);  /* whether its statement is cancelled, or its session terminated */
+int is_decoding(void);     /* whether it holds a slot, and is connected to a database, as the log writer is not */
+int is_subscriber(void);   /* whether it is a worker of a subscription */
+uint64_t flushed_lsn(void); /* the end of the WAL that a primary has flushed locally */
+
+void load_slots(void);        /* from their files, as at a start. No slot may be in use */
+void hold_catalog_rows(void); /* until PostgreSQL next computes the horizon of its slots */
+/* Keep all WAL until PostgreSQL next computes what its slots need. Return where it notes the last segment that it has
+   removed, or NULL. `size` is that of XLogCtl. */
+uint64_t *hold_wal(size_t size);
+/* Lower that note below a segment that is there again. A walsender refuses to read it otherwise (CheckXLogRemoved). */
+void unremove_segment(uint64_t *last_removed, const char *name);
 #pragma GCC visibility pop
 #endif

@@ -90,14 +90,14 @@ async def find_barriers(connection: Session, role: str | None) -> list[tuple[str
 
 
 async def keep_memberships(connection: Session, spec: DatabaseSpec) -> None:
-    """Grant the master user the MEMBERSHIPS. It does without one that users have made impossible."""
-    query = "select pg_has_role(%s, oid, 'member') from pg_roles where rolname = %s"
+    """Grant the master user the MEMBERSHIPS with ADMIN OPTION, except one that users have made impossible."""
+    query = "select pg_has_role(%s, oid, 'member with admin option') from pg_roles where rolname = %s"
     for group in MEMBERSHIPS:
         if await rows(connection, query, (spec.master_username, group)) == [(False,)]:
             parts = sql.Identifier(group), sql.Identifier(spec.master_username)
             try:
                 async with connection.transaction():
-                    await connection.execute(sql.SQL("grant {} to {}").format(*parts))
+                    await connection.execute(sql.SQL("grant {} to {} with admin option").format(*parts))
             except psycopg.errors.InvalidGrantOperation as error:  # the group is a member of the master user
                 log.warning("the master user is not granted %s: %s", group, error.diag.message_primary)
 

@@ -4,10 +4,12 @@ import logging
 from collections.abc import Callable, Mapping
 
 from borealis_engine.contract.status import DatabaseSpec
+from borealis_engine.postgres.extensions.creation import ensure_extensions
+from borealis_engine.postgres.extensions.descriptions import Installation
+from borealis_engine.postgres.sql.builtins import Builtins
 from borealis_engine.postgres.sql.collations import watch_collations
 from borealis_engine.postgres.sql.database import apply_spec, keep_master
 from borealis_engine.postgres.sql.declared.catalog import keep_declared
-from borealis_engine.postgres.sql.extensions import ensure_extensions
 from borealis_engine.postgres.sql.session import SqlAddress, sql_errors
 
 log = logging.getLogger(__name__)
@@ -16,8 +18,8 @@ log = logging.getLogger(__name__)
 class PostgresProvisioner:
     """Applies specifications to one writer."""
 
-    def __init__(self, sql_address: SqlAddress) -> None:
-        self._sql_address = sql_address
+    def __init__(self, sql_address: SqlAddress, installation: Installation) -> None:
+        self._sql_address, self._installation, self._builtins = sql_address, installation, Builtins(sql_address)
         self._verifier = ""  # of the master user, known to match the specification's password; `apply_spec` resets it
 
     async def apply_spec(self, spec: DatabaseSpec) -> None:
@@ -39,9 +41,10 @@ class PostgresProvisioner:
             return await keep_declared(self._sql_address, spec)
 
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:
-        """Run CREATE EXTENSION as the superuser."""
+        """Create Borealis's own functions, and then the extensions."""
         with sql_errors():
-            return await ensure_extensions(self._sql_address, spec)
+            await self._builtins.ensure(spec.master_username)
+            return await ensure_extensions(self._sql_address, spec, self._installation)
 
     async def watch_collations(self, spec: DatabaseSpec, report: Callable[[tuple[str, ...]], None]) -> None:
         """Compare the recorded versions of collations with those of this machine's libraries."""

@@ -1,4 +1,4 @@
-"""A stock PostgreSQL subscribes to a cluster: copy, changes, and a failover that it notices. No row is missing."""
+"""A stock PostgreSQL subscribes to a cluster: copy, changes, and a failover. No row is missing."""
 
 import asyncio
 import os
@@ -34,12 +34,6 @@ PUBLISH = (
     "GRANT SELECT ON orders TO subscriber;",
     "CREATE PUBLICATION shop FOR TABLE orders;",
 )
-AGAIN = (
-    "ALTER SUBSCRIPTION shop DISABLE;",
-    "ALTER SUBSCRIPTION shop SET (slot_name = NONE);",
-    "DROP SUBSCRIPTION shop;",
-    "TRUNCATE orders;",
-)
 TABLE = "create table orders (id bigint primary key, item text)"
 ENDED = "terminating connection due to administrator command"
 SUM = "select count(*), md5(string_agg(o::text, ',' order by id)) from orders o"
@@ -74,9 +68,9 @@ def insert(first: int) -> str:
     return f"insert into orders select i, md5(i::text) from generate_series({first}, {first + 999}) i"
 
 
-async def test_a_stock_subscriber_is_told_of_a_failover_and_misses_nothing_once_made_again(folder: Path) -> None:
+async def test_a_stock_subscriber_misses_nothing_in_a_failover(folder: Path) -> None:
     documented = DOCS.read_text()
-    assert [line for line in (*PUBLISH, *AGAIN) if f"\n{line}\n" not in documented] == []
+    assert [line for line in PUBLISH if f"\n{line}\n" not in documented] == []
     async with StorageNodes(folder) as nodes, stock(folder) as (sql_address, log):
         agents = writer, reader = Agent(nodes, folder, 0), Agent(nodes, folder, 1)
         try:
@@ -171,18 +165,8 @@ async def follow(writer: Agent, reader: Agent, sql_address: SqlAddress, log: lis
     assert await reader.post(names.PROMOTE) == 202
     await reader.ready(Role.WRITER)
     await run(reader, insert(2000))
-    await eventually(
-        lambda: 'replication slot "shop" does not exist' in "".join(log),
-        f"it was not told: {log[-20:]}",
-        seconds=DEADLINE_S,
-    )
-    assert await run(reader, "select slot_name from pg_replication_slots") == [("volume",)]
-    assert await there("select count(*) from orders where id >= 2000") == [(0,)]
-    async with session(sql_address) as connection:
-        await connection.execute("set search_path = public")
-        for statement in (*AGAIN, subscribe):
-            await connection.execute(statement.encode())
-    await eventually(lambda: level(reader), f"it did not copy again: {log[-20:]}", seconds=DEADLINE_S)
+    await eventually(lambda: level(reader), f"it does not go on: {log[-20:]}", seconds=DEADLINE_S)
+    assert await run(reader, "select slot_name from pg_replication_slots order by 1") == [("shop",), ("volume",)]
     await run(reader, insert(3000))
     await eventually(lambda: level(reader), f"changes do not flow again: {log[-20:]}", seconds=DEADLINE_S)
     assert await run(reader, "select count(*) from orders") == [(3991,)]

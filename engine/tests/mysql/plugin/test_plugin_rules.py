@@ -117,7 +117,7 @@ def test_passwords_are_hidden_and_code_is_not(statement, shown):
 def test_without_an_audit_log_the_plugin_has_no_duty_for_ordinary_statements():
     assert {name for name, duty in plan_duties(None).items() if duty} == {
         "alter_table", "create_table", "create_event", "alter_event", "set_option", "revoke", "revoke_all",
-        "set_password",
+        "set_password", "flush", "analyze", "optimize", "repair",
     }  # fmt: skip
     duties = plan_duties(AuditRules(classes=("role", "misc"), retention_days=1))
     assert (duties["select"], duties["grant"], duties["*"]) == (0, Duty.RECORDED, Duty.RECORDED_FOR_ROLES)

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from borealis_engine.agent.provision import Provision
 from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.extensions.descriptions import Installation
 from borealis_engine.postgres.sql import collations
 from borealis_engine.postgres.sql.collations import find_outdated
 from borealis_engine.postgres.sql.database import apply_spec
@@ -16,6 +17,7 @@ from borealis_engine.testing.waiting import eventually
 
 from .test_database import DEADLINE_S, SPEC, ask, run
 
+NO_EXTENSIONS = Installation(scripts=Path("/nonexistent"), libraries=Path("/nonexistent"))
 pytestmark = pytest.mark.postgres
 
 
@@ -40,7 +42,7 @@ async def test_outdated_collations_are_reported_until_the_remedy_is_done(
             await eventually(lambda: len(kept.collations) == count, seconds=DEADLINE_S, every=0.02)
             return kept.collations
 
-        await kept.apply(PostgresProvisioner(sql_address), SPEC, lambda: True)
+        await kept.apply(PostgresProvisioner(sql_address, NO_EXTENSIONS), SPEC, lambda: True)
         of_database, of_collation = await findings(2)
         assert 'not 1.0: REINDEX DATABASE "My DB", then ALTER DATABASE "My DB" REFRESH' in of_database
         assert of_collation.startswith('in database shop, collation "de-x-icu" has version')

@@ -15,6 +15,7 @@ from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.host.errors import SpecInvalid
 from borealis_engine.postgres import serverlog
 from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.extensions.descriptions import Installation
 from borealis_engine.postgres.sql import database
 from borealis_engine.postgres.sql.database import apply_spec, keep_master
 from borealis_engine.postgres.sql.master_role import keep_role
@@ -23,6 +24,7 @@ from borealis_engine.postgres.sql.session import SqlAddress, session
 from borealis_engine.postgres.testing.primary import connect, primary
 from borealis_engine.proto.image import Image
 
+NO_EXTENSIONS = Installation(scripts=Path("/nonexistent"), libraries=Path("/nonexistent"))
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="shop", digest="d")
 PLAIN = replace(SPEC, database_name="")
@@ -246,10 +248,10 @@ async def test_a_transaction_that_holds_the_role_is_named_instead_of_waited_for(
         await holder.execute("alter role app password 'x'")
         async with asyncio.timeout(DEADLINE_S):
             with pytest.raises(SpecInvalid, match=rf"open transaction holds it \(process {holder.info.backend_pid}\)"):
-                await kept.apply(PostgresProvisioner(sql_address), changed, lambda: True)
+                await kept.apply(PostgresProvisioner(sql_address, NO_EXTENSIONS), changed, lambda: True)
         assert "the role app cannot be changed" in kept.fault
         await holder.execute("rollback")
-    assert await kept.apply(PostgresProvisioner(sql_address), changed, lambda: True)
+    assert await kept.apply(PostgresProvisioner(sql_address, NO_EXTENSIONS), changed, lambda: True)
     assert (kept.fault, kept.digest, len(told)) == ("", "e", 2)
     kept.end()
 
@@ -271,7 +273,7 @@ async def test_a_database_that_the_secret_names_in_vain_is_told_of(
     monkeypatch.setattr(provision, "EVERY_S", 0.1)
     news = asyncio.Event()
     kept = Provision(news.set)
-    assert await kept.apply(PostgresProvisioner(sql_address), SPEC, lambda: True)
+    assert await kept.apply(PostgresProvisioner(sql_address, NO_EXTENSIONS), SPEC, lambda: True)
     news.clear()
     await run(sql_address, "create role team", "alter database shop owner to team", change)
     async with asyncio.timeout(DEADLINE_S):

@@ -13,9 +13,10 @@ import pytest
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.postgres.binaries import Binaries, find_binaries
+from borealis_engine.postgres.extensions import creation
+from borealis_engine.postgres.extensions.descriptions import find_installation
 from borealis_engine.postgres.settings import render_identities
 from borealis_engine.postgres.sql.database import apply_spec
-from borealis_engine.postgres.sql.extensions import ensure_extensions
 from borealis_engine.postgres.sql.session import SqlAddress, reload, rows, session
 from borealis_engine.postgres.testing.primary import ADDRESS, connect, primary
 from borealis_engine.proto.image import Image
@@ -74,11 +75,18 @@ async def test_the_master_user_makes_trusted_extensions_and_no_others(sql_addres
 
 
 ASKED = replace(SPEC, extensions={"shop": ("pg_stat_statements", "pgstattuple", "postgres_fdw")})
-PRELOAD = "it is made, but works only once spec.parameters.shared_preload_libraries names pg_stat_statements"
+PRELOAD = (
+    "it needs the library pg_stat_statements, which instances load at a restart if spec.extensions of the DBCluster "
+    "names it; see condition ParametersApplied"
+)
 MADE = {"pg_stat_statements in shop": PRELOAD, "pgstattuple in shop": "", "postgres_fdw in shop": ""}
 OWNERS = (
     "select e.extname, r.rolname from pg_extension e join pg_roles r on r.oid = e.extowner where extname <> 'plpgsql'"
 )
+
+
+async def ensure_extensions(sql_address: SqlAddress, spec: DatabaseSpec) -> dict[str, str]:
+    return await creation.ensure_extensions(sql_address, spec, find_installation(find_binaries(os.environ)))
 
 
 async def owners(sql_address: SqlAddress) -> dict[object, object]:

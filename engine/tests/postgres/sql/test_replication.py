@@ -13,8 +13,8 @@ from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.formats.wal import find_end
 from borealis_engine.postgres.settings import SLOT_LIMIT, STANDBY_NAME, PostgresConfiguration
+from borealis_engine.postgres.slots.watch import Slots
 from borealis_engine.postgres.sql.database import apply_spec, keep_master
-from borealis_engine.postgres.sql.replication import Slots
 from borealis_engine.postgres.sql.session import SqlAddress, rows, session
 from borealis_engine.postgres.testing import MemoryVolume
 from borealis_engine.postgres.testing.primary import connect, primary

@@ -19,7 +19,15 @@ from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, 
 from borealis_manage.phrases import Action, Argument, list_parts, see
 from borealis_manage.progress import Progress
 
-OF_EACH_REGION: Final = ("parameters", "extensions", "audit", "iam", "enableIAMDatabaseAuthentication")
+OF_EACH_REGION: Final = (
+    "parameters",
+    "extensions",
+    "imageVariant",
+    "binlogRetention",
+    "audit",
+    "iam",
+    "enableIAMDatabaseAuthentication",
+)
 
 
 def plan_switchover(member: Member, to: str, successor: Member | None) -> str:

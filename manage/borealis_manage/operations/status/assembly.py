@@ -19,6 +19,7 @@ from borealis_manage.operations.status.overview import (
     PendingRestart,
     Quorum,
     Restorable,
+    SlotSummary,
     Zone,
 )
 from borealis_manage.operations.status.zones import find_durable_lsn, sort_into_zones
@@ -80,6 +81,7 @@ def assemble(seen: Observation) -> Overview:
         key_version=(status.get("encryption") or {}).get("keyVersion") or "",
         snapshots=_list_snapshots(seen),
         source=_name_source(seen),
+        replication_slots=_list_slots(seen),
         maintenance_window=spec.get("preferredMaintenanceWindow") or "",
         pending_maintenance=_list_restarts(seen),
         findings=findings,
@@ -109,6 +111,20 @@ def _list_custom_endpoints(seen: Observation) -> tuple[CustomEndpointSummary, ..
     return tuple(
         CustomEndpointSummary(name=e["name"], endpoint=_add_port(seen, e["endpoint"]), members=tuple(e["members"]))
         for e in seen.status.get("customEndpoints") or ()
+    )
+
+
+def _list_slots(seen: Observation) -> tuple[SlotSummary, ...]:
+    return tuple(
+        SlotSummary(
+            name=each["name"],
+            database=each["database"],
+            state=each["state"],
+            lag_bytes=each["lagBytes"],
+            retained_bytes=each["retainedBytes"],
+            limit_bytes=each["limitBytes"],
+        )
+        for each in seen.status.get("replicationSlots") or ()
     )
 
 

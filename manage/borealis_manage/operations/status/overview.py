@@ -62,6 +62,18 @@ class Zone:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SlotSummary:
+    """One of the writer's replication slots, as of the last minute."""
+
+    name: str
+    database: str
+    state: str  # active, inactive or invalidated
+    lag_bytes: int  # WAL that its consumer has not confirmed
+    retained_bytes: int
+    limit_bytes: int  # it is dropped if it retains more
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CustomEndpointSummary:
     """One of spec.customEndpoints."""
 
@@ -146,6 +158,7 @@ class Overview:
     key_version: str  # of that key, under which the data keys are wrapped
     snapshots: tuple[str, ...] | None  # names of the available ones, oldest first
     source: str  # the cluster or backup on which a clone or a restored cluster still depends
+    replication_slots: tuple[SlotSummary, ...] = ()
     maintenance_window: str
     pending_maintenance: tuple[PendingRestart, ...]
     findings: tuple[Finding, ...]  # the worst first

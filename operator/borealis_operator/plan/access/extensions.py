@@ -29,4 +29,5 @@ def extensions_conditions(facts: Facts) -> Iterator[Condition]:
         message = f"the writer makes them, unless its image is of an older release: {', '.join(late)}"
         yield condition(READY, False, "Pending", message[:1024])
     else:
-        yield condition(READY, True, "Ready", f"can be used: {', '.join(places)}"[:1024])
+        held = "" if facts.cluster.spec.runs_jobs else "no scheduled jobs run without spec.runScheduledJobs; "
+        yield condition(READY, True, "Ready", f"{held}can be used: {', '.join(places)}"[:1024])

@@ -16,6 +16,7 @@ from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, 
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE
+from borealis_operator.plan.instances.slots import SLOTS_HEALTHY
 from borealis_operator.plan.lifecycle.deletion import HOLDS
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
 
@@ -28,6 +29,7 @@ GOOD: Final[Mapping[str, str]] = {
     PAGES_AVAILABLE: "True",
     REPLAY_RUNNING: "True",
     COPIES_EQUAL: "True",
+    SLOTS_HEALTHY: "True",
     READERS_CURRENT: "True",
     CUSTOM_READY: "True",
     PROXY_READY: "True",
@@ -49,6 +51,7 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     PAGES_AVAILABLE: PAGES_AVAILABLE,
     REPLAY_RUNNING: REPLAY_RUNNING,
     COPIES_EQUAL: COPIES_EQUAL,
+    SLOTS_HEALTHY: SLOTS_HEALTHY,
     READERS_CURRENT: READERS_CURRENT,
     CUSTOM_READY: CUSTOM_READY,
     PROXY_READY: PROXY_READY,

@@ -17,6 +17,7 @@ from borealis_operator.plan.access.declared.steps import declaration_steps, role
 from borealis_operator.plan.access.endpoints import endpoint_steps
 from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps, database_steps, further_service_steps
+from borealis_operator.plan.access.topology import topology_steps
 from borealis_operator.plan.actions import Action, Announce, AskPromotion, Patch
 from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.backtracks import backtrack_steps
@@ -106,6 +107,7 @@ def plan_report(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action
         *push_settings(a.facts, a.instances.settings),
         *database_steps(a.access),
         *turn_steps(a),
+        *topology_steps(a.access),
         *backtrack_steps(a.facts, a.storage.agenda),
         *resync_steps(a.facts),
         *declaration_steps(a.access),

@@ -192,6 +192,7 @@ def _render(snapshot: Snapshot, found: Position | Kept | Unpinned, facts: Facts)
                 "clusterUid": facts.cluster.uid,
                 "time": now,
                 "engineVersion": facts.cluster.spec.engine_version,
+                **({"imageVariant": variant} if (variant := facts.cluster.spec.image_variant) else {}),
                 **_render_key(facts.volume),
                 **({"rebuilds": facts.volume.config.rebuilds} if facts.volume and facts.volume.config.rebuilds else {}),
             }

@@ -44,6 +44,7 @@ from borealis_operator.plan.instances.backup import (
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORTED, log_conditions
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
+from borealis_operator.plan.instances.slots import SLOTS_HEALTHY, render_slots
 from borealis_operator.plan.instances.switchover import SWITCHOVER_READY
 from borealis_operator.plan.lifecycle.deletion import clone_conditions, deletion_conditions, holding_snapshots
 from borealis_operator.plan.lifecycle.report import render_operation
@@ -66,6 +67,7 @@ from borealis_operator.render.objects import rfc3339
 from borealis_operator.render.secrets import service_host
 
 MOVING_EVERY_S: Final = 60.0  # what moves with every commit is refreshed this often, unless more has changed
+SLOTS: Final = "replicationSlots"
 # The CRD of the last release drops these, and Helm upgrades no CRD
 RECENT_FIELDS: Final = ("architecture", "members", "engineImage", "pendingMaintenance", "instanceEndpoints")
 ORDER: Final = (  # of the conditions in the status: those that matter most to applications come first
@@ -91,6 +93,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "ExtensionsReady",
     "CollationsCurrent",
     "TablesHaveKeys",
+    SLOTS_HEALTHY,
     UPGRADE_HEALTHY,
     "InstancesUpToDate",
     STORAGE_UP_TO_DATE,
@@ -140,6 +143,7 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         **_render_readers(facts),
         "global": render_global(facts),
         "replication": render_replication(facts),
+        SLOTS: render_slots(facts),
         "storage": f"{a.storage.current}/{MEMBERS}",
         "storageUsed": "" if used is None else f"{used:.0%}",
         "durableLsn": _render_durable(facts),
@@ -260,10 +264,15 @@ def status_patch(
     """
     moving = [key for key in ("durableLsn", "volume", "backup", "replication", EARLIEST, LATEST) if key in before]
     moving += [key for key in RECENT_FIELDS if key not in before]
+    moving += [SLOTS] if SLOTS not in before or _list_states(before) == _list_states(after) else []
     changed = {k: v for k, v in after.items() if before.get(k) != v}
     settled = changed.keys() - {*moving, "lsnTime"}
     stale = changed.keys() & set(moving) and now - timestamp(before.get("lsnTime")) >= MOVING_EVERY_S
     return changed if settled or (stale and refresh) else {}
+
+
+def _list_states(status: Mapping[str, Any]) -> list[tuple[str, str]]:
+    return [(slot["name"], slot["state"]) for slot in status.get(SLOTS) or ()]
 
 
 def _render_durable(facts: Facts) -> str:

@@ -18,6 +18,7 @@ from borealis_operator.plan.restarts import await_volume
 from borealis_operator.plan.rollout.instances import Rollout, plan_rollout
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.eviction import allow_storage_evictions
+from borealis_operator.render.secrets import render_extensions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,6 +64,8 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
         logins=logins.policy,
         insights=spec.insights,
         size=choose_size(facts),
+        extensions=render_extensions(facts.cluster),
+        runs_jobs=spec.runs_jobs,
     )
     turn = await_volume(facts, behind=allow_storage_evictions(storage).waits_for)
     rollout = plan_rollout(facts, settings, entitlements, agenda=storage.agenda, heard=storage.heard, turn=turn)

@@ -15,6 +15,7 @@ from borealis_operator.plan.instances.copies import copy_conditions
 from borealis_operator.plan.instances.keyless import keyless_conditions
 from borealis_operator.plan.instances.logins import login_conditions
 from borealis_operator.plan.instances.settings import parameters_condition
+from borealis_operator.plan.instances.slots import slot_conditions
 from borealis_operator.plan.instances.status import render_instance_status
 from borealis_operator.plan.instances.switchover import Postponement
 from borealis_operator.plan.rollout.instances import rollout_condition, rollout_events
@@ -31,6 +32,7 @@ def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
     yield _pages_condition(a.facts)
     yield from copy_conditions(a.facts)
     yield from keyless_conditions(a.facts)
+    yield from slot_conditions(a.facts)
     yield parameters_condition(a.facts, a.settings, waits=a.rollout.waits)
     yield from login_conditions(a.facts, a.logins, a.settings)
     yield rollout_condition(a.rollout)

@@ -14,6 +14,7 @@ from borealis_engine.contract.logins import LoginPolicy
 from borealis_engine.contract.quantities import parse_bytes, parse_quantity
 from borealis_engine.contract.settings import ClassSize, Settings
 
+from borealis_operator.api.extensions import Extensions
 from borealis_operator.plan.actions import SetSettings
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
@@ -29,10 +30,14 @@ def render_settings(
     logins: LoginPolicy | None = None,
     insights: bool = True,
     size: ClassSize | None = None,
+    extensions: Extensions | None = None,
+    runs_jobs: bool = True,
 ) -> Settings:
     """Return what every instance should have in force; the digest is empty if that is nothing but the defaults."""
     passed = dict(sorted(parameters.items()))
     plain = Settings(parameters=passed, read_only=read_only, logins=logins, insights=insights, size=size)
+    if extensions:
+        plain = replace(plain, extensions=extensions, runs_jobs=runs_jobs)
     digest = "" if plain == PLAIN else hashlib.sha256(plain.to_json().encode()).hexdigest()[:32]
     return replace(plain, digest=digest)
 

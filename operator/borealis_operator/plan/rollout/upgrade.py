@@ -8,6 +8,7 @@ from typing import Final
 
 from borealis_engine.contract.status import Role, StorageState
 
+from borealis_operator.api.catalogue import name_image
 from borealis_operator.api.names import STORAGE
 from borealis_operator.api.pods.maintenance import read_asked_image
 from borealis_operator.plan.actions import Announce, Delete, InOrder
@@ -45,9 +46,10 @@ def upgrade_conditions(facts: Facts) -> Iterator[Condition]:
     down = [pod for pod in facts.pods if image_of(facts, pod) == spec.image and not pod.terminating and not _is_up(pod)]
     reported = bool(facts.cluster.status.condition(UPGRADE_HEALTHY))
     if failed := sorted(pod.name for pod in down if reported or _has_failed(facts, pod)):
+        key = name_image(spec.engine_version, spec.image_variant)
         message = (
             f"{failed[0]} does not come up with {spec.image}, so no further pod is restarted; condition PodsRunning or "
-            f'its log says why. To go back, set engine.images."{spec.engine_version}" of the chart to {proven}, as '
+            f'its log says why. To go back, set engine.images."{key}" of the chart to {proven}, as '
             "`helm rollback` does: that pod is then replaced at once"
         )
         yield condition(UPGRADE_HEALTHY, False, "UpgradeStalled", message)

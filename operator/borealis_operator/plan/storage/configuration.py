@@ -18,6 +18,7 @@ from borealis_engine.contract.volume import (
     WRITE_QUORUM,
     Generation,
     LentImage,
+    Lsn,
     Member,
     MemberId,
     OriginBackup,
@@ -30,6 +31,7 @@ from borealis_operator.api.names import storage_name
 from borealis_operator.plan.facts import Node, Pod
 from borealis_operator.plan.storage.zones import choose_volume_zones
 
+NOWHERE: Final = Lsn(0)
 FORMATTED: Final = (StorageState.EMPTY, StorageState.CATCHING_UP, StorageState.CURRENT)
 
 
@@ -39,6 +41,8 @@ class VolumeSettings:
 
     replay_target_s: float = REPLAY_TARGET_S
     pins: tuple[Pin, ...] = ()
+    binlog_retention_s: float = 0.0
+    consumed_from: Lsn = NOWHERE
     backup_pins: tuple[Pin, ...] | None = None
     earlier_pins: tuple[tuple[Pin, ...], ...] = ()
     loans: tuple[LentImage, ...] = ()
@@ -96,6 +100,7 @@ def _essence(config: VolumeConfig) -> VolumeConfig:
     joining = config.joining and replace(config.joining, member=replace(config.joining.member, address="", weight=1))
     bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), page_copies=PAGE_COPIES)
     bare = replace(bare, loans=(), origins=(), origin_backup=None, copy_on_write=False, key_ring=None, regions=None)
+    bare = replace(bare, binlog_retention=0.0, consumed_from=NOWHERE)
     return replace(bare, pins=None, backup_pins=None, earlier_pins=(), replay_target=REPLAY_TARGET_S, unknown="")
 
 
@@ -113,6 +118,7 @@ def advance_config(config: VolumeConfig, pods: Sequence[Pod], settings: VolumeSe
     book = replace(book, loans=settings.loans, origins=settings.origins, copy_on_write=settings.copy_on_write)
     book = replace(book, backup_pins=settings.backup_pins, earlier_pins=settings.earlier_pins)
     book = replace(book, origin_backup=settings.origin_backup)
+    book = replace(book, binlog_retention=settings.binlog_retention_s, consumed_from=settings.consumed_from)
     if not config.sealed:
         if not _formatted(config, pods):
             return config

@@ -16,6 +16,7 @@ from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.regions.place import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
+from borealis_operator.plan.storage.consumers import find_consumed_from
 from borealis_operator.plan.storage.key_ring import choose_key_ring
 from borealis_operator.plan.storage.loans import wanted_loans, wanted_origin_backup, wanted_origins
 from borealis_operator.plan.storage.member_health import MemberHealth
@@ -111,6 +112,8 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
             *undo_pins(facts),
             *peer_pins(facts, config),
         ),
+        binlog_retention_s=spec.binlog_retention_s,
+        consumed_from=find_consumed_from(facts, config, space),
         backup_pins=held[-1] if held else None,
         earlier_pins=held[:-1],
         loans=wanted_loans(facts, config),

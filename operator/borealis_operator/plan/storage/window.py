@@ -38,7 +38,7 @@ def window_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin, 
     pins = [Pin(name=WINDOW, lsn=Lsn(image.end_lsn)) for image in kept]
     if any(each.is_open or (each.phase == FAILED and facts.now - each.created < RETRY_S) for each in facts.backtracks):
         return tuple(sorted({*present[:1], *pins}, key=lambda pin: pin.lsn))
-    if _is_short(space):
+    if is_short(space):
         return tuple(pins[1:])
     return (BEGINNING, *pins) if not images or (BEGINNING in present and not older) else tuple(pins)
 
@@ -54,7 +54,7 @@ def undo_pins(facts: Facts) -> tuple[Pin, ...]:
     return tuple(sorted(left, key=lambda pin: pin.lsn)[:1])
 
 
-def _is_short(space: Space) -> bool:
+def is_short(space: Space) -> bool:
     """Whether commits or images are about to stop. Two members may be full, and so may the page nodes of one zone."""
     members, pages = ([node for node in nodes if node.share >= SHORT] for nodes in (space.members, space.page_nodes))
     return len(members) > MEMBERS - WRITE_QUORUM or len(pages) > 1

@@ -6,10 +6,13 @@ from typing import Any
 import pytest
 from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import DatabaseSpec, InstanceStatus
+from borealis_operator.api.catalogue import Catalogue
+from borealis_operator.api.cluster import ClusterStatus, parse_spec
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.extensions import parse_extensions
+from borealis_operator.api.pods.containers import own_container
 
-from ..stage import KEY, Stage
+from ..stage import KEY, Stage, change
 
 NO_SUCH = "there is no database reports: create it, or name another"
 
@@ -71,6 +74,34 @@ async def test_a_writer_that_does_not_speak_of_them_has_not_made_them(running: S
     assert "postgres_fdw in app" in found["message"]
 
 
+async def test_all_pods_that_run_postgresql_have_the_variant_and_an_unknown_one_names_the_others(stage: Stage) -> None:
+    stage.declare({"imageVariant": "postgis", "backup": {"url": "s3://b"}})
+    await stage.settle()
+    pods = [stage.pod(name) for name in stage.named("Pod") if "-storage-" not in name]
+    assert {(own["name"], own["image"]) for own in map(own_container, pods)} == {
+        ("instance", "gis:17"),
+        ("materializer", "gis:17"),
+    }
+    change(stage, imageVariant="timescale")
+    await stage.settle()
+    assert 'use one of postgis, or add "17-timescale"' in told(stage)["Reconciled"]["message"]
+
+
+@pytest.mark.parametrize(
+    ("spec", "runs_jobs"),
+    [
+        ({}, True),
+        ({"runScheduledJobs": False}, False),
+        ({"source": {"cluster": "other"}}, False),
+        ({"source": {"cluster": "other"}, "runScheduledJobs": True}, True),
+    ],
+)
+def test_a_copy_runs_no_jobs_unless_asked(spec: dict[str, Any], runs_jobs: bool) -> None:
+    status = ClusterStatus(phase="", epoch=0, writer="", raw={})
+    parsed = parse_spec(spec, status, Catalogue(images={"17": "engine:17"}), created=False)
+    assert parsed.runs_jobs is runs_jobs
+
+
 @pytest.mark.parametrize(
     ("name", "why"),
     [
@@ -78,7 +109,7 @@ async def test_a_writer_that_does_not_speak_of_them_has_not_made_them(running: S
         ("plpython3u", "operating system user"),
         ("pageinspect", "beneath all checks"),
         ("auto_explain", "spec.parameters.session_preload_libraries"),
-        ("x; drop database app", "not among those"),
+        ("x; drop database app", "a name has only"),
     ],
 )
 def test_others_are_refused_by_name_with_the_reason(name: str, why: str) -> None:

@@ -411,8 +411,9 @@ def test_a_wrong_form_is_answered_with_an_example(kind: str) -> None:
 
 def test_schema_and_contract_know_the_same_extensions() -> None:
     properties = crd_schema("DBCluster")["properties"]["spec"]["properties"]
-    assert set(properties["extensions"]["items"]["properties"]["name"]["enum"]) == extensions.ALLOWED
-    assert not extensions.ALLOWED & set(extensions.REFUSED)
+    _, refusal = properties["extensions"]["items"]["properties"]["name"]["x-kubernetes-validations"]
+    assert set(re.findall(r"'(\w+)'", refusal["rule"])) == set(extensions.REFUSED)
+    assert not extensions.PLAIN & set(extensions.REFUSED)
 
 
 CHANGES = {

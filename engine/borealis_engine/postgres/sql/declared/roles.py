@@ -1,8 +1,8 @@
 """Creates, adopts and drops declared roles.
 
-The comment on a role records that it is managed, and which memberships a declaration has granted. Only the master
-user's privileges write it. The superuser then sets password and settings, because on PostgreSQL 15 nobody else may
-alter a role that replicates.
+A row of the shared catalog pg_shseclabel records that a role is managed, and which memberships a declaration has
+granted. It labels no object, so that dumps leave it out. It is written only if the master user may administer the role.
+The superuser then sets password and settings, because on PostgreSQL 15 nobody else may alter a role that replicates.
 """
 
 import json
@@ -18,7 +18,15 @@ from borealis_engine.postgres.sql.declared.master import MasterSession, name_gro
 from borealis_engine.postgres.sql.master_role import DISCREET, verifies
 from borealis_engine.postgres.sql.session import rows
 
-MARK: Final = "borealis: managed by a DatabaseRole, which has granted "  # and a list in JSON
+OLD_MARK: Final = "borealis: managed by a DatabaseRole, which has granted "  # a comment that was once the record
+_RECORDS: Final = "pg_shseclabel where classoid = 'pg_roles'::regclass"
+_OID: Final = "(select oid from pg_authid where rolname = %(name)s)"
+_NOTE: Final = f"""
+    with old as (update pg_shseclabel set label = %(label)s
+        where classoid = 'pg_roles'::regclass and objoid = {_OID} returning 1)
+    insert into pg_shseclabel select {_OID}, 'pg_roles'::regclass, 'borealis', %(label)s
+    where not exists (select from old)
+"""
 _ROLE: Final = """
     select rolpassword, rolcanlogin and coalesce(rolvaliduntil = 'infinity', true), rolconnlimit
     from pg_authid where rolname = %s and not rolsuper
@@ -43,7 +51,8 @@ async def keep_login(home: MasterSession, role: DeclaredRole) -> None:
         async with home.blaming("spec.adopt" if exists else "spec.name"), connection.transaction():
             if not exists:
                 await home.run("create role {}", name)
-            await home.mark(name, f"{MARK}[]")
+            await home.mark(name, await home.read_mark(name))  # fails unless the master user may administer it
+            await _note_granted(home, name, ())
     for verifier, logs_in, has_limit in await rows(connection, _ROLE, (name,)):
         parts: list[sql.Composable] = [] if logs_in else [sql.SQL("login valid until 'infinity'")]
         parts += [sql.SQL("connection limit {}").format(limit)] if has_limit != limit else []
@@ -106,11 +115,15 @@ async def _list_groups(home: MasterSession, name: str) -> set[str]:
 
 async def _read_granted(home: MasterSession, name: str) -> set[str] | None:
     """Return the memberships that declarations have granted; None unless the role is managed."""
-    mark = await home.read_mark(name)
-    with suppress(TypeError, ValueError):  # a user has changed the comment
-        return set(map(str, json.loads(mark.removeprefix(MARK)))) if mark.startswith(MARK) else None
+    for (label,) in await rows(home.connection, f"select label from {_RECORDS} and objoid = {_OID}", {"name": name}):
+        return set(json.loads(str(label)))
+    if (mark := await home.read_mark(name)).startswith(OLD_MARK):
+        with suppress(TypeError, ValueError):  # a user has changed the comment
+            await _note_granted(home, name, granted := set(map(str, json.loads(mark.removeprefix(OLD_MARK)))))
+            return granted
     return None
 
 
 async def _note_granted(home: MasterSession, name: str, groups: Collection[str]) -> None:
-    await home.mark(name, MARK + json.dumps(sorted(groups)))
+    await home.connection.execute(f"delete from {_RECORDS} and objoid not in (select oid from pg_authid)".encode())
+    await home.connection.execute(_NOTE.encode(), {"name": name, "label": json.dumps(sorted(groups))})

@@ -1,0 +1,134 @@
+/* Makes logical replication slots outlive their writer. borealis_engine/postgres/slots is the agent's side, and
+   decision 110 has the reasons.
+
+   1. PostgreSQL renames a file before it acts on a new state of a slot, and a directory before it drops one. On the
+      writer, that call waits until the agent has committed the change.
+   2. The agent writes the files of the stored slots before a promotion, and has its session load them. Until then users
+      cannot create slots.
+   3. A server that is promoted before it admits a session keeps all old rows of the catalogs until its slots are loaded.
+   4. The agent fetches a segment from the volume if a decoding process does not find it.
+   5. No checkpoint deletes the snapshots and mappings that a stored slot needs. A replica knows of no slots, and would
+      delete them all. */
+#include "preload.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "agent_request.h"
+#include "internals.h"
+
+#define MAGIC "borealis-slots-1" /* the layout of the table: change it with slots/library.py */
+#define SLOTS "pg_replslot/"
+#define WAL "pg_wal/"
+#define SEGMENT_NAME_SIZE 24
+
+static struct {
+  char magic[16];
+  uint64_t users;         /* processes that have loaded the library, not by fork */
+  uint64_t loaded;        /* from the agent: 1 once this server has the stored slots */
+  uint64_t keep_from;     /* from the agent: the LSN from which on rule 5 holds */
+  uint64_t loader;        /* from the agent: the process that takes a step at its next `opendir`, and resets this */
+  uint64_t control_size;  /* from the agent: bytes of XLogCtl for the step `hold_wal`, or 0 for `load_slots` */
+  uint64_t *last_removed; /* the result of `hold_wal` */
+  char socket[SOCKET_PATH_SIZE];
+} *table;
+
+__attribute__((constructor)) static void map_slots(void) {
+  table = map_table("BOREALIS_SLOTS", MAGIC);
+  if (table) __atomic_fetch_add(&table->users, 1, __ATOMIC_RELAXED);
+}
+
+static int is_loaded(void) { return table && __atomic_load_n(&table->loaded, __ATOMIC_ACQUIRE); }
+
+/* Return the rest of a path that begins with `prefix`, or NULL. PostgreSQL's paths are relative to its data directory. */
+static const char *behind(const char *path, const char *prefix) {
+  return strncmp(path, prefix, strlen(prefix)) ? NULL : path + strlen(prefix);
+}
+
+static int fail(int error) {
+  errno = error;
+  return -1;
+}
+
+/* --- rule 1 */
+
+int rename(const char *from, const char *to) {
+  NEXT(rename);
+  const char *name = is_loaded() ? behind(from, SLOTS) : NULL;
+  if (name) {
+    size_t size = strcspn(name, "./"); /* a slot that is being created has the directory NAME.tmp, and no state yet */
+    const char *verb = !name[size] ? "drop" : !strcmp(name + size, "/state.tmp") ? "save" : NULL;
+    if (verb && !ask_agent(table->socket, verb, name, size)) return fail(EIO);
+  }
+  return next(from, to);
+}
+
+/* --- rule 2 */
+
+int mkdir(const char *path, mode_t mode) {
+  NEXT(mkdir);
+  return table && !is_loaded() && behind(path, SLOTS) && serves_user() ? fail(EROFS) : next(path, mode);
+}
+
+DIR *opendir(const char *path) {
+  NEXT(opendir);
+  if (table && table->loader && table->loader == (uint64_t)process_id()) {
+    table->loader = 0;
+    if (table->control_size) table->last_removed = hold_wal(table->control_size);
+    else load_slots();
+  }
+  return next(path);
+}
+
+/* --- rules 3 and 5 */
+
+static int is_needed(const char *path) {
+  uint32_t high, low;
+  if (sscanf(path, "pg_logical/mappings/map-%*x-%*x-%" SCNx32 "_%" SCNx32, &high, &low) != 2 &&
+      (sscanf(path, "pg_logical/snapshots/%" SCNx32 "-%" SCNx32, &high, &low) != 2 || strstr(path, ".tmp")))
+    return 0;
+  return ((uint64_t)high << 32 | low) >= __atomic_load_n(&table->keep_from, __ATOMIC_ACQUIRE);
+}
+
+int unlink(const char *path) {
+  NEXT(unlink);
+  if (table && behind(path, "pg_logical/") && is_needed(path)) return 0;
+  int failed = next(path);
+  if (!failed && table && !is_loaded() && !strcmp(path, "promote")) hold_catalog_rows(); /* in the startup process */
+  return failed;
+}
+
+/* --- rule 4 */
+
+/* Return the name of the segment that a decoding process opens, or NULL for any other file. */
+static const char *find_segment(const char *path) {
+  const char *name = is_decoding() && is_loaded() ? behind(path, WAL) : NULL;
+  return name && strlen(name) == SEGMENT_NAME_SIZE && strspn(name, "0123456789ABCDEF") == SEGMENT_NAME_SIZE ? name : NULL;
+}
+
+#define OPEN(name) \
+  int name(const char *path, int flags, ...) { \
+    NEXT(name); \
+    mode_t mode = 0; \
+    if (flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE) { \
+      va_list more; \
+      va_start(more, flags); \
+      mode = va_arg(more, mode_t); \
+      va_end(more); \
+    } \
+    int fd = next(path, flags, mode); \
+    const char *segment = (flags & O_ACCMODE) == O_RDONLY ? find_segment(path) : NULL; \
+    if (!segment) return fd; \
+    if (fd < 0 && errno == ENOENT) \
+      fd = ask_agent(table->socket, "fetch", segment, SEGMENT_NAME_SIZE) ? next(path, flags, mode) : fail(ENOENT); \
+    if (fd >= 0) unremove_segment(table->last_removed, segment); \
+    return fd; \
+  }
+OPEN(open)
+OPEN(open64)

@@ -1,0 +1,61 @@
+"""The file in which PostgreSQL 15 to 18 keeps a replication slot (ReplicationSlotOnDisk, replication/slot.c). Pure."""
+
+import struct
+from dataclasses import dataclass
+from typing import Final
+
+from crc32c import crc32c
+
+from borealis_engine.contract.volume import Lsn
+
+MAGIC: Final = 0x1051CA1
+_HEAD: Final = struct.Struct("=II4xI")  # magic, checksum, length of the rest
+_CHECKED_FROM: Final = 8
+# Behind the name: database, persistency, two horizons, restart_lsn, and the cause of an invalidation (in 15 its LSN)
+_FIELDS: Final = struct.Struct("=IIIIQQ")
+_FIELDS_AT: Final = _HEAD.size + 64
+_PERSISTENT, _TEMPORARY = 0, 2  # ReplicationSlotPersistency; a slot has the value in between while it is being created
+_WAL_REMOVED: Final = 1  # ReplicationSlotInvalidationCause
+
+
+@dataclass(frozen=True, slots=True)
+class SlotState:
+    """The content of a file whose checksum is right."""
+
+    content: bytes
+
+    def __post_init__(self) -> None:
+        """Raise ValueError for a file at which PostgreSQL would panic."""
+        content = self.content
+        if len(content) < _FIELDS_AT + _FIELDS.size:
+            raise ValueError(f"the state of a slot has only {len(content)} bytes")
+        if _HEAD.unpack_from(content) != (MAGIC, crc32c(content[_CHECKED_FROM:]), len(content) - _HEAD.size):
+            raise ValueError("the state of a slot is damaged")
+
+    @property
+    def is_lasting(self) -> bool:
+        """Whether the slot is logical, and is not dropped at the end of its session."""
+        database, persistency, *_ = self._fields
+        return bool(database) and persistency != _TEMPORARY
+
+    @property
+    def is_created(self) -> bool:
+        """Whether its creation is complete."""
+        return self._fields[1] == _PERSISTENT
+
+    @property
+    def restart_lsn(self) -> Lsn:
+        """Where its decoding begins; 0 if it was invalidated, or has no position yet."""
+        *_, restart_lsn, invalidated = self._fields
+        return Lsn(0 if invalidated else restart_lsn)
+
+    def invalidate(self) -> "SlotState":
+        """Return the state of a slot that has lost its WAL. It keeps nothing, and each consumer gets an error."""
+        content = bytearray(self.content)
+        _FIELDS.pack_into(content, _FIELDS_AT, *self._fields[:2], 0, 0, 0, _WAL_REMOVED)
+        struct.pack_into("=II", content, 0, MAGIC, crc32c(content[_CHECKED_FROM:]))
+        return SlotState(bytes(content))
+
+    @property
+    def _fields(self) -> tuple[int, ...]:
+        return _FIELDS.unpack_from(self.content, _FIELDS_AT)

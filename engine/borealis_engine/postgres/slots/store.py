@@ -1,0 +1,68 @@
+"""Keeps logical slots in the database itself, so that the WAL carries them to each replica, page image and region.
+
+They are rows of the shared catalog pg_shseclabel that label no object. Unlike a table, a catalog is in no publication
+and no dump, and no user can lock or change it.
+"""
+
+import json
+import logging
+from base64 import b64decode, b64encode
+from dataclasses import asdict, dataclass
+from typing import Final
+
+from borealis_engine.postgres.slots.state_file import SlotState
+from borealis_engine.postgres.sql.session import Session, rows
+
+log = logging.getLogger(__name__)
+_CLASS: Final = "'pg_replication_slots'::regclass"
+STORED: Final = f"from pg_shseclabel where objoid = 0 and classoid = {_CLASS}"
+_PUT: Final = f"""
+    with old as (update pg_shseclabel set label = %(label)s
+        where objoid = 0 and classoid = {_CLASS} and provider = %(name)s returning 1)
+    insert into pg_shseclabel select 0, {_CLASS}, %(name)s, %(label)s where not exists (select from old)
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredSlot:
+    """All that another server needs to continue a slot, beside the WAL and the mappings."""
+
+    state: SlotState
+    # The file pg_logical/snapshots/<restart_lsn>.snap; empty if there is none. Without it, decoding would skip the
+    # transactions that overlap restart_lsn
+    snapshot: bytes = b""
+    major: int  # of the PostgreSQL that wrote both
+    timeline: int  # the last one whose writer has kept the rows of the catalogs for this slot
+    failovers: int = 0  # between regions, before it was stored
+    lost: str = ""  # why Borealis has invalidated it
+
+
+async def read_slots(connection: Session) -> dict[str, StoredSlot]:
+    """Return the slots by name. One that cannot be read is left out, so its consumer does not find it."""
+    found = dict[str, StoredSlot]()
+    for name, label in await rows(connection, f"select provider, label {STORED}"):
+        try:
+            raw = json.loads(str(label))
+            found[str(name)] = StoredSlot(
+                state=SlotState(b64decode(raw["state"])),
+                snapshot=b64decode(raw["snapshot"]),
+                major=raw["major"],
+                timeline=raw["timeline"],
+                failovers=raw["failovers"],
+                lost=raw["lost"],
+            )
+        except (KeyError, TypeError, ValueError) as error:
+            log.warning("replication slot %s cannot be read: %r", name, error)
+    return found
+
+
+async def put_slot(connection: Session, name: str, slot: StoredSlot) -> None:
+    """Add or replace a slot."""
+    files = {"state": b64encode(slot.state.content).decode(), "snapshot": b64encode(slot.snapshot).decode()}
+    label = json.dumps({**asdict(slot), **files})
+    await connection.execute(_PUT.encode(), {"name": name, "label": label})
+
+
+async def delete_slots(connection: Session, name: str | None = None) -> None:
+    """Delete one slot, or all."""
+    await connection.execute(f"delete {STORED} and provider = coalesce(%s, provider)".encode(), (name,))

@@ -1,0 +1,90 @@
+"""Creates Borealis's own SQL functions in each database.
+
+They lie in pg_catalog, so every search path finds them, no user can replace them, and pg_dump leaves them out. They
+have the default privileges, because pg_dump would copy a GRANT on them.
+"""
+
+import logging
+from typing import Final
+
+import psycopg
+from psycopg import sql
+
+from borealis_engine.host.errors import ServerDied
+from borealis_engine.postgres.settings import TOPOLOGY
+from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
+
+log = logging.getLogger(__name__)
+_INSTANCE, _WRITER, _READERS = (f"nullif(current_setting('{name}', true), '')" for name in TOPOLOGY)
+# A new writer names itself at once. The operator tells the others a moment later
+_REPLICA_STATUS: Final = f"""
+    with known as (select case when pg_is_in_recovery() then nullif({_WRITER}, {_INSTANCE}) else {_INSTANCE} end writer)
+    select name, case when name = writer then 'MASTER_SESSION_ID' else name end, null::real, null::real, now()
+    from known, (select distinct unnest(array[{_INSTANCE}, {_WRITER}] || string_to_array({_READERS}, ',')) name) names
+    where name is not null order by 1
+"""
+_FOR_DRIVERS: Final = {  # name and what follows it, and the body
+    ("aurora_db_instance_identifier", "() returns text language sql stable"): f"select {_INSTANCE}",
+    (
+        "aurora_replica_status",
+        """(out server_id text, out session_id text, out cpu real, out replica_lag_in_msec real,
+        out last_update_timestamp timestamptz) returns setof record language sql stable rows 16""",
+    ): _REPLICA_STATUS,
+}
+_PUBLISH: Final = ("borealis_publish_all_tables", "(publication name) returns void language plpgsql security definer")
+# ALTER PUBLICATION would give such a publication only to a superuser
+_PUBLISH_BODY: Final = """
+    declare
+        master constant regrole = (select oid from pg_roles where rolname = {master});
+    begin
+        if pg_has_role(session_user, master, 'usage') is not true then
+            raise insufficient_privilege using message = 'only the master user can publish all tables';
+        end if;
+        execute format('create publication %I for all tables', publication);
+        update pg_publication set pubowner = master where pubname = publication;
+        insert into pg_shdepend select d.oid, p.tableoid, p.oid, 0, 'pg_authid'::regclass, master, 'o'
+            from pg_database d, pg_publication p where datname = current_database() and pubname = publication;
+    end
+"""
+_DATABASES: Final = """
+    select oid, namesend(datname), current_setting('wal_level') = 'logical' from pg_database
+    where datallowconn and datconnlimit <> -2 order by datistemplate desc, oid desc
+"""  # -2 marks a database that is half dropped
+_SOURCES: Final = (
+    "select proname, prosrc from pg_proc where pronamespace = 'pg_catalog'::regnamespace and proname = any(%s)"
+)
+
+
+class Builtins:
+    """Checks each database once in a leadership. A new database inherits the functions from template1."""
+
+    def __init__(self, sql_address: SqlAddress) -> None:
+        self._sql_address = sql_address
+        self._checked = set[object]()  # OIDs
+
+    async def ensure(self, master: str) -> None:
+        """Create or update the functions where that is due. A database that refuses is left to the next call."""
+        async with session(self._sql_address) as connection:
+            databases = await rows(connection, _DATABASES)
+        for oid, raw_name, is_logical in databases:
+            if oid in self._checked:
+                continue
+            assert isinstance(raw_name, bytes)
+            name = raw_name.decode(errors="replace")  # it has the encoding of the session that has created it
+            publish = {_PUBLISH: sql.SQL(_PUBLISH_BODY).format(master=master).as_string()} if is_logical else {}
+            try:
+                async with session(self._sql_address, name) as connection:
+                    await _create(connection, {**_FOR_DRIVERS, **publish})
+            except (ServerDied, psycopg.Error) as error:
+                log.warning("database %s does not have Borealis's functions yet: %s", name, error)
+                continue
+            self._checked.add(oid)
+
+
+async def _create(connection: Session, functions: dict[tuple[str, str], str]) -> None:
+    await connection.execute(f"{OWN_AGAIN}; set session_replication_role = replica".encode())  # no event trigger fires
+    present = await rows(connection, _SOURCES, ([name for name, _ in functions],))
+    for (name, rest), body in functions.items():
+        if (name, body) not in present:
+            head = f"create or replace function pg_catalog.{name} {rest} set search_path = pg_catalog, pg_temp as "
+            await connection.execute(head.encode() + sql.Literal(body).as_bytes(connection))
