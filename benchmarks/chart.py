@@ -5,9 +5,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from benchmarks import limits
-from benchmarks.mysql import tables as mysql
-from benchmarks.tables import Results
+from benchmarks.tables import Results, is_noise
 
 SECTIONS: Final[Mapping[str, Mapping[str, str]]] = {  # the title of each ratio by its key; above 1 is faster
     "Against a PostgreSQL primary with two standbys": {
@@ -38,9 +36,8 @@ SECTIONS: Final[Mapping[str, Mapping[str, str]]] = {  # the title of each ratio 
     },
 }
 WIDTH, LEFT, RIGHT, TOP, ROW = 760, 270, 730, 58, 21  # pixels
-INK, GRID, FASTER, SLOWER = "#1f2328", "#d8dee4", "#1b6ec2", "#c2621b"
-LEGEND: Final = "Dot: median of the rounds. Bar: smallest to largest. Triangle: the limit."
-_LIMITS: Final = {**limits.POSTGRESQL, **mysql.LIMITS}
+INK, GRID, NOISE, FASTER, SLOWER = "#1f2328", "#d8dee4", "#6e7781", "#1b6ec2", "#c2621b"
+LEGEND: Final = "Dot: median of the rounds. Bar: smallest to largest. Gray: no measurable difference."
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,10 +94,10 @@ def _grid(axis: Axis, top: int, height: int) -> Iterator[str]:
 
 def _row(results: Results, key: str, title: str, axis: Axis, y: int) -> Iterator[str]:
     least, median, most = _spread(results, key)
-    colour = FASTER if median >= 1 else SLOWER
+    colour = NOISE if is_noise(results, key) else FASTER if median > 1 else SLOWER
     yield f'<text x="28" y="{y + 4}">{title}</text>'
-    yield f'<text x="{LEFT - 14}" y="{y + 4}" text-anchor="end" font-weight="bold" fill="{colour}">{median:.2f}</text>'
     yield f'<path d="M{axis.place(least)} {y}H{axis.place(most)}" stroke="{colour}" stroke-width="5" opacity="0.4"/>'
-    yield f'<circle cx="{axis.place(median)}" cy="{y}" r="4.5" fill="{colour}"/>'
-    if key in _LIMITS and (limit := _LIMITS[key].least) is not None:
-        yield f'<path d="M{axis.place(limit)} {y + 3}l4 7h-8z"/>'
+    if colour != NOISE:
+        style = f'text-anchor="end" font-weight="bold" fill="{colour}"'
+        yield f'<text x="{LEFT - 14}" y="{y + 4}" {style}>{median:.2f}</text>'
+        yield f'<circle cx="{axis.place(median)}" cy="{y}" r="4.5" fill="{colour}"/>'

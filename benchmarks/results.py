@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from benchmarks import limits, tables
+from benchmarks import tables
 from benchmarks.machine import QUIET_BUSY
 from benchmarks.mysql import tables as mysql_tables
 from benchmarks.peer import tables as peer_tables
@@ -72,11 +72,6 @@ def _describe_run(results: Results) -> str:
 def render_page(text: str, results: Results) -> str:
     """Return the page with its blocks rendered anew. Raise ValueError if it lacks a block."""
     blocks = {"results": _caveat(results), "scenarios": _render_scenarios(), "machine": _render_machine(results)}
-    for name, title, bounds in (
-        ("limits", f"PostgreSQL {results.get('machine.postgresql', '')}", limits.POSTGRESQL),
-        ("mysql limits", f"MySQL {results.get('mysql.version', '')}", mysql_tables.LIMITS),
-    ):
-        blocks[name] = limits.render_limits(title, bounds, results)
     for name, (part, renderers) in _BLOCKS.items():
         shown = join_paragraphs(render(results) for render in renderers)
         blocks[name] = join_paragraphs(

@@ -369,7 +369,13 @@ def _figure(results: Results, key: str) -> str:
 def _ratio(results: Results, key: str) -> str:
     if key not in results:
         return ""
-    return f"**{results[key]:g}** ({results[f'{key}.min']:g} to {results[f'{key}.max']:g})"
+    median = "no measurable difference" if is_noise(results, key) else f"**{results[key]:g}**"
+    return f"{median} ({results[f'{key}.min']:g} to {results[f'{key}.max']:g})"
+
+
+def is_noise(results: Results, key: str) -> bool:
+    """Return whether the rounds of a ratio disagree on which side is ahead."""
+    return float(results.get(f"{key}.min", results[key])) <= 1 <= float(results.get(f"{key}.max", results[key]))
 
 
 BLOCKS: Final[Blocks] = {

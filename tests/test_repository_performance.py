@@ -93,6 +93,14 @@ def test_another_figure_makes_another_page() -> None:
     assert "98765" in results.render_page(page, found)
 
 
+def test_a_ratio_within_the_noise_is_not_published() -> None:
+    found = {**results.read(), "insights.tps_ratio": 1.1357, "insights.tps_ratio.min": 0.9, "insights.tps_ratio.max": 2}
+    page = results.render_page(results.PAGE.read_text(), found)
+    assert ("1.1357" in page, "no measurable difference (0.9 to 2)" in page) == (False, True)
+    assert ">1.14<" not in chart.render_ratios(found)
+    assert ">1.14<" in chart.render_ratios({**found, "insights.tps_ratio.min": 1.01})
+
+
 def test_the_results_are_one_flat_object_with_what_was_promised() -> None:
     found = results.read()
     assert [key for key in WANTED if key not in found] == []

@@ -110,8 +110,7 @@ def test_the_page_shows_what_was_measured_and_names_the_parts_that_were_not() ->
     shown = results.render_page(page, without | figures)
     assert not any(f"Part `{part}`, not measured." in shown for part in plan.PARTS)
     for text in (
-        "| **1.2** (1.2 to 1.2) | at least 1.4: **missed** | 5 |",
-        "| 6.5 | at most 8: kept | 3 |",
+        "against four of six receivers | **1.2** (1.2 to 1.2) |",
         "| the same with the materializer held | **1.8** (1.8 to 1.8) |",
         "| Borealis | 300 | 8 | 110 | 8 |",
         "| oltp_update_non_index | 499 | 4 | 15 | 3 |",

@@ -39,7 +39,7 @@ def test_turns_become_ratios_and_costs_of_a_commit_on_the_page(part: str) -> Non
     assert {key: found[f"{part}.c16.{key}"] for key in wanted} == wanted
     others = {key: value for key, value in results.read().items() if not key.startswith(f"{part}.")}
     page = results.render_page(results.PAGE.read_text(), others | found)
-    assert "| **Borealis / stock** | **1.75** (0.5 to 3) |  |" in page
+    assert "| **Borealis / stock** | no measurable difference (0.5 to 3) |  |" in page
     assert "the writer's own** | 1.125 | 2 |" in page
 
 

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from benchmarks import chart, results
+from benchmarks import chart, limits, results
 from benchmarks.plan.course import Course, Group, collect_figures
 from benchmarks.plan.parts import PARTS
 from benchmarks.plan.sizes import FULL, SIZES, describe_parts
@@ -71,9 +71,9 @@ def test_a_whole_run_keeps_earlier_figures_and_notes_only_for_the_parts_that_it_
 
 
 def test_each_part_has_a_table_with_its_sizes_and_its_seconds() -> None:
-    found = {**results.read(), "run.copy": "measured then.", "part.copy.sizes": "9 MB", "part.copy.took_s": 7}
+    found = {**results.read(), "run.gray": "measured then.", "part.gray.sizes": "9 MB", "part.gray.took_s": 7}
     page = results.render_page(results.PAGE.read_text(), found)
-    assert "Part `copy` (9 MB), measured then. It took 7 s." in page
+    assert "Part `gray` (9 MB), measured then. It took 7 s." in page
     assert [part for part in PARTS if f"Part `{part}`" not in page] == []
 
 
@@ -88,21 +88,17 @@ def test_the_default_run_has_the_sizes_that_the_limits_name() -> None:
     assert ({1, 8} <= set(FULL.database_gb), FULL.clones, FULL.mysql.database_gb) == (True, 15, 4)
 
 
-def test_a_limit_is_kept_missed_or_not_measured() -> None:
-    page = results.render_page(results.PAGE.read_text(), {**RUN, "idle.mib": 500, "idle.cpu_percent": 3.5})
-    for text in (
-        "| 500 | at most 500: kept | 350 |",
-        "| 3.5 | at most 3: **missed** | 1 |",
-        "|  | at most 120: not measured",
-    ):
-        assert text in page, text
+def test_only_a_measured_figure_beyond_its_limit_is_named() -> None:
+    missed = limits.find_shortcomings(limits.POSTGRESQL, {"idle.mib": 500, "idle.cpu_percent": 3.5})
+    assert missed == ["idle.cpu_percent is 3.5, and should be at most 3"]
 
 
 def test_the_chart_places_a_ratio_and_its_spread_around_the_line_at_one() -> None:
-    found = {"copy.vs_any4": 1, "copy.vs_any4.min": 0.25, "copy.vs_any4.max": 4}
+    found = {"copy.vs_any4": 1, "copy.vs_any4.min": 0.25, "copy.vs_any4.max": 4, "proxy.tps_ratio": 4}
     shapes = [each.attrib for each in ElementTree.fromstring(chart.render_ratios(found))]
     (dot,) = (each for each in shapes if "cx" in each)
-    (line,) = (each["d"] for each in shapes if each.get("stroke") == chart.INK)
-    assert line.startswith(f"M{dot['cx']} ")
-    assert int(dot["cx"]) == (chart.LEFT + chart.RIGHT) // 2
-    assert f"M{chart.LEFT} {dot['cy']}H{chart.RIGHT}" in [each.get("d") for each in shapes]
+    lines = [each["d"] for each in shapes if each.get("stroke") == chart.INK]
+    (bar,) = (each["d"] for each in shapes if each.get("stroke") == chart.NOISE)
+    assert {line.split()[0] for line in lines} == {f"M{(chart.LEFT + chart.RIGHT) // 2}"}
+    assert int(dot["cx"]) == chart.RIGHT
+    assert (bar.split()[0], bar.partition("H")[2]) == (f"M{chart.LEFT}", str(chart.RIGHT))

@@ -8,18 +8,18 @@ from benchmarks.tables import FAILOVER, Blocks, Results, by_size, figures, rende
 from tools.markdown_blocks import render_table
 
 LIMITS: Final = {
-    "mysql.c16.vs_semisync4": Limit(title="commits a second / stock with four of six receivers", least=1.4, aim=5),
-    "mysql.c16.vs_replicas": Limit(title="with two readers / stock with two replicas", least=1, aim=2),
-    "mysql.failover.median_s": Limit(title="failover, median, s", most=2, aim=1),
-    "mysql.failover.lost": Limit(title="acknowledged commits that failovers lost", most=0),
-    "mysql.switchover.gap_s": Limit(title="switchover, median, s", most=1),
-    "mysql.switchover.lost": Limit(title="acknowledged commits that switchovers lost", most=0),
-    "mysql.lag.p99_ms": Limit(title="lag at 500 commits of one row a second, p99, ms", most=20, aim=10),
-    "mysql.lag.tps": Limit(title="commits a second that were reached then", least=475),
-    "mysql.reader.ready_s.4gb": Limit(title="a new reader of 4 GB, s", most=8, aim=3),
-    "mysql.backtrack_s.4gb": Limit(title="a backtrack of 4 GB, s", most=8, aim=3),
-    "mysql.transaction.writer_mib": Limit(title="the writer's agent in a large transaction, MiB", most=300),
-    "mysql.transaction.reader_mib": Limit(title="the reader's agent, MiB", most=300),
+    "mysql.c16.vs_semisync4": Limit(least=1.4),
+    "mysql.c16.vs_replicas": Limit(least=1),
+    "mysql.failover.median_s": Limit(most=2),
+    "mysql.failover.lost": Limit(most=0),
+    "mysql.switchover.gap_s": Limit(most=1),
+    "mysql.switchover.lost": Limit(most=0),
+    "mysql.lag.p99_ms": Limit(most=20),
+    "mysql.lag.tps": Limit(least=475),
+    "mysql.reader.ready_s.4gb": Limit(most=8),
+    "mysql.backtrack_s.4gb": Limit(most=8),
+    "mysql.transaction.writer_mib": Limit(most=300),
+    "mysql.transaction.reader_mib": Limit(most=300),
 }
 SIDES: Final = {
     "borealis": "Borealis",
