@@ -178,8 +178,9 @@ class _Creator:
             steps = ["alter extension {0} update"]
         else:
             steps = ["drop extension {0}"] if state.installed else []
-            steps += [] if state.fixed_schema or schema in (SCHEMA, "") else ["create schema if not exists {1}"]
-            steps += ["create extension {0}" + (" with schema {1}" if schema else "")]
+            is_chosen = bool(schema) and not state.fixed_schema  # PostgreSQL creates the schema of a control file
+            steps += ["create schema if not exists {1}"] if is_chosen and schema != SCHEMA else []
+            steps += ["create extension {0}" + (" with schema {1}" if is_chosen else "")]
         for step in steps:
             await connection.execute(sql.SQL(step).format(sql.Identifier(name), sql.Identifier(schema)))
         await connection.execute("set local role none; set local search_path = pg_catalog")
