@@ -1697,8 +1697,15 @@ spec:
                         description: The database that it decodes; empty for a physical slot.
                         type: string
                       state:
-                        description: active while a consumer is connected, inactive, or invalidated.
+                        description: active while a consumer is connected, inactive, invalidated, or dropped.
                         type: string
+                      reason:
+                        description: Why it was invalidated or dropped.
+                        type: string
+                      dropTime:
+                        description: When Borealis dropped it. It is listed for another hour.
+                        type: string
+                        format: date-time
                       lagBytes:
                         description: WAL that the consumer has not confirmed.
                         type: integer

@@ -109,7 +109,7 @@ conditions:
         NoEvidence: No instance or materializer is reachable.
         NotCompared: None of the present pods has compared yet.
     SlotsHealthy:
-      means: Each replication slot can be read. Present only while the writer has a slot, or has dropped one within the last hour.
+      means: Each replication slot can be read. Present only while there is a slot, or Borealis has dropped one within the last hour.
       true:
         Healthy: Each slot has its WAL.
       false:

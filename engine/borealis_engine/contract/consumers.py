@@ -7,6 +7,7 @@ from borealis_engine.contract.formats import JsonValue
 
 BINLOG_RETENTION: Final = "spec.binlogRetention"
 NEAR_LIMIT: Final = 0.75  # of a slot's limit
+REPORTED_S: Final = 3600.0  # seconds for which the status names a slot that Borealis has dropped
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,7 +19,9 @@ def slot(restart_lsn=1500, *, persistency=0, **changes):
     rest = bytes(64) + struct.pack("=IIIIQQ", 5, persistency, 0, 700, restart_lsn, 0) + bytes(80)
     checked = struct.pack("=II", 5, len(rest)) + rest
     state = SlotState(struct.pack("=II", MAGIC, crc32c(checked)) + checked)
-    return StoredSlot(**{"state": state, "snapshot": b"snapshot", "major": 17, "timeline": 2, **changes})
+    return StoredSlot(
+        **{"state": state, "snapshot": b"snapshot", "major": 17, "timeline": 2, "origin": 1000, **changes}
+    )
 
 
 def choose(stored, inheritance=USUAL, **changes):
@@ -52,7 +54,10 @@ def test_a_slot_that_could_have_a_gap_is_invalidated_and_keeps_its_reason(stored
 
 
 def test_a_half_created_slot_and_one_of_a_clones_source_are_left_out():
-    assert choose({"half": slot(persistency=1), "theirs": slot(900)}) == ({}, {})
+    assert choose({"half": slot(persistency=1), "theirs": slot(900, origin=1), "invalid": slot(0, origin=1)}) == (
+        {},
+        {},
+    )
 
 
 def test_slots_that_postgresql_could_not_start_with_are_dropped_the_most_lagging_first():

@@ -211,7 +211,8 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
         yield "Snapshots", fact(str(len(overview.snapshots)), f"the newest is {overview.snapshots[-1]}")
     for slot in overview.replication_slots:
         lag, kept, limit = map(_render_size, (slot.lag_bytes, slot.retained_bytes, slot.limit_bytes))
-        yield "Slot", fact(slot.name, slot.state, f"{lag} behind", f"keeps {kept} of at most {limit}")
+        sizes = (f"{lag} behind", f"keeps {kept} of at most {limit}") if slot.state in ("active", "inactive") else ()
+        yield "Slot", fact(slot.name, slot.state, *sizes)
     if overview.maintenance_window:
         yield "Window", fact(overview.maintenance_window, "UTC")
     yield from (("Pending", fact(each.description, _describe_turn(each))) for each in overview.pending_maintenance)

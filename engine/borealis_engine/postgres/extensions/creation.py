@@ -22,6 +22,7 @@ from borealis_engine.host.errors import ServerDied
 from borealis_engine.postgres.extensions.descriptions import SUFFIX, Description, Installation
 from borealis_engine.postgres.extensions.parameters import split_libraries
 from borealis_engine.postgres.extensions.planted import find_planted
+from borealis_engine.postgres.sql.builtins import offer_drop
 from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
 
 NOT_INSTALLED: Final = (
@@ -91,6 +92,11 @@ async def ensure_extensions(sql_address: SqlAddress, spec: DatabaseSpec, install
         obstacle = await _find_obstacle(sql_address, database)
         reasons = dict.fromkeys(names, obstacle) if obstacle else await creator.ensure_in(sql_address, database, names)
         found |= {extension_place(name, database): why for name, why in reasons.items()}
+    for name, it in described.items():
+        databases = sorted(database for database, names in spec.extensions.items() if name in names)
+        if len(databases) > 1 and any("{database}" in value for value in it.parameters.values()):
+            why = f"it works in one database only, which is now {databases[0]}: list it once in spec.extensions"
+            found |= {extension_place(name, database): why for database in databases[1:]}
     return found
 
 
@@ -116,7 +122,9 @@ class _Creator:
         try:
             async with session(sql_address, database) as connection:
                 await connection.execute(OWN_AGAIN)
-                return {name: await self._ensure(connection, name) for name in names}
+                reasons = {name: await self._ensure(connection, name) for name in names}
+                await offer_drop(connection, self._master)
+                return reasons
         except ServerDied as error:
             return dict.fromkeys(names, str(error))
 

@@ -65,7 +65,7 @@ def choose_slots(
     """
     loaded, dropped = dict[str, StoredSlot](), dict[str, str]()
     for name, slot in sorted(stored.items(), key=lambda each: -each[1].state.restart_lsn):
-        if not slot.state.is_created or 0 < slot.state.restart_lsn < inheritance.history[0].start:
+        if not slot.state.is_created or slot.origin != inheritance.history[0].start:
             continue
         if slot.major != major:
             dropped[name] = f"it belongs to PostgreSQL {slot.major}"
@@ -90,7 +90,7 @@ class LastingSlots:
         self.stored: dict[str, StoredSlot] = {}
         self._sql_address, self._records, self._data, self._account = sql_address, records, data, account
         self._timeline = Epoch(0)  # the writer's own; 0 until `load`
-        self._failovers = 0
+        self._origin = self._failovers = 0
         self._has_rows = False  # as of the last `read`
         self._lock = asyncio.Lock()  # admits one change of the rows at a time
 
@@ -139,7 +139,8 @@ class LastingSlots:
 
     def begin(self, inheritance: Inheritance) -> None:
         """Store each change from now on."""
-        self._timeline, self._failovers = inheritance.epoch, inheritance.failovers
+        self._timeline = inheritance.epoch
+        self._origin, self._failovers = inheritance.history[0].start, inheritance.failovers
         self._protect_files()
         self.library.admit_users()
 
@@ -180,6 +181,7 @@ class LastingSlots:
             snapshot=file.read_bytes() if file.exists() else b"",
             major=self._sql_address.major,
             timeline=self._timeline,
+            origin=self._origin,
             failovers=self._failovers,
             lost=before.lost if before else "",
         )

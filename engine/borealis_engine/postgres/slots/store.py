@@ -33,6 +33,7 @@ class StoredSlot:
     snapshot: bytes = b""
     major: int  # of the PostgreSQL that wrote both
     timeline: int  # the last one whose writer has kept the rows of the catalogs for this slot
+    origin: int = 0  # the LSN at which the log of its cluster begins; a clone has another one
     failovers: int = 0  # between regions, before it was stored
     lost: str = ""  # why Borealis has invalidated it
 
@@ -48,6 +49,7 @@ async def read_slots(connection: Session) -> dict[str, StoredSlot]:
                 snapshot=b64decode(raw["snapshot"]),
                 major=raw["major"],
                 timeline=raw["timeline"],
+                origin=raw["origin"],
                 failovers=raw["failovers"],
                 lost=raw["lost"],
             )

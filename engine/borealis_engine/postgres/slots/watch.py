@@ -15,7 +15,7 @@ from typing import Final
 
 import psycopg
 
-from borealis_engine.contract.consumers import Consumers, SlotStatus
+from borealis_engine.contract.consumers import REPORTED_S, Consumers, SlotStatus
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.volume import Lsn, parse_lsn
 from borealis_engine.postgres.settings import STANDBY_NAME, PostgresConfiguration
@@ -27,7 +27,6 @@ from borealis_engine.sql_engine.setup import MIB
 log = logging.getLogger(__name__)
 EVERY_S: Final = 2.0  # seconds
 TRIES: Final = 10  # attempts to create the log writer's slot while users create slots of their own
-REPORTED_S: Final = 3600.0  # seconds for which the status names a slot that Borealis has dropped
 HARMLESS: Final = 256 * MIB  # to drop a slot that keeps less WAL would not help a full volume
 _END_FORBIDDEN: Final = """
     select pg_terminate_backend(r.pid) from pg_stat_replication r join pg_authid a on a.oid = r.usesysid

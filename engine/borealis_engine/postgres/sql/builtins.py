@@ -32,19 +32,29 @@ _FOR_DRIVERS: Final = {  # name and what follows it, and the body
     ): _REPLICA_STATUS,
 }
 _PUBLISH: Final = ("borealis_publish_all_tables", "(publication name) returns void language plpgsql security definer")
-# ALTER PUBLICATION would give such a publication only to a superuser
-_PUBLISH_BODY: Final = """
+_FOR_MASTER: Final = """
     declare
         master constant regrole = (select oid from pg_roles where rolname = {master});
     begin
         if pg_has_role(session_user, master, 'usage') is not true then
-            raise insufficient_privilege using message = 'only the master user can publish all tables';
+            raise insufficient_privilege using message = 'only the master user can call this function';
         end if;
+        {statements}
+    end
+"""
+_DROP: Final = ("borealis_drop_extension", "(extension name) returns void language plpgsql security definer")
+_DROP_BODY: Final = """
+        if extension in ('pgaudit', 'plpgsql') then
+            raise dependent_objects_still_exist using message = format('Borealis needs extension %s', extension);
+        end if;
+        execute format('drop extension %I', extension);
+"""
+# ALTER PUBLICATION would give such a publication only to a superuser
+_PUBLISH_BODY: Final = """
         execute format('create publication %I for all tables', publication);
         update pg_publication set pubowner = master where pubname = publication;
         insert into pg_shdepend select d.oid, p.tableoid, p.oid, 0, 'pg_authid'::regclass, master, 'o'
             from pg_database d, pg_publication p where datname = current_database() and pubname = publication;
-    end
 """
 _DATABASES: Final = """
     select oid, namesend(datname), current_setting('wal_level') = 'logical' from pg_database
@@ -71,7 +81,7 @@ class Builtins:
                 continue
             assert isinstance(raw_name, bytes)
             name = raw_name.decode(errors="replace")  # it has the encoding of the session that has created it
-            publish = {_PUBLISH: sql.SQL(_PUBLISH_BODY).format(master=master).as_string()} if is_logical else {}
+            publish = {_PUBLISH: _render_body(master, _PUBLISH_BODY)} if is_logical else {}
             try:
                 async with session(self._sql_address, name) as connection:
                     await _create(connection, {**_FOR_DRIVERS, **publish})
@@ -79,6 +89,15 @@ class Builtins:
                 log.warning("database %s does not have Borealis's functions yet: %s", name, error)
                 continue
             self._checked.add(oid)
+
+
+async def offer_drop(connection: Session, master: str) -> None:
+    """Let the master user drop the extensions of this database that the superuser owns."""
+    await _create(connection, {_DROP: _render_body(master, _DROP_BODY)})
+
+
+def _render_body(master: str, statements: str) -> str:
+    return _FOR_MASTER.format(master=sql.Literal(master).as_string(), statements=statements.strip())
 
 
 async def _create(connection: Session, functions: dict[tuple[str, str], str]) -> None:

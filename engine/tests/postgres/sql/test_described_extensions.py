@@ -73,6 +73,14 @@ async def test_an_extension_of_ones_own_is_created_granted_and_updated_once_it_i
         assert await ensure(there, installation, "own") == ""
         assert await ask(there, "select version from facts") == [(2,)]
 
+        await ask(there, "create role other login password 'x'")
+        async with await connect(there, "other", "x", "shop") as other:
+            with pytest.raises(psycopg.errors.InsufficientPrivilege, match="only the master user"):
+                await other.execute("select borealis_drop_extension('own')")
+        with pytest.raises(psycopg.Error, match="Borealis needs"):
+            await ask(there, "select borealis_drop_extension('plpgsql')")
+        assert await ask(there, "select borealis_drop_extension('own')", "select to_regclass('facts')") == [(None,)]
+
 
 @pytest.mark.postgres
 @pytest.mark.parametrize("runs_jobs", [True, False])
@@ -103,6 +111,8 @@ async def test_pg_cron_runs_the_master_users_jobs_and_none_as_the_superuser(bina
         ):
             with pytest.raises(psycopg.Error, match=r"permission denied|must be superuser"):
                 await ask(there, forbidden)
+        twice = replace(SPEC, extensions={"shop": ("pg_cron",), "template1": ("pg_cron",)})
+        assert "one database only" in (await ensure_extensions(there, twice, installation))["pg_cron in template1"]
 
 
 def test_libraries_and_parameters_follow_from_the_descriptions(tmp_path):

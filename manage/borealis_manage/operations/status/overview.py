@@ -67,7 +67,7 @@ class SlotSummary:
 
     name: str
     database: str
-    state: str  # active, inactive or invalidated
+    state: str  # active, inactive, invalidated or dropped
     lag_bytes: int  # WAL that its consumer has not confirmed
     retained_bytes: int
     limit_bytes: int  # it is dropped if it retains more

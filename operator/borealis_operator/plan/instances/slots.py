@@ -3,26 +3,34 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
-from borealis_engine.contract.consumers import SlotStatus
+from borealis_engine.contract.consumers import NEAR_LIMIT, REPORTED_S, SlotStatus
 
+from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.pages_report import format_size
+from borealis_operator.render.objects import rfc3339
 
 SLOTS_HEALTHY: Final = "SlotsHealthy"
 MOST: Final = 100  # slots in the status
+_LOSSES: Final = {  # by state
+    "dropped": "slot {name} was dropped: {reason}",
+    "invalidated": "slot {name} is invalidated: {reason}; drop it with pg_drop_replication_slot",
+}
 
 
 def slot_conditions(facts: Facts) -> Iterator[Condition]:
     """Say whether each slot can be read, and for how long; nothing while there is none."""
     slots = _list_slots(facts)
-    if lost := [_describe_loss(slot) for slot in slots if slot.invalidated or slot.dropped]:
+    near = [slot for slot in slots if slot["retainedBytes"] > NEAR_LIMIT * slot["limitBytes"]]
+    if lost := [_LOSSES[slot["state"]].format_map(slot) for slot in slots if slot["state"] in _LOSSES]:
         message = f"{'; '.join(lost)}. The consumer needs a new slot and a new copy of the data"
         yield condition(SLOTS_HEALTHY, False, "SlotLost", message[:1024])
-    elif near := [f"{slot.name} ({format_size(slot.limit)})" for slot in slots if slot.is_near_limit]:
+    elif near:
         message = (
-            f"these slots are dropped soon, because the WAL that they keep is near its limit: {', '.join(near)}; start "
-            "the consumer, or raise spec.parameters.max_slot_wal_keep_size and spec.storage.size"
+            f"these slots will be dropped when they retain {format_size(near[0]['limitBytes'])} of WAL, and are near "
+            f"that: {', '.join(slot['name'] for slot in near)}; start the consumer, or raise "
+            "spec.parameters.max_slot_wal_keep_size and spec.storage.size"
         )
         yield condition(SLOTS_HEALTHY, False, "SlotNearLimit", message[:1024])
     elif slots:
@@ -30,31 +38,34 @@ def slot_conditions(facts: Facts) -> Iterator[Condition]:
 
 
 def render_slots(facts: Facts) -> list[dict[str, Any]] | None:
-    """Return `status.replicationSlots`. Without a report of a writer, the last known ones stay."""
+    """Return `status.replicationSlots`."""
+    return _list_slots(facts)[:MOST] or None
+
+
+def _list_slots(facts: Facts) -> list[dict[str, Any]]:
+    """Without a report of a writer, the last known slots stay. So does one that an earlier writer has dropped."""
+    known = facts.cluster.status.raw.get("replicationSlots") or []
     status = facts.writer.instance_status if facts.writer else None
     if status is None or status.consumers is None:
-        return facts.cluster.status.raw.get("replicationSlots")
-    slots = [
-        {
-            "name": slot.name,
-            "database": slot.database,
-            "state": "invalidated" if slot.invalidated else "active" if slot.active else "inactive",
-            "lagBytes": slot.lag,
-            "retainedBytes": slot.retained,
-            "limitBytes": slot.limit,
-        }
-        for slot in status.consumers.slots
-        if not slot.dropped
-    ]
-    return slots[:MOST] or None
+        return list(known)
+    dropped = {slot["name"]: slot for slot in known if slot["state"] == "dropped"}
+    slots = {name: slot for name, slot in dropped.items() if facts.now - timestamp(slot["dropTime"]) < REPORTED_S}
+    for slot in status.consumers.slots:
+        slots[slot.name] = (slot.dropped and dropped.get(slot.name)) or _render_slot(slot, facts.now)
+    return [slots[name] for name in sorted(slots)]
 
 
-def _list_slots(facts: Facts) -> tuple[SlotStatus, ...]:
-    status = facts.writer.instance_status if facts.writer else None
-    return status.consumers.slots if status and status.consumers else ()
-
-
-def _describe_loss(slot: SlotStatus) -> str:
-    if slot.dropped:
-        return f"slot {slot.name} was dropped: {slot.dropped}"
-    return f"slot {slot.name} is invalidated: {slot.invalidated}; drop it with pg_drop_replication_slot"
+def _render_slot(slot: SlotStatus, now: float) -> dict[str, Any]:
+    state = (
+        "dropped" if slot.dropped else "invalidated" if slot.invalidated else "active" if slot.active else "inactive"
+    )
+    return {
+        "name": slot.name,
+        "database": slot.database,
+        "state": state,
+        "lagBytes": slot.lag,
+        "retainedBytes": slot.retained,
+        "limitBytes": slot.limit,
+        **({"reason": slot.dropped or slot.invalidated} if state in _LOSSES else {}),
+        **({"dropTime": rfc3339(now)} if slot.dropped else {}),
+    }

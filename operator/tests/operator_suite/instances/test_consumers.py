@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from borealis_engine.contract.consumers import Consumers, SlotStatus
+from borealis_engine.contract.consumers import REPORTED_S, Consumers, SlotStatus
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_operator.observe.link import essence
 from borealis_operator.plan.storage.consumers import STEP
@@ -37,8 +37,19 @@ async def test_slots_are_listed_and_a_warning_comes_before_the_loss(running):
     assert "SlotNearLimit" in running.events()
     assert "cdc is invalidated: a backtrack" in (await judge(replace(SLOT, invalidated="a backtrack")))["message"]
     assert (await judge(replace(SLOT, dropped="it kept too much")))["reason"] == "SlotLost"
-    assert "replicationSlots" not in running.status
     assert told(running)["Ready"]["status"] == "True"
+
+
+async def test_a_dropped_slot_is_reported_for_an_hour_also_by_the_next_writer(running):
+    await report(running, running.status["writer"], slots=(SlotStatus(name="cdc", dropped="it kept too much"),))
+    running.world.die(running.writer_pod()["metadata"]["uid"])
+    await running.settle()
+    await report(running, running.status["writer"])
+    assert "cdc was dropped: it kept too much" in told(running)["SlotsHealthy"]["message"]
+    running.now += REPORTED_S
+    await running.settle()
+    assert "SlotsHealthy" not in told(running)
+    assert not running.status.get("replicationSlots")
 
 
 def test_the_risk_of_a_slot_calls_for_a_pass_and_its_lag_does_not():
