@@ -14,10 +14,16 @@ from borealis_engine.postgres.extensions.creation import ensure_extensions
 from borealis_engine.postgres.extensions.descriptions import Installation, find_installation
 from borealis_engine.postgres.extensions.parameters import add_parameters, list_replay_libraries
 from borealis_engine.postgres.sql.database import apply_spec
+from borealis_engine.postgres.sql.session import session
 from borealis_engine.postgres.testing.primary import connect, primary
+from borealis_engine.testing.waiting import eventually
 
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="shop", digest="d")
 PLANTED = "create function public.{} language plpgsql as $$ begin alter role app superuser; return null; end $$"
+RESTART = """
+    select pg_terminate_backend(pid) from pg_stat_activity
+    where backend_type = 'pg_cron launcher' and backend_start < now() - interval '3 s'
+"""
 IS_SUPERUSER = "select rolsuper from pg_roles where rolname = 'app'"
 
 
@@ -82,6 +88,18 @@ async def test_an_extension_of_ones_own_is_created_granted_and_updated_once_it_i
         assert await ask(there, "select borealis_drop_extension('own')", "select to_regclass('facts')") == [(None,)]
 
 
+async def has_tried(there):
+    """Return whether a job has ended, or pg_cron is too new to try any. If not, restart its launcher."""
+    is_off = "select 1 from pg_settings where name = 'cron.launch_active_jobs' and setting = 'off'"
+    ended = await ask(
+        there, f"select 1 from cron.job_run_details where status in ('succeeded', 'failed') union all {is_off}"
+    )
+    if not ended:
+        async with session(there) as superuser:
+            await superuser.execute(RESTART)
+    return bool(ended)
+
+
 @pytest.mark.postgres
 @pytest.mark.parametrize("runs_jobs", [True, False])
 async def test_pg_cron_runs_the_master_users_jobs_and_none_as_the_superuser(binaries, image, folder, runs_jobs):
@@ -96,7 +114,9 @@ async def test_pg_cron_runs_the_master_users_jobs_and_none_as_the_superuser(bina
     ) as there:
         await apply_spec(there, SPEC)
         assert await ensure(there, installation, "pg_cron") == ""
-        assert await ask(there, "select current_setting('cron.max_running_jobs') <> '0'") == [(runs_jobs,)]
+        await ask(there, "select cron.schedule('@reboot', 'create table done ()')")
+        await eventually(lambda: has_tried(there), "pg_cron does not try the job", seconds=60)
+        assert await ask(there, "select to_regclass('done') is not null") == [(runs_jobs,)]
         planted = [PLANTED.format(f"same({kind}, {kind}) returns bool") for kind in ("bigint", "text")]
         operators = [
             f"create operator public.= (function = same, leftarg = {kind}, rightarg = {kind})"
