@@ -296,6 +296,10 @@ async def test_a_reader_whose_server_dies_is_back_in_the_same_process_each_time(
     Nothing of the old server remains.
     """
     (_, reader), (_, query, value) = lasting, BY_ENGINE[engine]
+
+    def list_kinds() -> list[str]:
+        return sorted(path.name.partition("-")[0] for path in (reader.directory / f"data-{reader.number}").iterdir())
+
     for _ in range(4):
         before = reader.server_pids()
         os.kill(reader.server_pid(), signal.SIGKILL)
@@ -303,7 +307,7 @@ async def test_a_reader_whose_server_dies_is_back_in_the_same_process_each_time(
         await reader.ready(Role.READER)
         assert not before & reader.server_pids()
         # The old directory is deleted once the reader is ready
-        await reader.until(lambda _: len(list((reader.directory / f"data-{reader.number}").iterdir())) == 1)
+        await reader.until(lambda _: list_kinds() == ["changes", "data"])
         assert await ask(reader, query) == value
 
 
