@@ -251,4 +251,4 @@ async def test_a_resignation_that_is_cancelled_leaves_no_connection(eu: Region) 
         await eventually(last.ended.done)
         await stop_tasks(resigning)
         await leader.resign()
-    assert not last._members.connected
+    assert not last.members.connected

@@ -114,7 +114,7 @@ class Leading:
 
     async def held(self, number: int) -> bytes:
         """Return the part of the sent log that a member holds, up to D, decrypted."""
-        members, id = self.owner._members, self.nodes.known(number).id
+        members, id = self.owner.members, self.nodes.known(number).id
         log = await members.read_log_bytes(id, start=WAL_END, upto=self.postgres.durable, epoch=self.owner.epoch)
         assert (self.postgres.log[:32] in log) == (members.keys is None)
         return LogCipher(members.keys).crypt(self.owner.elected.result().history, WAL_END, log)
@@ -239,7 +239,7 @@ async def test_a_reader_at_a_spare_hears_of_the_last_commit(leading: Leading, mo
     owner, postgres, member = leading.owner, leading.postgres, leading.nodes.known(5)
     monkeypatch.setattr(Sparing, "choose", lambda self, leader: [member.id])
     monkeypatch.setattr(Announcing, "pace", lambda self, cpu_pressure: pace_s)
-    async with converse(owner._members._endpoint, member) as reader:
+    async with converse(owner.members._endpoint, member) as reader:
         await reader.send(Subscribe(start=WAL_END))
         await reader.receive()
         owner.take_back()
@@ -270,8 +270,8 @@ async def test_the_ack_of_a_spare_for_log_that_it_was_not_sent_is_refused(leadin
     async with asyncio.timeout(DEADLINE_S):
         await in_step(owner, leading.nodes)
     append = Append(epoch=owner.epoch, stream=peer.stream, lsn=peer.next, durable=peer.next, data=data, beat=0)
-    owner._members.send(spare, append)
-    assert select.select([owner._members.transport(spare).fileno], [], [], DEADLINE_S)[0]
+    owner.members.send(spare, append)
+    assert select.select([owner.members.transport(spare).fileno], [], [], DEADLINE_S)[0]
     monkeypatch.setattr(Sparing, "choose", lambda self, leader: [spare])
     monkeypatch.setattr(leading.writer, "describe", describe_with_waiting_log)
     owner._lender.lend()
@@ -332,7 +332,7 @@ async def test_whatever_is_torn_or_strange_comes_out_right(leading: Leading) -> 
                 if dice.random() < 0.03:
                     unsent += packet(b"N", b"SNOTICE\0Mwell\0\0")
             if dice.random() < 0.02:
-                line = dice.choice(list(leading.owner._members._lines.values()))
+                line = dice.choice(list(leading.owner.members._lines.values()))
                 if line.channel is not None:
                     line.channel.close("for a test")
             if dice.random() < 0.2:

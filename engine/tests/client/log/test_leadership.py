@@ -112,7 +112,7 @@ async def test_a_member_that_returns_under_load_is_sent_contiguous_log(monkeypat
     monkeypatch.setattr(leader, "UNDER_WAY", 2 * leader.IN_FLIGHT)
     owner = Leadership(config=CONFIG, tls=NOTHING, lease=60.0, log=WalFormat(16 << 20), make_image=NOTHING)
     volume = Volume(owner)
-    monkeypatch.setattr(owner, "_members", volume)
+    monkeypatch.setattr(owner, "members", volume)
     owner.start()
     volume.deliver()
     elected = owner.elected.result()
@@ -149,7 +149,7 @@ async def candidate(monkeypatch: pytest.MonkeyPatch, *, living: int, lease: floa
     )
     volume = Volume(owner)
     volume.living = Epoch(living)
-    monkeypatch.setattr(owner, "_members", volume)
+    monkeypatch.setattr(owner, "members", volume)
     answering = asyncio.create_task(answer(volume))
     try:
         with pytest.raises(LeadershipEnded) as ended:

@@ -89,7 +89,7 @@ def loop() -> Iterator[JumpingLoop]:
 def idle(loop: JumpingLoop) -> Idle:
     def lead() -> Idle:
         owner = Leadership(config=CONFIG, tls=NOTHING, lease=LEASE, log=WalFormat(16 << 20), make_image=NOTHING)
-        volume = owner._members = PromptVolume(owner)
+        volume = owner.members = PromptVolume(owner)
         owner.start()
         return Idle(owner, volume)
 

@@ -60,8 +60,11 @@ def find_faults(sockets: str, database: str) -> list[str]:
 
 
 def connect(sockets: str, database: str) -> "psycopg.Connection[tuple[object, ...]]":
-    """Connect to an instance as PostgreSQL's superuser."""
-    return psycopg.connect(host=sockets, user=SUPERUSER, dbname=database, autocommit=True, connect_timeout=10)
+    """Connect to an instance as PostgreSQL's superuser, whose own search path lacks the users' tables."""
+    path = "-c search_path=public"
+    return psycopg.connect(
+        host=sockets, user=SUPERUSER, dbname=database, options=path, autocommit=True, connect_timeout=10
+    )
 
 
 def _ask(connection: "psycopg.Connection[tuple[object, ...]]", query: LiteralString) -> list[str]:

@@ -38,7 +38,7 @@ def slot_conditions(facts: Facts) -> Iterator[Condition]:
 
 
 def render_slots(facts: Facts) -> list[dict[str, Any]] | None:
-    """Return `status.replicationSlots`."""
+    """Return the list for `status.replicationSlots`."""
     return _list_slots(facts)[:MOST] or None
 
 

@@ -47,6 +47,7 @@ ParametersApplied      T       T         T       T         ?           ?      - 
 ExtensionsReady        T       ?         ?       F         F           F      -       -       -
 CollationsCurrent      -       -         -       -         -           -      -       -       -
 TablesHaveKeys         -       -         -       -         -           -      -       -       -
+SlotsHealthy           -       -         -       -         -           -      -       -       -
 UpgradeHealthy         -       -         -       -         -           -      -       -       -
 InstancesUpToDate      T       T         T       T         T           T      -       -       -
 StorageUpToDate        T       T         T       T         T           T      -       -       -
