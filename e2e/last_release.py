@@ -35,7 +35,7 @@ def publish(kind: Kind, today: Images) -> Images:
             image, file = f"borealis/{name}:{LAST}", f"--file=images/{name}.Dockerfile"
             run("docker", "build", "--quiet", *arguments, *more, file, f"--tag={image}", context, timeout=1800)
             names[name] = publish_image(kind, image)
-    return replace(today, mysql="", **names)
+    return replace(today, mysql="", postgis="", **names)
 
 
 def _fill(context: Path) -> None:
