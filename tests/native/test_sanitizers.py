@@ -33,8 +33,15 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
         "agent/test_agent_failover.py::test_a_writer_is_never_far_ahead_of_the_volume[postgresql-agents0]",
         "postgres/preload/test_writer_rules.py",
         "postgres/images/test_page_checksums.py",
+        "agent/postgres/test_agent_slots.py::"
+        "test_a_slot_survives_a_kill_without_readers_and_a_failover_far_behind_its_consumer",
     ),
-    "mysql/preload": (STACKED, "mysql/test_mysql_preload.py", "agent/mysql/test_agent_mysql_security.py"),
+    "mysql/preload": (
+        STACKED,
+        "mysql/test_mysql_preload.py",
+        "agent/mysql/test_agent_mysql_security.py",
+        "agent/mysql/test_agent_binlog.py::test_a_new_reader_and_the_next_writer_offer_what_earlier_writers_logged",
+    ),
     "mysql/plugin": ("mysql/plugin/test_plugin_in_mysqld.py", "mysql/plugin/test_plugin_for_programs.py"),
 }
 MISTAKES = {
@@ -70,7 +77,7 @@ def test_the_sanitizers_find_nothing(sanitized: SanitizedEngine, library: str, r
         "--tb=short",
         "-p",
         "no:cacheprovider",
-        f"--basetemp={tmp_path}/inner",
+        f"--basetemp={tmp_path.parent}/inner",  # the paths of unix sockets must be short
         "-k",
         "not valgrind and not sanitizers",
     )

@@ -73,7 +73,9 @@ int rename(const char *from, const char *to) {
 
 int mkdir(const char *path, mode_t mode) {
   NEXT(mkdir);
-  return table && !is_loaded() && behind(path, SLOTS) && serves_user() ? fail(EROFS) : next(path, mode);
+  /* The log writer's slot is created before the proof, on which `serves_user` depends. */
+  int is_of_user = behind(path, SLOTS) && strcmp(path, SLOTS "volume.tmp") && serves_user();
+  return table && !is_loaded() && is_of_user ? fail(EROFS) : next(path, mode);
 }
 
 DIR *opendir(const char *path) {
