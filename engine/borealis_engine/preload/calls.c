@@ -12,7 +12,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdarg.h>
 #include <sys/sendfile.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -265,13 +264,7 @@ static void note_new(int fd) {
 #define OPEN(name) \
   int name(const char *path, int flags, ...) { \
     NEXT(name); \
-    mode_t mode = 0; \
-    if (flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE) { \
-      va_list more; \
-      va_start(more, flags); \
-      mode = va_arg(more, mode_t); \
-      va_end(more); \
-    } \
+    TAKE_MODE(mode, flags); \
     int fd = next(path, flags, mode); \
     if (flags & (O_CREAT | O_TRUNC) && notes_wanted()) note_new(fd); \
     return fd; \

@@ -6,6 +6,7 @@
 #define BOREALIS_PRELOAD_H
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>
@@ -16,6 +17,16 @@
 #define NEXT(name) \
   static __typeof__(&name) next; \
   if (!next) next = (__typeof__(&name))dlsym(RTLD_NEXT, #name)
+
+/* Declare `mode` in a wrapper of `open`. The caller has passed it behind `flags` only if a file may be created. */
+#define TAKE_MODE(mode, flags) \
+  mode_t mode = 0; \
+  if (flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE) { \
+    va_list more; \
+    va_start(more, flags); \
+    mode = va_arg(more, mode_t); \
+    va_end(more); \
+  }
 
 #pragma GCC visibility push(hidden)
 /* Map the file that an environment variable names. Return NULL if it is not set; end the process if that fails. */

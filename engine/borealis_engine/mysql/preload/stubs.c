@@ -7,7 +7,6 @@
 #include <errno.h>
 #include <execinfo.h>
 #include <fcntl.h>
-#include <stdarg.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -31,13 +30,7 @@ static int is_stub(int fd) {
 
 int open64(const char *path, int flags, ...) {
   NEXT(open64);
-  mode_t mode = 0;
-  if (flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE) {
-    va_list more;
-    va_start(more, flags);
-    mode = va_arg(more, mode_t);
-    va_end(more);
-  }
+  TAKE_MODE(mode, flags);
   const char *name = strrchr(path, '/');
   int fd = next(path, flags, mode);
   if (!rules || !name || strncmp(name, BINLOG, strlen(BINLOG))) return fd;

@@ -15,7 +15,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -117,13 +116,7 @@ static const char *find_segment(const char *path) {
 #define OPEN(name) \
   int name(const char *path, int flags, ...) { \
     NEXT(name); \
-    mode_t mode = 0; \
-    if (flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE) { \
-      va_list more; \
-      va_start(more, flags); \
-      mode = va_arg(more, mode_t); \
-      va_end(more); \
-    } \
+    TAKE_MODE(mode, flags); \
     int fd = next(path, flags, mode); \
     const char *segment = (flags & O_ACCMODE) == O_RDONLY ? find_segment(path) : NULL; \
     if (!segment) return fd; \
