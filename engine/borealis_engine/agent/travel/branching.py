@@ -18,7 +18,7 @@ from typing import Final
 from borealis_engine.agent.attachment import InstanceIdentity
 from borealis_engine.agent.takeover import campaign, unless_ended
 from borealis_engine.agent.travel.restoration import Restored
-from borealis_engine.client.errors import ImageNotMade, LeadershipEnded
+from borealis_engine.client.errors import FeedBroken, ImageNotMade, LeadershipEnded
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.log.log_format import LogFormat
@@ -33,6 +33,7 @@ from borealis_engine.proto.image import Image
 
 log = logging.getLogger(__name__)
 DRAFT: Final = Lsn(1 << 62)  # position of the unfinished image that keeps the uploaded blobs: above all other images
+ANSWER_S: Final = 15.0  # seconds for one of the storage nodes to report the history
 
 
 class Overtaken(LeadershipEnded):
@@ -89,8 +90,15 @@ class Branching:
             await leadership.aclose(resign=True)
 
     async def find_history(self, *, after: Epoch) -> History:
-        """Return the volume's history. Raise Overtaken if a later epoch has committed: its leader may never end."""
-        history, durable = await NearestLogSource(self._members, zone=self._identity.zone).find_durable()
+        """Return the volume's history. Raise Overtaken if a later epoch has committed: its leader may never end.
+
+        Raise FeedBroken if no storage node answers, so that the caller can report why it waits.
+        """
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                history, durable = await NearestLogSource(self._members, zone=self._identity.zone).find_durable()
+        except TimeoutError as error:
+            raise FeedBroken("no storage node is reachable") from error
         if any(entry.epoch > after and entry.start < durable for entry in history):
             raise Overtaken("the log has gone on in a later epoch")
         return history
