@@ -250,7 +250,19 @@ async def test_a_commit_waits_for_the_volume_also_after_it_was_cancelled(agents:
 
 @pytest.mark.parametrize("agents", [(CALM_LEASE_S, {})], indirect=True)
 @pytest.mark.engine("postgresql")
-async def test_a_writer_is_never_far_ahead_of_the_volume(agents: list[Agent]) -> None:
+@pytest.mark.parametrize(
+    ("statement", "least", "most"),
+    [
+        ("insert into t select generate_series(1000, 1000000)", MIB / 2, 3 * MIB),
+        (
+            "select pg_logical_emit_message(true, '', repeat('x', 1 << 20)) from generate_series(1, 80)",
+            28 * MIB,
+            48 * MIB,
+        ),
+    ],
+    ids=["it writes pages", "it writes only WAL"],
+)
+async def test_a_writer_is_never_far_ahead_of_the_volume(agents, statement, least, most):
     writer, load, nodes = await create(agents), Load(), agents[0].nodes
     await seed(writer, load)
     # It reads no table: a page needs a buffer, and the log of that buffer's old page could not be written
@@ -259,12 +271,12 @@ async def test_a_writer_is_never_far_ahead_of_the_volume(agents: list[Agent]) ->
         other.prepare_threshold = 0
         assert await one(other, ahead) < MIB
         async with nodes.frozen(0, 1, 2):
-            insert = asyncio.create_task(client.execute("insert into t select generate_series(1000, 3000000)"))
+            insert = asyncio.create_task(client.execute(statement))
             async with asyncio.timeout(DEADLINE_S):
-                while await one(other, ahead) < 60 * MIB:  # noqa: ASYNC110
+                while await one(other, ahead) < least:  # noqa: ASYNC110
                     await asyncio.sleep(0.02)
             await asyncio.wait({insert}, timeout=1)
-            assert await one(other, ahead) < 96 * MIB
+            assert await one(other, ahead) < most
         await asyncio.wait_for(insert, DEADLINE_S)
 
 

@@ -3,9 +3,9 @@
    1. A commit waits for the volume in SyncRepWaitForLSN. If that wait is cancelled or its session terminated, PostgreSQL
       logs a warning, and then makes the commit visible and acknowledges it. The writing of the warning waits here until the
       volume has the commit.
-   2. A transaction can write log faster than the volume takes it. The log would fill the instance's disk, and a later commit
-      would wait for all of it. So a transaction that is more than TRANSACTION_AHEAD ahead of the volume waits when it
-      next writes a page or extends a file. If it does neither, the write of the log itself waits, from LOG_AHEAD on.
+   2. A transaction can write log faster than the volume takes it, and every other commit would wait behind that log. So
+      when it writes a page or extends a file, it keeps in step with the volume, and the queue lasts about QUEUE_NS. If it
+      does neither, the write of the log itself waits, from LOG_AHEAD on.
    3. A writer whose lease has passed may have a successor. Its agent stops it then, unless the agent was frozen. Once the
       lease has passed, each `send` to a client fails, and PostgreSQL ends the session.
    4. Logical decoding reads WAL that is flushed locally, which a failover may discard. Such a read waits for the volume.
@@ -27,8 +27,10 @@
 
 /* Bytes. It must exceed a segment (SEGMENT_MIB of initdb.py; 16 MiB at most): the volume gets log once it is flushed,
    and only the end of a segment forces that. */
-#define TRANSACTION_AHEAD (64ULL << 20)
-#define LOG_AHEAD (TRANSACTION_AHEAD + (16ULL << 20))
+#define LOG_AHEAD (32ULL << 20)
+#define QUEUE_NS 20000000
+#define LEAST_STRIDE (64ULL << 10)
+#define MOST_STRIDE (1ULL << 20) /* two strides fill what the log writer has under way (UNDER_WAY of core/leading) */
 
 static void sleep_ms(long milliseconds) { nanosleep(&(struct timespec){.tv_nsec = milliseconds * 1000000}, NULL); }
 
@@ -78,13 +80,28 @@ ssize_t writev(int fd, const struct iovec *data, int count) {
 
 /* --- rule 2 */
 
-/* Log is written only in critical sections, so the process does not hold WALWriteLock here. */
-static void pause_transaction(void) {
-  uint64_t end = transaction_end(), limit = TRANSACTION_AHEAD + log_buffer_size();
-  while (end && layout_proven() && end > confirmed_lsn(FLUSHED) + limit && may_pause_transaction()) {
-    wake_walsenders();
-    sleep_ms(1);
-  }
+static int64_t read_clock(void) {
+  struct timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return now.tv_sec * 1000000000LL + now.tv_nsec;
+}
+
+/* Whenever the log has grown by a stride, hand it to the volume, and wait for the stride before it. A short transaction
+   does not wait: its process's last stride became durable with an earlier commit. The stride shrinks if the volume is slow.
+
+   Log is written only in critical sections, so the process does not hold WALWriteLock here. */
+static void pace_transaction(void) {
+  static uint64_t last, stride = MOST_STRIDE;
+  static int64_t last_at;
+  uint64_t end = transaction_end();
+  if (end < last + stride || !layout_proven() || !may_pause_transaction()) return;
+  int before = errno, waited = 0;
+  int64_t flushed_at = read_clock();
+  flush_log(end);
+  for (; confirmed_lsn(FLUSHED) < last && may_pause_transaction(); waited = 1) sleep_ms(1);
+  stride = waited && read_clock() - last_at > QUEUE_NS ? stride * 3 / 4 : stride + LEAST_STRIDE;
+  stride = stride < LEAST_STRIDE ? LEAST_STRIDE : stride > MOST_STRIDE ? MOST_STRIDE : stride;
+  last = end, last_at = flushed_at, errno = before;
 }
 
 /* The process holds WALWriteLock. Others need it to tell the log writer's walsender that there is more, and even a query
@@ -103,7 +120,7 @@ static void await_log(const void *data, size_t size) {
 #define WRITE_AT(name, offset_type) \
   ssize_t name(int fd, const void *data, size_t size, offset_type offset) { \
     NEXT(name); \
-    pause_transaction(); \
+    pace_transaction(); \
     await_log(data, size); \
     return next(fd, data, size, offset); \
   }
@@ -113,7 +130,7 @@ WRITE_AT(pwrite64, off64_t)
 /* PostgreSQL 16 extends files by this call. */
 ssize_t pwritev(int fd, const struct iovec *data, int count, off_t offset) {
   NEXT(pwritev);
-  pause_transaction();
+  pace_transaction();
   return next(fd, data, count, offset);
 }
 

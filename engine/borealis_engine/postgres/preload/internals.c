@@ -33,6 +33,7 @@ extern void *MyReplicationSlot __attribute__((weak));
 extern void *MyLogicalRepWorker __attribute__((weak));
 extern uint32_t MyDatabaseId __attribute__((weak));
 extern int wal_segment_size __attribute__((weak));
+void XLogFlush(uint64_t end) __attribute__((weak));
 uint64_t GetFlushRecPtr(uint32_t *timeline) __attribute__((weak));
 uint64_t ReadNextFullTransactionId(void) __attribute__((weak));
 void ProcArraySetReplicationSlotXmin(uint32_t xmin, uint32_t catalog_xmin, bool locked) __attribute__((weak));
@@ -67,6 +68,8 @@ int may_pause_transaction(void) {
 void wake_walsenders(void) {
   if (WalSndWakeup) WalSndWakeup(1, 1);
 }
+
+void flush_log(uint64_t end) { XLogFlush(end); }
 
 int serves_user(void) {
   struct sockaddr_storage address;

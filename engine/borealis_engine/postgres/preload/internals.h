@@ -17,6 +17,7 @@ uint64_t confirmed_lsn(enum confirmation which); /* by the synchronous standby, 
 uint64_t log_buffer_size(void);                  /* the most bytes of log that one call writes */
 int may_pause_transaction(void);                 /* whether it has changed data, and is neither committing nor cancelled */
 void wake_walsenders(void);
+void flush_log(uint64_t end); /* locally, so that walsenders send it; only where `may_pause_transaction` */
 int serves_user(void);     /* whether its client has come by TCP. The agent connects by a unix socket */
 int is_interrupted(void);  /* whether its statement is cancelled, or its session terminated */
 int is_decoding(void);     /* whether it holds a slot, and is connected to a database, as the log writer is not */
