@@ -26,10 +26,11 @@ from borealis_engine.images.starting_image import InitialImage, LaterImage, Star
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import PAGE
-from borealis_engine.proto.tree import FileEntry, FileTree
+from borealis_engine.proto.tree import BUCKET_FILES, FileEntry, FileTree
 
 log = logging.getLogger(__name__)
 LARGE: Final = 1 << 20  # bytes; a smaller file is cheaper to extract at once than to fetch page by page
+MANY: Final = 4096  # files, as estimated from the buckets of the tree; with more, the small ones come later, too
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,7 +62,7 @@ class DataDirectory:
         """
 
         def is_wanted_now(file: FileEntry) -> bool:
-            return not (lazily and file.size >= LARGE and file.size % PAGE == 0 and rules.may_lack_pages(file.path))
+            return not (lazily and file.size >= least and file.size % PAGE == 0 and rules.may_lack_pages(file.path))
 
         try:
             if isinstance(image, InitialImage):
@@ -69,7 +70,8 @@ class DataDirectory:
                 await asyncio.to_thread(unpack, plain, path)
                 await asyncio.to_thread(rules.write_initial_log, plain, path)
                 return cls(path=path, image=image, rules=rules)
-            lazily = image.lazily
+            lazily, has_many = image.lazily, len(image.manifest.tree) * BUCKET_FILES > MANY
+            least = PAGE if has_many and not rules.reads_all_files else LARGE
             evicts = lazily and not fits(image, path, working_space)
             reserve = not (evicts or stays_sparse)
             tree = await extract_files(

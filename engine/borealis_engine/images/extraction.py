@@ -13,7 +13,7 @@ from borealis_engine.host.errors import AttachFailed, DiskTooSmall
 from borealis_engine.images.blob_cipher import ImageUndecryptable
 from borealis_engine.images.image_reader import Read, Stretch, read_tree, visit_pages
 from borealis_engine.proto.manifest import Manifest, ManifestMalformed
-from borealis_engine.proto.pages import PAGE
+from borealis_engine.proto.pages import EXTENT, PAGE
 from borealis_engine.proto.tree import FileEntry, FileTree
 
 FILES_A_TURN: Final = 32  # that are created in one turn of the event loop
@@ -79,7 +79,7 @@ async def _create(tree: FileTree, data: Path, reserved: Callable[[FileEntry], bo
                 os.truncate(descriptor, file.size)
         finally:
             os.close(descriptor)
-        if not number % FILES_A_TURN or reserved(file):
+        if not number % FILES_A_TURN or file.size >= EXTENT:
             await asyncio.sleep(0)  # there may be a million, and a leader in this process has a lease to keep
 
 

@@ -13,6 +13,10 @@ class FileRules(Protocol):
     All paths are relative to the data directory, whose own path is "". Threads call the methods, several at once.
     """
 
+    @property
+    def reads_all_files(self) -> bool:
+        """Whether the server reads a part of each table's files when it starts."""
+
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return those of a folder's entries that belong in an image.
 

@@ -1,5 +1,6 @@
 """How fast a replica replays log. Time in which it waits for log or for a CPU does not count. Pure."""
 
+from collections import Counter
 from dataclasses import dataclass
 from typing import Final
 
@@ -15,8 +16,8 @@ LONGEST_S: Final = 16
 ENOUGH: Final = 4 * MIB  # bytes of log that make a measurement
 MEMORY: Final = 4  # times the worthwhile log, after which what was measured before counts half
 BACKLOG: Final = 1 * MIB  # bytes; with so much log to replay, a replica does not wait for log
-READS_MEMORY: Final = 8 * MIB  # bytes of log after which earlier reads count half: scattered changes write little
-COLD_SHARE: Final = 1 / 4  # of the least rate; the estimate counts a fetch for each read, but neighbours share one
+STRETCH: Final = 128 << 10  # bytes of log whose reads are counted together
+CHUNK_FETCHES: Final = 1.5  # an instance fetches some pages of a chunk alone before it takes whole chunks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,7 +48,7 @@ class ReplayRate:
         self.worthwhile_log, self._fetch_s = engine.worthwhile_log, engine.fetch_s
         self._assumed, self._enough, self._least = assumed, enough, engine.worthwhile_log / LONGEST_S
         self._bytes, self._seconds = 0.0, 0.0
-        self._reads, self._read_for = 0.0, 0.0  # pages, and the bytes of log that needed them
+        self._reads = Counter[int]()  # pages that replay has read, by the number of the stretch of log
         self._last: ReplayWork | None = None  # None after `interrupt`
 
     @property
@@ -57,16 +58,16 @@ class ReplayRate:
             return self._assumed
         return max(self._bytes / self._seconds, self._least)
 
-    def without_pages(self, *, database: int, seconds: float) -> float:
-        """Return the rate of a new instance in its first `seconds`. It has to fetch each page that this replica reads.
+    def without_pages(self, start: Lsn, end: Lsn, *, database: int) -> float:
+        """Return the rate of a new instance for this log. It has to fetch each page that this replica has read for it.
 
-        It fetches no page twice, so a small `database` (bytes) costs little.
+        It fetches no page twice, so a small `database` (bytes) costs little. Reads before `start` are forgotten.
         """
-        if self._bytes < self._enough or not self._reads:
+        self._reads = Counter({at: reads for at, reads in self._reads.items() if at >= start // STRETCH})
+        fetches = min(self._reads.total(), CHUNK_FETCHES * database / (CHUNK_PAGES * PAGE))
+        if end <= start or not fetches:
             return self.value
-        one_by_one = 1 / (1 / self.value + self._fetch_s * self._reads / max(self._read_for, READS_MEMORY))
-        after_all = self.value * (1 - self._fetch_s * database / (CHUNK_PAGES * PAGE) / seconds)
-        return max(one_by_one, after_all, COLD_SHARE * self._least)
+        return (end - start) / ((end - start) / self.value + fetches * self._fetch_s)
 
     def interrupt(self) -> None:
         """Do not count the time until the next `observe`: replay is paused."""
@@ -80,13 +81,13 @@ class ReplayRate:
         """
         last, self._last = self._last, work
         if last is None or work.replayed < last.replayed or work.running < last.running:
+            # Another server may replay the same log again
+            self._reads = Counter({at: reads for at, reads in self._reads.items() if at <= work.replayed // STRETCH})
             return
         busy = min(last.backlog, work.backlog) >= BACKLOG
         waited = work.queued - last.queued
         self._bytes += work.replayed - last.replayed
         self._seconds += work.at - last.at - waited if busy else work.running - last.running
-        kept = 0.5 ** ((work.replayed - last.replayed) / READS_MEMORY)
-        self._reads = kept * self._reads + max(0, work.reads - last.reads)
-        self._read_for = kept * self._read_for + work.replayed - last.replayed
+        self._reads[work.replayed // STRETCH] += max(0, work.reads - last.reads)
         if self._bytes > MEMORY * self.worthwhile_log:
             self._bytes, self._seconds = self._bytes / 2, self._seconds / 2

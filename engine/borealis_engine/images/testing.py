@@ -82,6 +82,8 @@ class ToyFiles:
     Files that end in `.tmp` belong to one instance. A page of a table is damaged if it begins with ROTTEN.
     """
 
+    reads_all_files = False
+
     ROTTEN: Final = b"this page is rotten"
 
     def select(self, folder: str, names: Set[str]) -> Set[str]:

@@ -33,6 +33,8 @@ _TRANSFORMED: Final = range(14, 18)  # types of pages that were compressed or en
 class MysqlFiles:
     """The files of a data directory of MySQL 8.4."""
 
+    reads_all_files = True
+
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return the entries that belong in an image."""
         if folder == REDO:

@@ -44,6 +44,8 @@ _INIT: Final = "_init"  # the fork from which PostgreSQL resets an unlogged rela
 class PostgresFiles:
     """The files of a data directory of PostgreSQL 15 to 18."""
 
+    reads_all_files = False
+
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return the entries that belong in an image. Of an unlogged relation, that is only the init fork."""
         if folder in EMPTIED:

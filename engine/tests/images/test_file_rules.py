@@ -6,12 +6,13 @@ import os
 import sys
 import tarfile
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.errors import DirectoryDamaged
 from borealis_engine.images.capture import Capture, compare
-from borealis_engine.images.data_directory import LARGE, DataDirectory
+from borealis_engine.images.data_directory import LARGE, MANY, DataDirectory
 from borealis_engine.images.image_diff import Change, compare_images
 from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.lazy.missing_pages import is_available
@@ -126,3 +127,18 @@ async def test_a_server_fetches_pages_of_tables_and_the_next_image_has_its_write
     await lazy.faults.fill()
     assert (lazy.path / table).read_bytes() == (data / table).read_bytes()
     assert not lazy.needs_image
+
+
+@pytest.mark.skipif(not is_available(), reason="the preloaded library is not built here")
+@pytest.mark.parametrize("reads_all_files", [False, True])
+async def test_with_many_files_the_small_ones_come_later_and_together(data, tmp_path, monkeypatch, reads_all_files):
+    monkeypatch.setattr(ToyFiles, "reads_all_files", reads_all_files)
+    for number in range(MANY):
+        (data / f"tables/{number}").write_bytes(number.to_bytes(2) * (number % 3 * PAGE // 2))
+    image = await publish(Capture(data, tmp_path / "spool", TOY), MemoryImages(), lazily=True)
+    lazy = await extract(image, tmp_path / "lazy")
+    assert ("tables/1" in lazy.faults.paths) is not reads_all_files
+    lazy.faults._reader.read = reads = Mock(wraps=lazy.faults._reader.read)
+    await lazy.faults.fill()
+    assert reads.call_count < 20
+    assert await compare(image.manifest, lazy.path, TOY, image.read) == ()

@@ -30,6 +30,7 @@ from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.manifest import ImagePoint, Piece, parse_manifest
 from borealis_engine.proto.pages import PAGE
 from borealis_engine.proto.tree import FileTree
+from borealis_engine.testing.waiting import eventually
 
 from tests.suites import FULL
 
@@ -165,6 +166,11 @@ async def test_announced_pages_are_fetched_together(tmp_path: Path) -> None:
             await asyncio.sleep(0.01)
     assert most >= len(pages) // 2
     assert missing.of("tables/5/0", 0).bit_count() == 1024 - len(pages), "no other page of their chunks is written"
+    async with faults.serve(), asyncio.timeout(60):
+        faults._expect("tables/5/0", 9, 1)
+        await eventually(
+            lambda: not missing.of("tables/5/0", 0) >> 8 & 0xFF, "the extent is warm, so whole chunks come"
+        )
 
 
 async def test_announced_pages_that_never_come_hold_up_no_others(

@@ -37,6 +37,7 @@ log = logging.getLogger(__name__)
 RETRY_S: Final = 2.0  # seconds between two attempts while an image is due and the server cannot be quiesced yet
 FAILED_S: Final = 10.0  # seconds after an attempt that failed
 LONG_STATEMENT_S: Final = 5.0  # seconds of such statements that make no image due, whatever the target of replay is
+LEAST_REPLAY_S: Final = 3.0  # seconds of replay that are worth an image which frees no log
 NAMED: Final = 10  # differences that are logged one by one
 
 
@@ -178,19 +179,19 @@ class Imaging:
     def _is_due(self, replayed: Lsn) -> bool:
         """Return whether there is enough log for an image. Less is enough once the log rests.
 
-        An image that begins less than one alignment after the last one would free no log.
+        An image that begins less than one alignment after the last one frees no log. Only slow replay is worth it.
         """
         if self._repeated_s - self._imaged_s > max(self._config().replay_target, LONG_STATEMENT_S):
             return replayed > self.redo + 1  # the replay of a logical log begins one byte before the image's end
-        most = 0 if self._early else most_log(self._config(), self._cold_rate)
+        config, rate = self._config(), self._find_cold_rate(replayed)
+        most = 0 if self._early else most_log(config, rate)
         if self._rests:
             most = min(most, self._rate.worthwhile_log)
-        return replayed - self.redo > max(most, self._image.alignment)
+        return replayed - self.redo > max(most, min(self._image.alignment, rate * LEAST_REPLAY_S))
 
-    @property
-    def _cold_rate(self) -> float:
-        """Return how fast an instance replays that starts from the last image."""
-        return self._rate.without_pages(database=self._database, seconds=self._config().replay_target)
+    def _find_cold_rate(self, end: Lsn) -> float:
+        """Return how fast an instance replays up to `end` that starts from the last image."""
+        return self._rate.without_pages(self.redo, end, database=self._database)
 
     async def _make_image(self, quiesced: Quiesced) -> None:
         began = time.monotonic()
@@ -221,7 +222,7 @@ class Imaging:
             end=still.end,
             size=0,  # the capture counts it
             made_at=max(time.time(), still.committed_at),  # this machine's clock may be behind that of the writer
-            replay_rate=self._cold_rate,
+            replay_rate=self._find_cold_rate(still.end),
         )
 
     async def _capture_checked(self, point: ImagePoint) -> Captured:

@@ -59,7 +59,7 @@ class MissingPages:
         The server asks for them on a socket in the folder `sockets`, which its user has to be able to enter. With
         `evicts`, pages can be evicted. Raise OSError if there is no space for the map.
         """
-        found = {path: os.stat(data / path) for path in paths}
+        found = {path: os.stat(f"{data}/{path}") for path in paths}
         extents = sum(count_extents(info.st_size) for info in found.values())
         slots, device = 1 << (2 * extents).bit_length(), min(info.st_dev for info in found.values())
         with (data / MAP).open("xb+") as file:
@@ -89,7 +89,7 @@ class MissingPages:
         Otherwise the program would read zeros in place of missing pages.
         """
         Launcher().run([program, "--version"], account, cwd=self.data, variables=self.environment)
-        devices = {os.stat(self.data / path).st_dev for path in self.inodes}
+        devices = {os.stat(f"{self.data}/{path}").st_dev for path in self.inodes}
         return len(devices) == 1 and struct.unpack_from("=Q", self._map, _USERS_AT)[0] > 0
 
     @property
@@ -103,7 +103,7 @@ class MissingPages:
 
     def has_moved(self, path: str) -> bool:
         """Return whether the server has renamed or deleted a file. Here it keeps the path that it has in the image."""
-        return not self._is_at(self.data / path, path)
+        return not self._is_at(f"{self.data}/{path}", path)
 
     def of(self, path: str, extent: int) -> int:
         """Return a bitmap of the extent's pages that are neither fetched nor being written. Threads may call it."""
@@ -134,7 +134,7 @@ class MissingPages:
         with self._opened(path) as file:
             return 0 if file is None else self._call("evict", path, extent, file)
 
-    def _is_at(self, place: Path, path: str) -> bool:
+    def _is_at(self, place: Path | str, path: str) -> bool:
         try:
             return os.stat(place).st_ino == self.inodes[path]
         except (FileNotFoundError, NotADirectoryError):

@@ -29,6 +29,7 @@ log = logging.getLogger(__name__)
 HINTS: Final = 4096  # pages that the server is going to read, and that wait for their fetch; more hints are ignored
 BATCH: Final = 256  # hinted pages that are fetched at once
 BATCH_S: Final = 3.0  # seconds after which a batch is given up: one unreachable blob must not block other extents
+WARM: Final = 64  # pages of an extent; if the server has needed so many, it will need most chunks again
 STEP: Final = 256  # pages that the background fetches at once
 AT_ONCE: Final = 4  # extents that `fetch_all` fetches at once
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
@@ -118,14 +119,17 @@ class PageFaults:
         ManifestMalformed or OSError at once.
         """
         lost = None
-        for path, file in self._tree.files.items():
-            for first in range(0, file.size // PAGE, STEP):
-                at = time.monotonic()
+        for step in _plan_steps(self._tree):
+            at = time.monotonic()
+            if len(step) > 1:
+                with suppress(BlobUnavailable, ManifestMalformed):  # each file reports its own error below
+                    await self._fetch_together(step)
+            for (path, extent), pages in self._find_missing(step).items():
                 try:
-                    await self._fetch(path, first, STEP)
+                    await self.fetch_pages(path, extent, pages)
                 except BlobAbsent as error:
                     lost = error
-                await asyncio.sleep(time.monotonic() - at)
+            await asyncio.sleep(time.monotonic() - at)
         if lost is not None:
             raise lost
 
@@ -245,14 +249,15 @@ class PageFaults:
         """Fetch what is missing of pages of any extents, with few requests.
 
         `hinted` pages raise TimeoutError after BATCH_S. They are scattered, and the server names all that it needs.
-        So the other pages of their chunks are not written, which would cost more than all else.
+        So the other pages of their chunks are written only in extents of which it has needed many.
         """
         left = dict(wanted)
         while left:
             async with self._lock(left) as locked:
                 if missing := self._find_missing({extent: left.pop(extent) for extent in locked}):
+                    cold = {each for each in missing if hinted and (self.evicts or _is_cold(self.map.of(*each)))}
                     async with asyncio.timeout(BATCH_S if hinted else None):
-                        files = await self._reader.read(missing, exactly=hinted)
+                        files = await self._reader.read(missing, exactly=cold)
                     await asyncio.to_thread(self._write, files)
 
     def _find_missing(self, wanted: Wanted) -> Wanted:
@@ -278,6 +283,22 @@ class PageFaults:
                 files = await self._reader.read(self._find_missing({(path, extent): pages}))
                 await asyncio.to_thread(deque, files.get(path, ()), 0)  # unpacks the chunks, and keeps none
                 self.error = ""
+
+
+def _plan_steps(tree: FileTree) -> Iterator[Wanted]:
+    """Yield all pages, about STEP at a time. Small files share a step."""
+    step, count = dict[tuple[str, int], int](), 0
+    for path, file in tree.files.items():
+        for first in range(0, file.size // PAGE, STEP):
+            step[path, first // EXTENT_PAGES] = _window(first % EXTENT_PAGES, STEP)
+            if (count := count + min(STEP, file.size // PAGE - first)) >= STEP:
+                yield step
+                step, count = {}, 0
+    yield step
+
+
+def _is_cold(missing: int) -> bool:
+    return missing.bit_count() > EXTENT_PAGES - WARM
 
 
 def _window(first: int, count: int) -> int:

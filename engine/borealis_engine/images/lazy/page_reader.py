@@ -1,7 +1,7 @@
 """Reads single pages of an image. A page costs one chunk of a blob, and once the table of the layer that has it."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import islice
 from typing import Final, TypeAlias
@@ -26,15 +26,16 @@ class PageReader:
         self._extents = lru_cache(maxsize=FILES)(tree.extents)
         self._tables: dict[Piece, bytes] = {}  # the oldest first
 
-    async def read(self, wanted: Wanted, *, exactly: bool = False) -> dict[str, Iterator[Stretch]]:
-        """Return for each file the content of the wanted pages, and unless `exactly`, of their whole chunks.
+    async def read(self, wanted: Wanted, *, exactly: Container[tuple[str, int]] = ()) -> dict[str, Iterator[Stretch]]:
+        """Return for each file the content of the wanted pages: whole chunks, but in the extents `exactly`.
 
         The iterators unpack one chunk at a time. This call or an iterator raises ManifestMalformed if the image is
         malformed. `read` raises its own errors.
         """
         layers = [
-            (Placement(path=path, extent=extent, layer=layer, live=live & pages if exactly else live), live & pages)
+            (Placement(path=path, extent=extent, layer=layer, live=live & shown), live & pages)
             for (path, extent), pages in sorted(wanted.items())
+            for shown in [pages if (path, extent) in exactly else -1]
             for layer, live in find_live(self._extents(path)[extent], count_pages(self._files[path].size, extent))
             if live & pages
         ]

@@ -15,7 +15,7 @@ from borealis_engine.host.errors import ServerDied
 from borealis_engine.images.pace import Rest
 from borealis_engine.images.replay_rate import ASSUMED
 from borealis_engine.postgres.configuration_file import ConfigurationFile
-from borealis_engine.postgres.log.checkpoints import choose_log_limit, is_other
+from borealis_engine.postgres.log.checkpoints import choose_log_limit, is_other, is_overdue
 from borealis_engine.postgres.sql.session import SqlAddress, session
 from borealis_engine.service.grid import sleep_on_grid
 
@@ -40,6 +40,7 @@ class CheckpointKeeper:
         self._durable, self._newest, self._config = durable, newest, config
         self._rest = Rest()
         self._made = Lsn(0)  # the end of the log at the last checkpoint that was made because the log rested
+        self._last: tuple[float, Lsn] | None = None  # when the last checkpoint is known to have begun, and where
 
     async def run(self) -> None:
         """Look every LOOK_S until cancelled."""
@@ -52,7 +53,7 @@ class CheckpointKeeper:
             await sleep_on_grid(LOOK_S)
 
     async def look(self, now: float) -> None:
-        """Adapt the distance of checkpoints to the rate of replay, and make one if the log rests."""
+        """Adapt the distance of checkpoints to the rate of replay, and make one if it is overdue or the log rests."""
         newest, durable = self._newest(), self._durable()
         limit = choose_log_limit(self._config(), newest.replay_rate if newest else ASSUMED)
         if is_other(limit, self._file.current.log_limit):
@@ -61,5 +62,14 @@ class CheckpointKeeper:
         has_lowered = not self._made and not self._file.current.is_hot  # readers follow once there is an image
         if (self._rest.observe(now, durable) and durable - covered > POSTGRESQL.worthwhile_log) or has_lowered:
             self._made = durable
-            async with session(self._sql_address) as connection:
-                await connection.execute("checkpoint")
+        elif not self._is_overdue(now, durable):
+            return
+        self._last = now, durable
+        async with session(self._sql_address) as connection:
+            await connection.execute("checkpoint")
+
+    def _is_overdue(self, now: float, durable: Lsn) -> bool:
+        # After half of max_wal_size, PostgreSQL has begun a checkpoint by itself
+        if self._last is None or durable - self._last[1] >= self._file.current.max_wal_size / 2:
+            self._last = now, durable
+        return is_overdue(self._config(), seconds=now - self._last[0], written=durable - self._last[1])

@@ -14,6 +14,8 @@ from borealis_engine.images.replay_rate import MIB
 
 SHARE: Final = 0.5  # of the log between two images: the rest is for the log that comes while an image is made
 LEAST: Final = 16 * MIB  # four segments; below that PostgreSQL would make one checkpoint after the other
+SCATTERED: Final = 64 << 10  # bytes of log that may take a tenth of a second, if each record names another page
+LATE_S: Final = 0.5  # by which the last look may have been late
 CHANGED: Final = 1.25  # a limit that differs by less from the one in force is not worth a reload
 
 
@@ -25,3 +27,12 @@ def choose_log_limit(config: VolumeConfig, replay_rate: float) -> int:
 def is_other(limit: int, in_force: int) -> bool:
     """Return whether a limit differs enough from the one in force."""
     return max(limit, in_force) > CHANGED * min(limit, in_force)
+
+
+def is_overdue(config: VolumeConfig, *, seconds: float, written: int) -> bool:
+    """Return whether to ask for a checkpoint, so many seconds and bytes of log after the last one.
+
+    Scattered changes write little log for each page that a new instance has to fetch, and the limit follows only from
+    the next image on.
+    """
+    return seconds >= config.replay_target - LATE_S and written >= SCATTERED * config.replay_target

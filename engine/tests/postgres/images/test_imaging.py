@@ -113,6 +113,7 @@ async def run(replica: Replica, *statements: str) -> list[tuple[object, ...]]:
         return found
 
 
+REDO = "select redo_lsn::text from pg_control_checkpoint()"
 WORK = (
     "insert into t select i, repeat('x', 500) from generate_series(1, 20000) i",
     "update t set i = i + 1 where i % 7 = 0",
@@ -201,6 +202,24 @@ async def test_once_the_log_rests_a_checkpoint_and_an_image_are_made_of_what_is_
     await keeper.look(101.0)
     assert await run(writer, checkpoint) == [(True,)]
     assert (await maker.make()).manifest.point.redo >= parse_lsn(str(end))
+
+
+@pytest.mark.postgres
+async def test_little_log_gets_a_checkpoint_once_per_replay_target_and_a_trickle_gets_none(writer):
+    end, config = [Lsn(100 * MIB)], replace(CONFIG, replay_target=5.0)
+    keeper = CheckpointKeeper(
+        writer.server.sql_address, Mock(current=writer.server.configuration, change=AsyncMock()),
+        durable=lambda: end[0], newest=lambda: None, config=lambda: config,
+    )  # fmt: skip
+
+    async def makes_checkpoint(now, written):
+        [(before,)] = await run(writer, "create table if not exists c(i int)", "insert into c values (1)", REDO)
+        end[0] += written
+        await keeper.look(now)
+        return await run(writer, REDO) != [(before,)]
+
+    looks = [(0, 0), (2, MIB), (5, 0), (10, 1000), (15, 1000), (20, MIB), (25, 200 * MIB)]
+    assert [now for now, written in looks if await makes_checkpoint(now, written)] == [5, 20]
 
 
 @pytest.mark.postgres

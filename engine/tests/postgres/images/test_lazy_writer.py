@@ -10,6 +10,7 @@ import pytest
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.volume import Epoch
 from borealis_engine.host.errors import InstanceError
+from borealis_engine.images import data_directory
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.postgres.image_files import FILES
@@ -72,10 +73,12 @@ async def use(writer: Replica, seed: int) -> None:
             continue
 
 
+@pytest.mark.parametrize("many", [data_directory.MANY, 0], ids=["large files", "all files"])
 async def test_nothing_is_lost_or_comes_back_while_pages_come(
-    folder: Path, attach: Attach, volume: MemoryVolume
+    folder: Path, attach: Attach, volume: MemoryVolume, monkeypatch, many
 ) -> None:
     """A complete standby replays the log of the writer without pages, and both must have the same rows."""
+    monkeypatch.setattr(data_directory, "MANY", many)
     writer, standby = attach(1), attach(2)
     await writer.start(ignore)
     await make_writer(writer.server, volume, Epoch(2))

@@ -23,6 +23,7 @@ BEGINNING: Final = Pin(name=WINDOW, lsn=Lsn(0))  # holds all log, for the time b
 SHORT: Final = 0.9  # of a disk: claims have begun to grow before 80 %, and the volume is read-only from 95 % on
 RETRY_S: Final = 1800.0  # the window stays for a Backtrack that has failed: its own upload may be what fills the disks
 DENSITY: Final = 4  # images that stay each time that their age doubles
+RECENT_S, RECENT_SPAN_S = 600, 16  # most backtracks undo a recent mistake, so the last minutes keep nearly all images
 
 
 def window_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin, ...]:
@@ -64,7 +65,8 @@ def thin_out(images: Sequence[ImageStatus], *, now: float) -> list[ImageStatus]:
     """Return the first image of each span of time. Spans are powers of two, and merge as they age."""
     spans = dict[tuple[int, float], ImageStatus]()
     for image in images:
-        length = 1 << int(math.log2(max(1.0, (now - image.made_at) / DENSITY)))
+        age = now - image.made_at
+        length = 1 << int(math.log2(max(1.0, min(age / DENSITY, RECENT_SPAN_S if age < RECENT_S else math.inf))))
         spans.setdefault((length, image.made_at // length), image)
     return list(spans.values())
 

@@ -56,3 +56,11 @@ def test_three_days_keep_few_images_and_no_gap_is_longer_than_half_its_age() -> 
         kept = thin_out([*kept, image(now, now)], now=now)
     assert len(kept) < 64
     assert all(b.made_at - a.made_at <= max(120, (now - a.made_at) / 2) for a, b in pairwise(kept))
+
+
+def test_a_point_of_the_last_ten_minutes_has_an_image_shortly_before_it():
+    kept = []
+    for now in range(0, 3600, 5):
+        kept = thin_out([*kept, image(now, now)], now=now)
+    assert len(kept) < 64
+    assert max(b.made_at - a.made_at for a, b in pairwise(kept) if now - a.made_at < 600) <= 20
