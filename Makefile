@@ -119,7 +119,7 @@ soak: setup $(if $(findstring mysql,$(ENGINE)),mysql,postgresql)  ## an encrypte
 	$(SHIPPED) $(BIN)/python -m borealis_local.soak --engine $(ENGINE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(REPORT),--report $(REPORT)) $(if $(TRAVEL),--travel) $(if $(OPERATIONS),--operations) $(if $(REGIONS),--regions $(REGIONS)) $(if $(PLAIN),--plain)
 
-bench: setup  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (45 minutes; LONG=1: 2 hours; QUICK=1; PARTS=mysql; MINUTES=60 is a limit)
+bench: setup  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (2 hours; LONG=1; QUICK=1; PARTS=mysql; MINUTES=150 is a limit)
 	tools/prepare postgres
 	$(if $(filter mysql%,$(or $(PARTS),mysql)),tools/prepare mysql && tools/prepare sysbench)
 	$(BIN)/python -m benchmarks $(if $(QUICK),--quick --output benchmarks/results/quick.json) $(if $(DIR),--directory $(DIR)) \

@@ -1,7 +1,7 @@
 """`python -m benchmarks`: everything that `make bench` measures, and the page that shows it.
 
 The figures go to benchmarks/results/latest.json, or to the file that --output names, after each part. `--render` writes
-the page again from latest.json. A run of some --parts replaces only their figures there.
+the performance page and the README's tables from latest.json. A run of some --parts replaces only their figures.
 """
 
 import argparse
@@ -25,15 +25,12 @@ from borealis_engine.host.errors import InstanceError
 from borealis_engine.postgres.binaries import find_binaries
 from borealis_manage.errors import CommandError
 
-from benchmarks import chart, limits, machine, picture, results
-from benchmarks.mysql import plan as mysql
-from benchmarks.mysql import tables as mysql_tables
-from benchmarks.plan.course import Course, collect_figures
-from benchmarks.plan.parts import ENGINES, PARTS, plan_groups
-from benchmarks.plan.run import Run
-from benchmarks.plan.sizes import SIZES, describe_parts
+from benchmarks import machine, results
+from benchmarks.course import Course
+from benchmarks.parts import NAMES, PARTS, plan_groups
 from benchmarks.processes import BenchmarkFailed
-from benchmarks.tables import Results
+from benchmarks.rounds import Results
+from benchmarks.run import SIZES, Run
 
 PLACE: Final = Path("/var/tmp")  # on a disk; /tmp is in memory on many machines
 
@@ -53,11 +50,11 @@ def main() -> None:
     """Run what the command line asks for; exit status 1 if a part fails, 130 after Ctrl-C."""
     given = _arguments()
     if given.render:
-        _render()
+        results.render()
         return
     signal.signal(signal.SIGTERM, _interrupted)
     say, around = Progress(), dict[str, str | float]()
-    course = Course(given.parts, say, partial(_save, given, results.read(), around, say))
+    course = Course(given.parts, say, partial(_save, given, results.read(), around))
     try:
         _measure(given, course, around, say)
     except (BenchmarkFailed, CommandError, InstanceError) as failure:
@@ -79,42 +76,21 @@ def _measure(given: argparse.Namespace, course: Course, around: dict[str, str | 
         around |= machine.describe(scratch, binaries)
         machine.warn_if_busy(float(around["machine.busy_before"]), say)
         run = Run(size=SIZES[given.mode], scratch=scratch, binaries=binaries, account=account, say=say)
-        if course.wants(*mysql.PARTS):
-            mysql.find_programs(run)  # before the first part, so that a missing program is named at once
         course.follow(plan_groups(run, course), seconds=given.minutes and 60 * given.minutes)
 
 
-def _save(given: argparse.Namespace, earlier: Results, around: Results, say: Progress, course: Course) -> None:
+def _save(given: argparse.Namespace, earlier: Results, around: Results, course: Course) -> None:
     """Write what is measured so far. `earlier` is what latest.json had before the run."""
-    if not course.figures:
-        return
-    size = SIZES[given.mode]
-    found: Results = {
-        **collect_figures(course, describe_parts(size)),
-        **around,
-        "run.mode": given.mode,
-        "run.date": f"{datetime.now(UTC):%Y-%m-%d}",
-        "run.scale": size.scale,
-        "run.rounds": size.rounds,
-        "run.seconds_each": size.seconds,
-        "run.took_s": round(time.monotonic() - say.began),
-        "run.load_after": round(os.getloadavg()[0], 2),
-    }
-    if given.output.resolve() != results.LATEST:
-        results.write(found, given.output)
-        return
-    if set(given.parts) != set(PARTS):
-        found = results.merge(earlier, found, list(course.figures))
-    elif course.incomplete:
-        found = results.fill_in(earlier, found, [part for part in PARTS if part not in course.figures])
-    results.write(found, given.output)
+    found = dict(earlier) if given.output.resolve() == results.LATEST else {}
+    for part, figures in course.figures.items():
+        found |= {**figures, **results.describe_part(part, given.mode, around, f"{datetime.now(UTC):%Y-%m-%d}")}
+    if course.figures:
+        results.write(found | dict(around), given.output)
 
 
 def _report(given: argparse.Namespace, course: Course, say: Progress) -> None:
-    """Write the page, and say what each part took, which limits are missed, and how to repeat what failed."""
+    """Write the pages, and say what each part took, and how to repeat what failed."""
     say(f"seconds: {', '.join(f'{part} {seconds:.0f}' for part, seconds in course.seconds.items())}")
-    for missed in limits.find_shortcomings(limits.POSTGRESQL | mysql_tables.LIMITS, collect_figures(course, {})):
-        say(f"MISSED: {missed}")
     if course.figures:
         say(f"written to {given.output}")
     for part, reason in course.failures.items():
@@ -126,7 +102,7 @@ def _report(given: argparse.Namespace, course: Course, say: Progress) -> None:
         words += [] if given.output == results.LATEST else ["--output", str(given.output)]
         say(f"to repeat what is not complete: {shlex.join(words)}")
     if given.output.resolve() == results.LATEST:
-        _render()
+        results.render()
 
 
 @contextmanager
@@ -138,13 +114,6 @@ def _scratch(directory: Path) -> Iterator[Path]:
         yield scratch
     finally:
         shutil.rmtree(scratch, ignore_errors=True)
-
-
-def _render() -> None:
-    page = results.PAGE.read_text()
-    results.PAGE.write_text(results.render_page(page, results.read()))
-    results.PICTURE.write_text(picture.render_filling(results.read()))
-    results.CHART.write_text(chart.render_ratios(results.read()))
 
 
 def _interrupted(signum: int, frame: FrameType | None) -> None:
@@ -160,15 +129,16 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--parts",
         nargs="+",
-        choices=(*ENGINES, *PARTS),
+        choices=NAMES,
+        metavar="PART",
         default=PARTS,
-        help="parts, or engines for all of theirs; default: all",
+        help=f"{', '.join(PARTS)}; or an engine for all of its parts; default: all",
     )
     parser.add_argument("--directory", type=Path, default=PLACE, help=f"on the disk to measure (default {PLACE})")
     parser.add_argument("--output", type=Path, default=results.LATEST, help="default: benchmarks/results/latest.json")
-    parser.add_argument("--render", action="store_true", help="only make docs/reference/performance.md anew")
+    parser.add_argument("--render", action="store_true", help="only render the tables of the manual from the results")
     given = parser.parse_args()
-    named = {part for name in given.parts for part in ENGINES.get(name, (name,))}
+    named = {part for name in given.parts for part in NAMES[name]}
     given.parts = [part for part in PARTS if part in named]
     return given
 

@@ -5,35 +5,17 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from benchmarks.tables import Results, is_noise
+from benchmarks.rounds import Results, is_noise
 
 SECTIONS: Final[Mapping[str, Mapping[str, str]]] = {  # the title of each ratio by its key; above 1 is faster
-    "Against a PostgreSQL primary with two standbys": {
-        "standbys.c1.ratio": "TPC-B, 1 client",
-        "standbys.c16.ratio": "TPC-B, 16 clients",
-        "cloud.c16.ratio": "on a cloud's disks, 16 clients",
-        "cloud.c64.ratio": "on a cloud's disks, 64 clients",
+    "In production's setting": {
+        "production.c1": "TPC-B, 1 client",
+        "production.c16": "TPC-B, 16 clients",
+        "batch.rate": "batch job",
+        "small_disk": "reads with a small disk",
+        "mysql.production.c16": "MySQL, 16 clients",
     },
-    "Without readers, against PostgreSQL with six log receivers": {
-        "tpcb.c1.vs_any4": "TPC-B, 1 client",
-        "tpcb.c16.vs_any4": "TPC-B, 16 clients",
-        "tpcb.c64.vs_any4": "TPC-B, 64 clients",
-        "sustained.c16.vs_any4": "after a checkpoint, 16 clients",
-        "copy.vs_any4": "COPY",
-    },
-    "Against stock MySQL, 16 clients that write": {
-        "mysql.c16.vs_replicas": "two readers, two replicas",
-        "mysql.c16.vs_semisync4": "no readers, six log receivers",
-    },
-    "TPC-B with a feature, against Borealis without it": {
-        "pages.tps_ratio": "images",
-        "backup.tps_ratio": "backup",
-        "encrypted.tps_ratio": "encryption at rest",
-        "audit.tps_ratio": "audit log",
-        "insights.tps_ratio": "sampling of sessions",
-        "proxy.tps_ratio": "proxy",
-        "global.tps_ratio": "a secondary region",
-    },
+    "Without limits on disks and memory": {"reads": "reads by key", "cold.reads": "a new reader's first reads"},
 }
 WIDTH, LEFT, RIGHT, TOP, ROW = 760, 270, 730, 58, 21  # pixels
 INK, GRID, NOISE, FASTER, SLOWER = "#1f2328", "#d8dee4", "#6e7781", "#1b6ec2", "#c2621b"
@@ -54,7 +36,8 @@ class Axis:
 
 def render_ratios(results: Results) -> str:
     """Return the chart as SVG. It has a background of its own, so that a dark page does not hide its text."""
-    shown = {title: kept for title, rows in SECTIONS.items() if (kept := [key for key in rows if key in results])}
+    measured = {title: [key for key in rows if f"{key}.ratio" in results] for title, rows in SECTIONS.items()}
+    shown = {title: keys for title, keys in measured.items() if keys}
     powers = [math.log2(each) for keys in shown.values() for key in keys for each in _spread(results, key)]
     axis = Axis(low=math.floor(min([-1, *powers])), high=math.ceil(max([1, *powers])))
     body, y = list[str](), TOP
@@ -79,7 +62,7 @@ def render_ratios(results: Results) -> str:
 
 def _spread(results: Results, key: str) -> tuple[float, ...]:
     """Return the smallest ratio, the median and the largest. A ratio that was rounded to 0 has no logarithm."""
-    return tuple(max(0.001, float(results.get(f"{key}{end}", results[key]))) for end in (".min", "", ".max"))
+    return tuple(max(0.001, float(results[f"{key}.ratio{end}"])) for end in (".min", "", ".max"))
 
 
 def _ticks(axis: Axis) -> list[float]:

@@ -6,18 +6,20 @@ pgbench logs the latency of every transaction for all of them.
 
 import re
 import tempfile
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import psycopg
 
-from benchmarks.processes import BenchmarkFailed, run
+from benchmarks.processes import COMMAND_S, BenchmarkFailed, loading, run
 
 TABLES: Final = ("pgbench_accounts", "pgbench_branches", "pgbench_history", "pgbench_tellers")
-TPCB: Final = ("--builtin=tpcb-like",)
-SIMPLE: Final = ("--builtin=simple-update",)
+TPCB: Final = ("--builtin=tpcb-like", "--protocol=prepared")
+SIMPLE: Final = ("--builtin=simple-update", "--protocol=prepared")
+SELECT: Final = ("--builtin=select-only", "--protocol=prepared")
 _TPS: Final = re.compile(r"^tps = ([0-9.]+)", re.MULTILINE)
 _LATENCY: Final = re.compile(r"^latency average = ([0-9.]+) ms", re.MULTILINE)
 _COUNT: Final = re.compile(r"^number of transactions actually processed: ([0-9]+)", re.MULTILINE)
@@ -37,6 +39,12 @@ class Database:
     def connect(self) -> "psycopg.Connection[tuple[object, ...]]":
         """Open a connection in autocommit mode."""
         return psycopg.connect(self.conninfo, password=self.password or None, autocommit=True, connect_timeout=10)
+
+    def ask(self, *statements: str) -> Any:
+        """Run statements in a session of their own, and return the first value of the last one, if it has any."""
+        with self.connect() as connection:
+            *_, last = (connection.execute(statement.encode()) for statement in statements)
+            return (last.fetchone() or (None,))[0] if last.description else None
 
     @property
     def conninfo(self) -> str:
@@ -95,6 +103,13 @@ class PgBench:
             transactions=summary.transactions,
             latencies=parse_log(texts),
         )
+
+    @contextmanager
+    def writing(self, database: Database, rate: float) -> Iterator[None]:
+        """Commit simple updates at a fixed rate, from a second before the block until its end."""
+        words = [*SIMPLE, f"--rate={rate}", "--client=8", "--no-vacuum", f"--time={COMMAND_S:.0f}", database.conninfo]
+        with loading([self.program, *words], cwd=self.scratch, env={"PGPASSWORD": database.password}):
+            yield
 
     def _run(self, database: Database, *words: str) -> str:
         env = {"PGPASSWORD": database.password} if database.password else {}

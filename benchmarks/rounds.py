@@ -1,46 +1,67 @@
-"""What all comparisons share: rounds in which the configurations take turns, and the figures made from them."""
+"""What all comparisons share: alternating turns, a control of the peer against itself, and the figures from them.
+
+The peer has the first turn and the last, so each turn of Borealis lies between two of the peer. It is compared with
+their mean, which cancels a steady drift of the machine's speed. The control compares those two with each other.
+"""
 
 import statistics
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeVar
+from itertools import pairwise
+from typing import TypeAlias, TypeVar
 
 from benchmarks.processes import BenchmarkFailed
 
-Say = Callable[[str], None]
+Say: TypeAlias = Callable[[str], None]
+Results: TypeAlias = Mapping[str, str | float]
+Turn: TypeAlias = Mapping[str, float]  # the figures of one turn, by their names
 T = TypeVar("T")
-BOREALIS: Final = "borealis"
 
 
-def order(names: Sequence[str], number: int) -> list[str]:
-    """Return the order of a round; each round begins with another configuration."""
-    turn = number % len(names)
-    return [*names[turn:], *names[:turn]]
+def compare(key: str, ours: T, peer: T, take_turn: Callable[[T], Turn], rounds: int, say: Say) -> dict[str, float]:
+    """Let both sides take turns, and return `summarise` of each figure of a turn, as `<key>.<figure>`."""
+
+    def take(side: T, name: str) -> Turn:
+        turn = take_turn(side)
+        say(f"{key}, {name}: {', '.join(f'{what} {figure:.4g}' for what, figure in turn.items())}")
+        return turn
+
+    our_turns, their_turns = list[Turn](), [take(peer, "peer")]
+    for number in range(rounds):
+        our_turns.append(take(ours, f"round {number + 1}/{rounds}"))
+        their_turns.append(take(peer, "peer"))
+    found: dict[str, float] = {}
+    for name in our_turns[0]:
+        values, theirs = ([turn[name] for turn in turns] for turns in (our_turns, their_turns))
+        means = [(before + after) / 2 for before, after in pairwise(theirs)]
+        found |= summarise(f"{key}.{name}".rstrip("."), values, means, pairwise(theirs))
+    return found
 
 
-def ratio(ours: Sequence[float], theirs: Sequence[float]) -> float:
-    """Return the median of the ratios by round; above 1 is faster."""
-    return statistics.median(a / b for a, b in zip(ours, theirs, strict=True))
+def summarise(
+    key: str, ours: Sequence[float], theirs: Sequence[float], control: Iterable[tuple[float, float]]
+) -> dict[str, float]:
+    """Return both sides' medians, the median and the range of the rounds' ratios, and the control.
 
-
-def spread(key: str, ours: Sequence[float], theirs: Sequence[float]) -> dict[str, float]:
-    """Return the median of the rounds' ratios under `key`, and the smallest and the largest beside it."""
-    each = [a / b for a, b in zip(ours, theirs, strict=True)]
-    return {
-        key: round(ratio(ours, theirs), 3),
-        f"{key}.min": round(min(each), 3),
-        f"{key}.max": round(max(each), 3),
+    `control` has pairs of measurements of the peer. Its figure is the largest factor by which such a pair differs.
+    """
+    ratios = [_divide(a, b) for a, b in zip(ours, theirs, strict=True)]
+    figures = {
+        "ours": statistics.median(ours),
+        "peer": statistics.median(theirs),
+        "ratio": statistics.median(ratios),
+        "ratio.min": min(ratios),
+        "ratio.max": max(ratios),
+        "control": max(_divide(max(pair), min(pair)) for pair in control),
     }
+    return {f"{key}.{name}": round(figure, 3) for name, figure in figures.items()}
 
 
-def compare(key: str, pair: tuple[T, T], measure: Callable[[T], float], pairs: int, say: Say) -> dict[str, float]:
-    """Return the median of the pairs' ratios under `key`, with its spread."""
-    cases = dict(zip(("with", "without"), pair, strict=True))
-    found: dict[str, list[float]] = {case: [] for case in cases}
-    for number in range(pairs):
-        for case in order(list(cases), number):
-            found[case].append(measure(cases[case]))
-        say(f"{key}, pair {number + 1}/{pairs}: {found['with'][-1]:.2f} with, {found['without'][-1]:.2f} without")
-    return spread(key, found["with"], found["without"])
+def is_noise(results: Results, key: str) -> bool:
+    """Return whether a ratio lies within the spread of its control, or its rounds disagree on which side is ahead."""
+    ratio, least, most, control = (
+        float(results[f"{key}.{end}"]) for end in ("ratio", "ratio.min", "ratio.max", "control")
+    )
+    return 1 / control <= ratio <= control or least <= 1 <= most
 
 
 def percentile(values: Iterable[float], share: float) -> float:
@@ -51,9 +72,6 @@ def percentile(values: Iterable[float], share: float) -> float:
     return ordered[min(len(ordered) - 1, int(len(ordered) * share))]
 
 
-def sum_processor(key: str, turns: Sequence[Mapping[str, float]], commits: int) -> dict[str, float]:
-    """Return the processor seconds for 1,000 commits of each group of processes, and of all, over all turns."""
-    groups = dict.fromkeys(group for used in turns for group in used)
-    seconds = {group: sum(used.get(group, 0.0) for used in turns) for group in groups}
-    seconds["all"] = sum(seconds.values())
-    return {f"{key}.{group.replace(' ', '_')}_s": round(1000 * each / commits, 3) for group, each in seconds.items()}
+def _divide(a: float, b: float) -> float:
+    """Divide two figures, neither of which counts as less than the last digit of the results."""
+    return max(a, 0.001) / max(b, 0.001)

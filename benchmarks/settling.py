@@ -3,69 +3,52 @@
 import time
 from typing import Any, Final
 
-from benchmarks.local_cluster import LocalCluster
+from benchmarks.cluster import MeasuredCluster
 from benchmarks.processes import COMMAND_S
-from benchmarks.usage import beneath
+from benchmarks.usage import Meter
 
 IDLE: Final = 0.1  # share of a processor that a materializer without work uses at most
 IDLE_S: Final = 1.0
 ASK_S: Final = 0.25  # each question for a status is a TLS handshake
 
 
-def await_idle(cluster: LocalCluster[Any], seconds: float = IDLE_S) -> None:
-    """Wait until there is a materializer that has had nothing to do for so many seconds."""
+def await_idle(cluster: MeasuredCluster[Any]) -> None:
+    """Wait until the materializer has replayed the log of this moment, and then has had nothing to do for a while."""
+    end, statuses = cluster.flushed(), cluster.statuses()
 
-    def idle() -> bool:
-        pod, used = cluster.materializer()[0], processor_s(cluster)
-        time.sleep(seconds)
-        return bool(pod) and pod == cluster.materializer()[0] and processor_s(cluster) - used < IDLE * seconds
+    def is_idle() -> bool:
+        pod, main = cluster.materializer()
+        if not pod or not any(each.replay_lsn >= end for each in statuses.materializers()):
+            return False
+        meter = Meter({main: pod})
+        time.sleep(IDLE_S)
+        return meter.read()[pod] < IDLE * IDLE_S
 
-    cluster.until(idle, "the materializer does not come to rest", seconds=COMMAND_S)
-
-
-def processor_s(cluster: LocalCluster[Any]) -> float:
-    """Return the processor seconds that the present materializer has used, its server included; 0 if there is none."""
-    pod, main = cluster.materializer()
-    return sum(process.own_s + process.reaped_s for process in beneath([main])) if pod else 0.0
+    cluster.until(is_idle, "the materializer does not come to rest", seconds=COMMAND_S, every=ASK_S)
 
 
-def await_image(cluster: LocalCluster[Any]) -> None:
-    """Wait until an image has what was loaded."""
-    end = cluster.flushed() - cluster.engine.worthwhile_log
-    cluster.until(lambda: cluster.imaged() >= end, "no image is made", seconds=COMMAND_S, pause=ASK_S)
+def await_image(cluster: MeasuredCluster[Any]) -> None:
+    """Wait for the image that is made when the log rests, if the log since the last one is worth an image."""
+    end, statuses = cluster.flushed() - cluster.engine.worthwhile_log, cluster.statuses()
+
+    def is_made() -> bool:
+        return any(each.image_lsn >= end for each in statuses.materializers())
+
+    cluster.until(is_made, "no image is made", seconds=COMMAND_S, every=ASK_S)
     await_idle(cluster)
 
 
-def await_pages(cluster: LocalCluster[Any]) -> None:
-    """Wait until the instances and the materializer, if there is one, have all pages."""
+def await_pages(cluster: MeasuredCluster[Any]) -> None:
+    """Wait until the instances have all pages."""
     statuses = cluster.statuses()
-    cluster.until(
-        lambda: not any(each.missing_pages for each in (*statuses.instances(), *statuses.materializers())),
-        "pages stay missing",
-        seconds=COMMAND_S,
-        pause=ASK_S,
-    )
+
+    def are_here() -> bool:
+        return not any(each.missing_pages for each in statuses.instances())
+
+    cluster.until(are_here, "pages stay missing", seconds=COMMAND_S, every=ASK_S)
 
 
-def have_readers(cluster: LocalCluster[Any], readers: int) -> None:
-    """Have so many readers, with all pages, and nothing else to do."""
-    cluster.scale(readers)
-    cluster.until(lambda: cluster.whole(readers), f"there are not {readers} readers")
-    cluster.until(lambda: not cluster.missing_pages(), "the readers do not get all pages", pause=ASK_S)
-    await_idle(cluster)
-
-
-def request_reader(cluster: LocalCluster[Any]) -> str:
-    """Ask a cluster without readers for one, and return its pod as soon as that exists."""
-    writer = cluster.status()["writer"]
-    cluster.scale(1)
-    cluster.until(lambda: len(cluster.instances()) == 2, "there is no pod for the new reader")
-    (pod,) = set(cluster.instances()) - {writer}
-    return pod
-
-
-def remove_reader(cluster: LocalCluster[Any]) -> None:
-    """Have no reader, and wait until the last one is gone."""
-    cluster.scale(0)
-    cluster.until(lambda: len(cluster.instances()) == 1, "the reader is not deleted")  # it may never have been ready
-    cluster.until(lambda: cluster.whole(0) and not cluster.has_ending_pods(), "the reader does not go")
+def have_readers(cluster: MeasuredCluster[Any], readers: int) -> None:
+    """Have so many readers, and wait until the cluster is available with them."""
+    cluster.patch({"readers": readers})
+    cluster.until(lambda: cluster.healthy(readers) and cluster.settled(), f"there are not {readers} readers")

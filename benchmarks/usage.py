@@ -6,15 +6,13 @@ children. For processes that run during the whole measurement, two readings of /
 
 import os
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 TICK_S: Final = 1 / os.sysconf("SC_CLK_TCK")
-GROUPS: Final = ("postgres", "walsenders", "log writer", "storage nodes", "receivers")
 SETTLE_S: Final = 0.1  # until the postmaster has collected the backends that ended
-_SHIM: Final = "shim.py"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,29 +40,9 @@ def beneath(roots: Iterable[int]) -> list[Process]:
     return found
 
 
-def group(command: str) -> str:
-    """Return what a process is for, one of GROUPS; empty for processes that no commit needs."""
-    if _SHIM in command:
-        return ""
-    if "borealis-storage" in command:
-        return "storage nodes"
-    if "borealis-agent" in command:
-        return "log writer"
-    if "pg_receivewal" in command:
-        return "receivers"
-    if command.startswith("postgres:") and "walsender" in command:
-        return "walsenders"
-    first = os.path.basename(command.partition(" ")[0])
-    return "postgres" if first in ("postgres", "postgres:") else ""
-
-
-def totals(processes: Iterable[Process]) -> dict[str, float]:
-    """Return the processor seconds of each group."""
-    found = dict.fromkeys(GROUPS, 0.0)
-    for process in processes:
-        if name := group(process.command):
-            found[name] += process.own_s + (process.reaped_s if name == "postgres" else 0.0)
-    return found
+def is_postgres(command: str) -> bool:
+    """Return whether a command line is that of one of PostgreSQL's processes."""
+    return os.path.basename(command.partition(" ")[0]) in ("postgres", "postgres:")
 
 
 def totals_by_root(groups: Mapping[int, str], processes: Iterable[Process]) -> dict[str, float]:
@@ -81,15 +59,15 @@ def totals_by_root(groups: Mapping[int, str], processes: Iterable[Process]) -> d
 class Meter:
     """Measures the processor seconds of each group from its creation until `read`."""
 
-    def __init__(self, roots: Iterable[int], add_up: Callable[[list[Process]], Mapping[str, float]] = totals) -> None:
-        self._roots, self._add_up = tuple(roots), add_up
-        self._before = add_up(beneath(self._roots))
+    def __init__(self, groups: Mapping[int, str]) -> None:
+        """`groups` is that of `totals_by_root`."""
+        self._groups, self._before = groups, totals_by_root(groups, beneath(groups))
 
-    def read(self) -> Mapping[str, float]:
-        """Return the groups that used processor time, with their seconds."""
+    def read(self) -> dict[str, float]:
+        """Return the seconds of each group."""
         time.sleep(SETTLE_S)
-        used = {name: after - self._before[name] for name, after in self._add_up(beneath(self._roots)).items()}
-        return {name: seconds for name, seconds in used.items() if seconds > 0}
+        after = totals_by_root(self._groups, beneath(self._groups))
+        return {name: seconds - self._before[name] for name, seconds in after.items()}
 
 
 def parse(pid: int, stat: str, command: str) -> Process:
@@ -104,22 +82,9 @@ def command_of(pid: int) -> str:
     return Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace").strip()
 
 
-def age_of(pid: int) -> float:
-    """Return for how many seconds a process has run (proc(5): its start is field 22, in ticks since the boot)."""
-    started = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19]) * TICK_S
-    return time.clock_gettime(time.CLOCK_BOOTTIME) - started
-
-
 def memory_of(pid: int, field: str) -> int:
     """Return a figure of /proc/<pid>/status in bytes, such as VmHWM, the peak of the resident memory."""
     return 1024 * int(Path(f"/proc/{pid}/status").read_text().partition(f"{field}:")[2].split()[0])
-
-
-def written_bytes(pid: int) -> int:
-    """Return the bytes that a process has written to files. What it sent over sockets does not count."""
-    # Not `write_bytes`: on newer kernels 400 bytes count there as all of the megabyte that is cached with them
-    lines = Path(f"/proc/{pid}/io").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("wchar:"))
 
 
 def _all() -> list[Process]:

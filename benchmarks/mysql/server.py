@@ -53,18 +53,7 @@ def executed(session: Session) -> str:
     return str(ask(session, "SELECT @@global.gtid_executed"))
 
 
-def count_missing(replica: Session, gtids: str) -> int:
-    """Return how many of these transactions a replica has not committed yet."""
-    return count_gtids(ask(replica, "SELECT GTID_SUBTRACT(%s, @@global.gtid_executed)", gtids))
-
-
 def await_gtids(replica: Session, gtids: str) -> None:
     """Wait until a replica has committed these transactions. The server waits, so nothing is polled."""
     if ask(replica, "SELECT WAIT_FOR_EXECUTED_GTID_SET(%s, %s)", gtids, FOLLOW_S) != 0:
         raise BenchmarkFailed(f"the replica at {replica.host}:{replica.port} does not follow within {FOLLOW_S} s")
-
-
-def count_gtids(gtids: str) -> int:
-    """Return the size of a set without tags, such as `uuid:1-5:7,other:1`."""
-    intervals = (each.split("-") for of_server in gtids.split(",") for each in of_server.split(":")[1:])
-    return sum(int(ends[-1]) - int(ends[0]) + 1 for ends in intervals)

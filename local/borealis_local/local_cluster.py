@@ -1,4 +1,4 @@
-"""A whole cluster in local mode for tests, driven as a user drives it: by the `borealis` command."""
+"""A whole cluster in local mode for tests and benchmarks, driven as a user drives it: by the `borealis` command."""
 
 import json
 import os
@@ -108,9 +108,11 @@ class LocalCluster:
             self._collections[kind] = client.find_kind(kind).path("default")
         return [each["metadata"]["name"] for each in client.items(self._collections[kind])]
 
-    def until(self, condition: Callable[[], object], what: str, *, seconds: float = RECOVERY_S) -> None:
+    def until(
+        self, condition: Callable[[], object], what: str, *, seconds: float = RECOVERY_S, every: float = POLL_S
+    ) -> None:
         """Wait until `condition` holds; AssertionError with `what`, status and logs after `seconds`."""
-        eventually_sync(condition, lambda: f"{what}: {self._evidence()}", seconds=seconds, every=POLL_S)
+        eventually_sync(condition, lambda: f"{what}: {self._evidence()}", seconds=seconds, every=every)
 
     def healthy(self, readers: int = 2) -> bool:
         """Return whether the cluster is available with all readers and six of six storage nodes."""

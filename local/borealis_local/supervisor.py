@@ -65,7 +65,8 @@ OPERATOR_GRACE_S = 1.5
 DEFAULT_OUTAGE_S = 10.0
 OPERATOR_LOG = "operator.log"
 OPERATOR_SETTINGS = ("BOREALIS_ENGINE_IMAGES", "BOREALIS_INSTANCE_CLASSES")  # passed on if this process has them
-POD_SETTINGS = ("BOREALIS_COMPARE_IMAGES", "BOREALIS_HASTY_IMAGES")  # passed on to every pod, for tests
+# Passed on to every pod, for tests and benchmarks
+POD_SETTINGS = ("BOREALIS_COMPARE_IMAGES", "BOREALIS_HASTY_IMAGES", "LD_PRELOAD")
 
 
 def lock(state: State) -> int:

@@ -11,7 +11,7 @@ from tools.ci.recording import ENV_OUTCOMES, Verdict, read_outcomes
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 MISSED_SHARE = 0.1  # of the functions of a library; some run only in a race, or with another version of the server
-NO_FUNCTIONS = {"layout.c", "stamps.c"}  # the second has one only in the benchmarks' build
+NO_FUNCTIONS = {"layout.c"}
 STACKED = "preload/test_stacked_libraries.py"
 TESTS = {  # in engine/tests, by the folder of the library that they exercise
     "fastpath": (

@@ -23,14 +23,6 @@ uint32_t borealis_crc32c(const void *data, size_t size, uint32_t crc);
 uint32_t crc32c_factor(size_t size);
 uint32_t crc32c_join(uint32_t first, uint32_t second, uint32_t factor);
 
-/* --- when what happened to the log that ends at `end`, for benchmarks.stages alone: stamps.c */
-#ifdef STAMPS
-void borealis_stamp(const char *name, uint64_t end);
-#define STAMP(name, end) borealis_stamp(name, end)
-#else
-#define STAMP(name, end) ((void)0)
-#endif
-
 /* --- a TLS connection over a socket; wire.c */
 typedef struct wire wire;
 

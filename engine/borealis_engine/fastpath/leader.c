@@ -167,7 +167,6 @@ static double send_waiting(leader *l, double now) {
     double wait = size >= ENOUGH ? 0 : group_commit_hold(at, now);
     if (wait) return now + (wait > 0 ? wait : LONG_S);
     uint64_t leaving = size < room ? size : room;
-    STAMP("offered", at->offered + leaving);
     group_commit_left(at, at->offered + leaving, now);
     at->bytes += leaving;
     if (at->announce_at <= now + ANNOUNCE_S) tell(l, now); /* D rides */
@@ -179,7 +178,6 @@ static double send_waiting(leader *l, double now) {
       send_out(l, 0, at->offered, piece, beat);
       at->offered += piece, leaving -= piece;
     }
-    STAMP("sent", at->offered);
   }
 }
 
@@ -235,10 +233,8 @@ static void move_durable(leader *l, double now) {
   }
   assert(covered <= at->offered);
   at->durable = covered;
-  STAMP("durable", at->durable);
   group_commit_durable(at, now, l->bounds, l->buckets);
   report(l);
-  STAMP("released", at->durable);
   if (!feeding || at->announce_at) return;
   at->announce_at = at->announce_pace ? later(now, l->told_at + at->announce_pace) + ANNOUNCE_S : now;
 }
@@ -252,7 +248,6 @@ static void read_acks(leader *l, leader_peer *peer) {
     count = peer_acks(peer->wire, peer->member, acks, &result);
     for (int i = 0; i < count; i++) {
       if (acks[i].epoch != at->epoch) continue;
-      STAMP("heard", acks[i].flush);
       if (acks[i].flush > sent) at->violated = 1, at->needs_python = 1;
       if (acks[i].flush > peer->acked) peer->acked = acks[i].flush;
       if (acks[i].beat > peer->beat_answered) peer->beat_answered = acks[i].beat;
@@ -300,7 +295,6 @@ static void read_source(leader *l) {
   l->have -= taken;
   memmove(l->inbox, l->inbox + taken, l->have);
   at->pieces_waiting += (uint64_t)got_log;
-  if (got_log) STAMP("read", at->end);
   if (at->reply_wanted) report(l);
 }
 

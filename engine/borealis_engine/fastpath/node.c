@@ -239,9 +239,7 @@ static int acknowledge(wire *w, const node_terms *at, uint64_t beat, int wait_ms
 /* Write the group, and ack it unless the node was taken back meanwhile: 0 to go on, or what node_serve returns. */
 static int write_group(node *n, wire *w, int wait_ms, int *error) {
   double began = n->writing_since, none = 0;
-  STAMP("write", n->group.lsn + n->group.size);
   *error = write_through(n->at.fd, n->buffer, n->group.file_end - n->group.offset, n->group.offset);
-  STAMP("synced", n->group.lsn + n->group.size);
   pthread_mutex_lock(&n->lock);
   __atomic_store(&n->writing_since, &none, __ATOMIC_RELAXED);
   if (n->write == UNFINISHED || *error) {
@@ -255,7 +253,6 @@ static int write_group(node *n, wire *w, int wait_ms, int *error) {
   uint64_t beat = n->group.beat;
   pthread_mutex_unlock(&n->lock);
   int sent = acknowledge(w, &at, beat, wait_ms);
-  STAMP("acked", at.flush);
   return sent == 1 ? 0 : sent;
 }
 

@@ -1,0 +1,62 @@
+"""All parts by their names, in the order of a run: those that matter most come first."""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Final, TypeAlias
+
+from benchmarks.course import Course, Group
+from benchmarks.parts import failover, features, idle, mysql, production, reading, repair, starting
+from benchmarks.rounds import Results
+from benchmarks.run import Run
+
+# The parts that share servers, what measures them, and their seconds on two cores in the default size
+Entry: TypeAlias = tuple[tuple[str, ...], Callable[[Run, Course], None], int]
+
+
+def _alone(part: str, measure: Callable[[Run], Results], seconds: int) -> Entry:
+    return (part,), lambda run, course: course.attempt(part, partial(measure, run)), seconds
+
+
+_PLAN: Final[Sequence[Entry]] = (
+    (("production", "batch", "small-disk"), production.measure, 1900),
+    _alone("busy", starting.measure_busy, 300),
+    _alone("tables", starting.measure_tables, 240),
+    (("cold", "reads", "lag"), reading.measure, 900),
+    _alone("failover", failover.measure_postgresql, 60),
+    _alone("idle", idle.measure, 200),
+    _alone("features", features.measure, 400),
+    _alone("repair", repair.measure, 300),
+    _alone("size", starting.measure_size, 500),
+    _alone("mysql-production", mysql.measure, 1200),
+    _alone("mysql-failover", failover.measure_mysql, 120),
+)
+PARTS: Final = tuple(part for parts, _, _ in _PLAN for part in parts)
+_MYSQL: Final = tuple(part for part in PARTS if part.startswith("mysql"))
+_FORMER: Final = {  # the names of earlier releases, by the part that has replaced them
+    "production": "standbys cloud tpcb sustained stages pages",
+    "batch": "copy",
+    "busy": "history capture clones",
+    "cold": "reading",
+    "reads": "hydrated",
+    "lag": "global",
+    "failover": "cluster rpo",
+    "idle": "footprint fleet",
+    "features": "insights proxy logins slots backup encrypted audit",
+    "repair": "gray",
+    "size": "attach travel",
+    "mysql-production": "mysql-throughput mysql-insights mysql-lag mysql-large",
+}
+NAMES: Final[Mapping[str, Sequence[str]]] = {  # all that a user may ask for, and the parts that each name means
+    "postgresql": [part for part in PARTS if part not in _MYSQL],
+    "mysql": _MYSQL,
+    **{part: [part] for part in PARTS},
+    **{name: [part] for part, names in _FORMER.items() for name in names.split()},
+}
+
+
+def plan_groups(run: Run, course: Course) -> list[Group]:
+    """Return all groups of a run, in their order."""
+    return [
+        Group(parts=parts, measure=partial(measure, run, course), planned_s=seconds)
+        for parts, measure, seconds in _PLAN
+    ]

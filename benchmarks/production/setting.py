@@ -1,0 +1,104 @@
+"""Deploys both sides of a comparison in production's setting. The limits begin after the tables are loaded."""
+
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+from borealis_engine.sql_engine.setup import DEFAULT_BUFFERS
+
+from benchmarks.cluster import MeasuredCluster
+from benchmarks.processes import BenchmarkFailed
+from benchmarks.production import budget, disks, memory
+from benchmarks.production.disks import IOPS, MB, MB_S, Disk
+from benchmarks.production.placement import hold_pods, place_until
+from benchmarks.production.zones import Zones, separating
+from benchmarks.run import Run
+
+MEMORY: Final = 4 * DEFAULT_BUFFERS  # bytes of each database server, for its processes and its page cache
+DIRTY: Final = MEMORY // 5  # bytes: Linux's vm.dirty_ratio on a machine with that memory
+TOLERANCE: Final = 1.15  # of a disk's budget over a whole turn, because the limits follow the load with a delay
+C = TypeVar("C", bound=MeasuredCluster[Any])
+
+
+class Setting:
+    """The disks, memory groups and zones of one comparison. They end after all servers that were started in it."""
+
+    def __init__(self, run: Run, zones: Zones, stack: ExitStack) -> None:
+        self.disks: dict[str, Disk] = {}  # by the name of the server
+        self._run, self._zones, self._stack = run, zones, stack
+
+    @contextmanager
+    def cluster(self, kind: type[C]) -> Iterator[C]:
+        """Run a cluster without readers during the block."""
+        self._run.say("starting Borealis, each pod on a disk of its own")
+        with kind.local_mode(self._run.scratch / f"production-{kind.engine.name}", self._zones.environment) as cluster:
+            hold_pods(cluster)
+            self.place(cluster.create({}), 0)
+            yield cluster
+
+    def place(self, cluster: MeasuredCluster[Any], readers: int, disk_size: int = disks.SIZE) -> None:
+        """Start the pods that the cluster needs with so many readers, each on a new disk."""
+
+        def prepare(pod: str, zone: str, path: Path) -> None:
+            self._prepare(pod, zone, path, disk_size)
+
+        cluster.patch({"readers": readers})
+        place_until(cluster, prepare, lambda: cluster.healthy(readers) and cluster.materializer()[0])
+
+    def place_stock(self, folder: Path, number: int) -> Mapping[str, str]:
+        """Prepare a disk and a zone for a stock server, and return its variables."""
+        return self._prepare(folder.name, f"zone{number}", folder, disks.SIZE)
+
+    def bound_memory(self, *servers: int, size: int = MEMORY) -> None:
+        """Bound the memory of each database server, given by its main process."""
+        for server in servers:
+            group = self._stack.enter_context(memory.make_group())
+            group.adopt(server)
+            group.limit(size)
+
+    @contextmanager
+    def limited(self) -> Iterator[None]:
+        """Limit all disks during the block, which begins with an empty page cache."""
+        mounted = [disk for disk in self.disks.values() if disk.path.is_mount()]
+        for disk in mounted:
+            disk.evict()  # a page that another group has cached would not count for its server
+            disk.bound_dirty_pages(DIRTY)
+        with budget.limiting(mounted):
+            yield
+
+    def watch(self) -> Callable[[], float]:
+        """Return what gives the operations a second of the busiest disk since now.
+
+        It raises BenchmarkFailed if a disk has exceeded its budget.
+        """
+        before, began = {name: disk.count() for name, disk in self.disks.items()}, time.monotonic()
+
+        def read() -> float:
+            seconds, most = time.monotonic() - began, 0.0
+            for name, disk in self.disks.items():
+                rates = disk.count().rates_since(before[name], seconds)
+                operations, megabytes = rates.reads + rates.writes, (rates.read_bytes + rates.written_bytes) / MB
+                if max(operations / IOPS, megabytes / MB_S) > TOLERANCE:
+                    raise BenchmarkFailed(
+                        f"the disk of {name} did {operations:.0f} operations and {megabytes:.0f} MB a second, which "
+                        f"exceeds its budget. Run this in the root group of {disks.BLKIO}, outside any container"
+                    )
+                most = max(most, operations)
+            return most
+
+        return read
+
+    def _prepare(self, server: str, zone: str, path: Path, size: int) -> Mapping[str, str]:
+        self.disks[server] = self._stack.enter_context(disks.attach(path, self._run.scratch, size))
+        return self._zones.assign(server, zone)
+
+
+@contextmanager
+def production(run: Run) -> Iterator[Setting]:
+    """Provide the setting during the block. Raise BenchmarkFailed if this machine cannot."""
+    if lack := disks.find_lack() or ("" if memory.find_own_group() else "the memory controller of cgroups version 1"):
+        raise BenchmarkFailed(f"production's setting needs {lack}")
+    with separating(run.scratch) as zones, ExitStack() as stack:
+        yield Setting(run, zones, stack)

@@ -1,0 +1,82 @@
+"""What the parts get from a run: its size, its programs, and servers that last for a block."""
+
+import shutil
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, TypeVar
+
+from borealis_engine.host.account import Account
+from borealis_engine.postgres.binaries import Binaries
+
+from benchmarks.cluster import Cluster
+from benchmarks.pgbench import PgBench
+from benchmarks.processes import BenchmarkFailed
+from benchmarks.rounds import Say, Turn, compare
+from benchmarks.settling import have_readers
+
+T = TypeVar("T")
+# On a disk that it shares with its Kubernetes node, an instance would leave 16 % free and evict pages
+OWN_DISKS: Final = {"instance": {"scratch": {"size": "100Gi"}}}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Size:
+    """How long and how large the measurements of a run are."""
+
+    rounds: int = 5
+    seconds: float = 30  # of a turn
+    scale: int = 86  # of pgbench's tables: ten times the buffers
+    batch_rows: int = 1_000_000
+    tables: int = 10_000
+    copies: int = 10  # of the small database of the part `size`, which make up the large one
+
+
+SIZES: Final = {
+    "quick": Size(rounds=1, seconds=5, scale=10, batch_rows=200_000, tables=1000, copies=2),
+    "full": Size(),
+    "long": Size(rounds=9, seconds=60, batch_rows=3_000_000, tables=100_000),
+}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Run:
+    """One run on one machine."""
+
+    size: Size
+    scratch: Path
+    binaries: Binaries
+    account: Account | None
+    say: Say
+
+    @property
+    def bench(self) -> PgBench:
+        """The pgbench of this run's PostgreSQL."""
+        return PgBench(program=self.binaries.path("pgbench"), scratch=self.scratch)
+
+    @contextmanager
+    def cluster(self, name: str, spec: Mapping[str, object] | None = None) -> Iterator[Cluster]:
+        """Run a cluster of PostgreSQL without readers during the block."""
+        self.say(f"starting the cluster {name}")
+        with Cluster.local_mode(self.scratch / name) as cluster:
+            have_readers(cluster.create({**OWN_DISKS, **(spec or {})}), 0)
+            yield cluster
+
+    @contextmanager
+    def folder(self, name: str) -> Iterator[Path]:
+        """Create a folder, and delete what it holds after the block. A disk may still be mounted there."""
+        (folder := self.scratch / name).mkdir(exist_ok=True)
+        try:
+            yield folder
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
+
+    def compare(self, key: str, ours: T, peer: T, take_turn: Callable[[T], Turn]) -> dict[str, float]:
+        """Call `rounds.compare` with this run's number of rounds."""
+        return compare(key, ours, peer, take_turn, self.size.rounds, self.say)
+
+    def require_space(self, gigabytes: float) -> None:
+        """Raise BenchmarkFailed unless the disk has so much free space."""
+        if (free := shutil.disk_usage(self.scratch).free / 1e9) < gigabytes:
+            raise BenchmarkFailed(f"it needs {gigabytes:.0f} GB, and the disk has {free:.0f}: name another (DIR=...)")
