@@ -146,7 +146,10 @@ async def each_in_parallel(
         for item in chain([first], left):
             await work(item)
 
-    tasks = [asyncio.create_task(work_through(first)) for first in list(islice(left, parallel))]
+    firsts = list(islice(left, parallel))
+    if len(firsts) == 1:  # as for each page that a query waits for
+        return await work_through(firsts[0])
+    tasks = [asyncio.create_task(work_through(first)) for first in firsts]
     try:
         await asyncio.gather(*tasks)
     except BaseException:

@@ -20,8 +20,9 @@ from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.image_reader import Read, Stretch, each_in_parallel
 from borealis_engine.images.lazy.missing_pages import ANSWER, QUESTION, MissingPages
 from borealis_engine.images.lazy.page_reader import PageReader, Wanted
+from borealis_engine.images.lazy.read_ahead import ReadAhead
 from borealis_engine.proto.manifest import ManifestMalformed
-from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT_PAGES, PAGE
+from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
 from borealis_engine.proto.tree import FileTree, count_extents
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
@@ -31,24 +32,9 @@ BATCH: Final = 256  # hinted pages that are fetched at once
 BATCH_S: Final = 3.0  # seconds after which a batch is given up: one unreachable blob must not block other extents
 WARM: Final = 64  # pages of an extent; if the server has needed so many, it will need most chunks again
 STEP: Final = 256  # pages that the background fetches at once
+AHEAD: Final = 2 * EXTENT_PAGES  # pages that are fetched while a scan works on earlier ones
 AT_ONCE: Final = 4  # extents that `fetch_all` fetches at once
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
-
-
-class ReadAhead:
-    """How much to fetch for one process: more with each request if it reads a file from front to back."""
-
-    def __init__(self) -> None:
-        self._pages, self._next = CHUNK_PAGES, ("", 0)
-
-    def widen(self, path: str, first: int, count: int) -> int:
-        """Return how many pages to fetch when the process waits for `count` pages from `first` on."""
-        before, expected = self._next
-        goes_on = path == before and expected <= first < expected + 2 * CHUNK_PAGES
-        self._pages = min(2 * self._pages, EXTENT_PAGES) if goes_on else CHUNK_PAGES
-        wanted = max(count, self._pages)
-        self._next = path, first + wanted
-        return wanted
 
 
 class PageFaults:
@@ -63,7 +49,7 @@ class PageFaults:
         self._serving = False  # within `serve`, which ends all tasks
         self._reader = PageReader(tree, read)
         self._locked: dict[tuple[str, int], asyncio.Event] = {}  # locked extents; the event is set at the release
-        self._tasks = set[asyncio.Task[None]]()  # conversations with the server, `_fetch_expected` and `_probe`
+        self._tasks = set[asyncio.Task[object]]()  # conversations with the server, fetches ahead, and `_probe`
         self._expected = asyncio.Queue[tuple[str, int]](HINTS)  # file and page of each hint from the server
 
     @property
@@ -190,7 +176,7 @@ class PageFaults:
 
     async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Answer the requests of one process, one after the other."""
-        ahead = ReadAhead()
+        ahead, next_extents = ReadAhead(), None
         while True:
             inode, first, count, is_hint, _ = QUESTION.unpack(await reader.readexactly(QUESTION.size))
             path = self.map.path(inode)
@@ -198,6 +184,10 @@ class PageFaults:
                 self._expect(path, first, count)
                 continue
             wanted = ahead.widen(path, first, count)
+            if ahead.is_scanning and (next_extents is None or next_extents.done()):
+                next_extents = start_task(self._try(path, first + wanted, AHEAD), "the reading of pages ahead")
+                self._tasks.add(next_extents)
+                next_extents.add_done_callback(self._tasks.discard)
             done = await self._try(path, first, wanted) or (wanted > count and await self._try(path, first, count))
             writer.write(ANSWER.pack(0 if done else errno.EIO))
 
