@@ -85,23 +85,25 @@ static int fetch(struct call *call, uint64_t offset, size_t size) {
 static uint64_t find_place(int fd, off_t offset) { return (uint64_t)(offset < 0 ? lseek(fd, 0, SEEK_CUR) : offset); }
 
 #define HERE (-1) /* the place to which the descriptor points */
-#define READ(name, parameters, arguments, offset, size) \
+#define READ_INTO(buffer, name, parameters, arguments, offset, size) \
   ssize_t name parameters { \
     NEXT(name); \
     if (!pages_missing()) return next arguments; \
     struct call call = begin(fd, NULL); \
-    ssize_t done = call.lazy && fetch(&call, find_place(fd, offset), size) ? -1 : next arguments; \
+    ssize_t done = call.lazy && buffer ? read_past_disk(call.info.st_ino, (uint64_t)offset, size, buffer) * (ssize_t)size : 0; \
+    if (!done) done = call.lazy && fetch(&call, find_place(fd, offset), size) ? -1 : next arguments; \
     finish(&call); \
-    return done; \
+    return done < 0 ? -1 : done; \
   }
+#define READ(...) READ_INTO(NULL, __VA_ARGS__) /* always from the file */
 ssize_t __read_chk(int, void *, size_t, size_t);
 ssize_t __pread_chk(int, void *, size_t, off_t, size_t);
 ssize_t __pread64_chk(int, void *, size_t, off64_t, size_t);
 READ(read, (int fd, void *data, size_t size), (fd, data, size), HERE, size)
 READ(__read_chk, (int fd, void *data, size_t size, size_t room), (fd, data, size, room), HERE, size)
 READ(readv, (int fd, const struct iovec *data, int count), (fd, data, count), HERE, total(data, count))
-READ(pread, (int fd, void *data, size_t size, off_t offset), (fd, data, size, offset), offset, size)
-READ(pread64, (int fd, void *data, size_t size, off64_t offset), (fd, data, size, offset), offset, size)
+READ_INTO(data, pread, (int fd, void *data, size_t size, off_t offset), (fd, data, size, offset), offset, size)
+READ_INTO(data, pread64, (int fd, void *data, size_t size, off64_t offset), (fd, data, size, offset), offset, size)
 READ(__pread_chk, (int fd, void *data, size_t size, off_t offset, size_t room), (fd, data, size, offset, room), offset, size)
 READ(__pread64_chk, (int fd, void *data, size_t size, off64_t offset, size_t room), (fd, data, size, offset, room), offset,
      size)

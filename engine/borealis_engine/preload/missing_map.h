@@ -16,7 +16,7 @@
 #include <signal.h>
 #include <time.h>
 
-#define MISSING_MAGIC "borealis-pages-2" /* the layout of the map and of questions: change it with missing_pages.py */
+#define MISSING_MAGIC "borealis-pages-3" /* the layout of the map and of questions: change it with missing_pages.py */
 #define EXTENT_PAGES 1024
 #define WORDS (EXTENT_PAGES / 64)
 #define PROCESSES 2048 /* more processes and threads than a server ever has here */

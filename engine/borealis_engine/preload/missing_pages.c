@@ -20,7 +20,9 @@
 
 #include "missing_map.h"
 
-enum kind { FETCH, EXPECT };
+enum kind { FETCH, EXPECT, READ };
+#define CONTENT (1 << 16) /* an answer to READ: the pages follow */
+#define READ_PAGES 2      /* at most: a page of any SQL engine */
 
 struct question {
   uint64_t inode;
@@ -111,19 +113,26 @@ static int tell(int line, const struct question *question) { /* whether all of i
   return done == sizeof *question;
 }
 
-static int exchange(int line, const struct question *question) { /* 0, EIO from the agent, or -1: nobody answers */
-  if (!tell(line, question)) return -1;
-  ssize_t done;
-  int32_t answer;
-  do done = recv(line, &answer, sizeof answer, MSG_WAITALL);
-  while (done < 0 && errno == EINTR);
-  return done == sizeof answer ? answer : -1;
+static int receive(int line, void *data, size_t size) { /* whether all of it has come */
+  for (size_t have = 0; have < size;) {
+    ssize_t done = recv(line, (char *)data + have, size - have, MSG_WAITALL);
+    if (!done || (done < 0 && errno != EINTR)) return 0;
+    if (done > 0) have += (size_t)done;
+  }
+  return 1;
 }
 
-static int ask(const struct question *question) {
+/* Return the agent's answer, or -1 if nobody answers. */
+static int exchange(int line, const struct question *question, void *content) {
+  int32_t answer;
+  if (!tell(line, question) || !receive(line, &answer, sizeof answer)) return -1;
+  return answer != CONTENT || receive(line, content, question->pages * PAGE) ? answer : -1;
+}
+
+static int ask(const struct question *question, void *content) {
   for (int anew = 0; anew < 2; anew++) {
     int line = connect_agent(anew);
-    int answer = line < 0 ? -1 : exchange(line, question);
+    int answer = line < 0 ? -1 : exchange(line, question, content);
     if (answer >= 0) return answer;
   }
   return EIO;
@@ -153,18 +162,34 @@ static enum state look_at(uint64_t inode, uint64_t first, uint64_t last) {
   return state;
 }
 
-/* Wait until something has changed. Return -1 with errno EIO if pages cannot be had. */
-static int await_change(enum state state, uint64_t inode, uint64_t first, uint64_t last) {
-  struct question question = ask_for(inode, first, last, FETCH);
-  int before = depth, failed = 0;
-  if (before) depth = 1, end_call(); /* the agent must not wait for this process now */
-  if (state == ABSENT)
-    failed = ask(&question);
+/* Ask, or only nap without a question. The agent must not wait for this process meanwhile. */
+static int wait_outside(const struct question *question, void *content) {
+  int before = depth, answer = 0;
+  if (before) depth = 1, end_call();
+  if (question)
+    answer = ask(question, content);
   else
     nap();
   if (before) begin_call(), depth = before;
-  if (failed) errno = EIO;
-  return failed ? -1 : 0;
+  if (answer && answer != CONTENT) errno = EIO;
+  return answer;
+}
+
+/* Wait until something has changed. Return -1 with errno EIO if pages cannot be had. */
+static int await_change(enum state state, uint64_t inode, uint64_t first, uint64_t last) {
+  struct question question = ask_for(inode, first, last, FETCH);
+  return wait_outside(state == ABSENT ? &question : NULL, NULL) ? -1 : 0;
+}
+
+/* A page that is absent has never been written here, so the image has what the file would have at this moment. */
+int read_past_disk(uint64_t inode, uint64_t start, size_t size, void *data) {
+  uint64_t first = start / PAGE, last = first + size / PAGE;
+  if (!map->evicts || start % PAGE || size % PAGE || !size || size > READ_PAGES * PAGE) return 0;
+  for (uint64_t page = first; page < last; page++)
+    if (look_at(inode, page, page + 1) != ABSENT) return 0;
+  struct question question = ask_for(inode, first, last, READ);
+  int answer = wait_outside(&question, data);
+  return answer == CONTENT ? 1 : answer ? -1 : 0;
 }
 
 int fetch_pages(uint64_t inode, uint64_t start, uint64_t end) {

@@ -11,6 +11,9 @@ void end_call(void);                         /* after the call */
 
 /* For reading: wait for pages (0, or -1 with errno EIO), or only ask the agent to fetch them. */
 int fetch_pages(uint64_t inode, uint64_t start, uint64_t end);
+/* Where pages are evicted, the agent may hand over a missing page instead of storing it. Return 1 if `data` has it then,
+   0 if the file has to be read, or -1 with errno EIO. */
+int read_past_disk(uint64_t inode, uint64_t start, size_t size, void *data);
 void expect_pages(uint64_t inode, uint64_t start, uint64_t end);
 
 /* For writing: claim pages before the call (0, or -1 with errno EIO), and say after it how far they were written. */

@@ -23,6 +23,7 @@ from borealis_engine.images.extraction import extract_files
 from borealis_engine.images.image_reader import Read
 from borealis_engine.images.lazy import page_faults
 from borealis_engine.images.lazy.missing_pages import MissingPages, is_available
+from borealis_engine.images.lazy.page_admission import ONE_IN
 from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import TOY, MemoryImages
@@ -312,3 +313,35 @@ async def work_at_random(tmp_path: Path, seed: int, evicts: bool, variables: Map
     for path in (complete / "tables/5").iterdir():
         assert (lazy / "tables/5" / path.name).read_bytes() == path.read_bytes(), path.name
     shutil.rmtree(tmp_path)
+
+
+async def test_most_scattered_reads_pass_a_full_disk_and_a_hot_page_is_stored(tmp_path):
+    image, lazy, name = (
+        await make_image(tmp_path / "made", tmp_path / "spool", random.Random(1)),
+        tmp_path / "lazy",
+        "tables/5/0",
+    )
+    for folder, wanted in ((lazy, False), (tmp_path / "complete", True)):
+        folder.mkdir()
+        tree = await extract_files(image.manifest, folder, image.read, lambda *_: None, lambda _, given=wanted: given)
+    faults = PageFaults(MissingPages.create(lazy, tree.files, sockets=tmp_path, evicts=True), tree, image.read)
+    await faults.fetch_pages(name, 0, 1)
+    assert [await faults.evict(name, 0) > 0 for _ in range(2)] == [False, True]
+    script = (
+        "import os, sys; lazy, complete = (os.open(path, os.O_RDONLY) for path in sys.argv[1:3])\n"
+        "for page in map(int, sys.argv[3:]):\n"
+        "    assert os.pread(lazy, 16384, page * 8192) == os.pread(complete, 16384, page * 8192)"
+    )
+
+    async def read(pages):
+        command = (sys.executable, "-c", script, lazy / name, tmp_path / "complete" / name, *map(str, pages))
+        process = await asyncio.create_subprocess_exec(*command, env={**os.environ, **faults.map.environment})
+        assert await process.wait() == 0
+
+    async with faults.serve():
+        before = faults.left
+        await read(range(1199, 0, -11))
+        assert 0 < before - faults.left < 16 * len(range(1199, 0, -11)) // 8
+        hot = next(page for page in range(1000) if faults.map.of(name, 0) >> page & 3 == 3)
+        await read([hot] * ONE_IN)
+        assert not faults.map.of(name, 0) >> hot & 3

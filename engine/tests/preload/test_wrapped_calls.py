@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.host.errors import AttachFailed
-from borealis_engine.images.lazy.missing_pages import ANSWER, QUESTION, MissingPages, is_available
+from borealis_engine.images.lazy.missing_pages import ANSWER, EXPECT, QUESTION, MissingPages, is_available
 from borealis_engine.images.lazy.wrapped_calls import read_symbols, require_wrapped
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.postgres.binaries import Binaries
@@ -49,13 +49,13 @@ async def answer(missing: MissingPages, reader: asyncio.StreamReader, writer: as
     """Act as an agent that does not read ahead, lacks one page, and evicts what it can of the shared file."""
     with closing(writer), suppress(asyncio.IncompleteReadError, ConnectionError):
         while True:
-            inode, page, _, is_hint, _ = QUESTION.unpack(await reader.readexactly(QUESTION.size))
+            inode, page, _, kind, _ = QUESTION.unpack(await reader.readexactly(QUESTION.size))
             if page != LOST:
                 missing.fill(missing.path(inode), [(page * PAGE, memoryview(bytes([page + 1]) * PAGE))])
             elif missing.evicts:
                 with suppress(OSError):  # a thread is slow
                     missing.evict("0", 0)
-            if not is_hint:
+            if kind != EXPECT:
                 writer.write(ANSWER.pack(errno.EIO if page == LOST else 0))
 
 

@@ -24,11 +24,13 @@ from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
 from borealis_engine.proto.tree import count_extents, count_pages
 
 VARIABLE: Final = "BOREALIS_MISSING_PAGES"  # names the map's file to the library
-MAGIC: Final = b"borealis-pages-2"
+MAGIC: Final = b"borealis-pages-3"
 MAP: Final = "missing.pages"  # the map in the data directory; no image has this file, and no database this name
 SOCKET: Final = ".s.pages"
-QUESTION: Final = struct.Struct("=QIIII")  # inode, first page, number of pages, whether it is only a hint, unused
-ANSWER: Final = struct.Struct("=i")  # 0, or the error of the call
+QUESTION: Final = struct.Struct("=QIIII")  # inode, first page, number of pages, its kind, unused
+FETCH, EXPECT, READ = range(3)  # the kinds: pages that a process waits for, will wait for, or could take as bytes
+ANSWER: Final = struct.Struct("=i")  # 0, the error of the call, or CONTENT
+CONTENT: Final = 1 << 16  # the pages follow, and are still missing in the file
 _HEAD: Final = struct.Struct("=16sQQQQQQQ108s")  # struct map of preload/missing_map.h, up to the socket
 _MISSING_AT: Final = 48  # offset of `missing`
 _USERS_AT: Final = 56  # offset of `users`

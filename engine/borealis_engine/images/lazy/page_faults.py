@@ -18,11 +18,12 @@ from typing import Final
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.image_reader import Read, Stretch, each_in_parallel
-from borealis_engine.images.lazy.missing_pages import ANSWER, QUESTION, MissingPages
+from borealis_engine.images.lazy.missing_pages import ANSWER, CONTENT, EXPECT, QUESTION, READ, MissingPages
+from borealis_engine.images.lazy.page_admission import PageAdmission
 from borealis_engine.images.lazy.page_reader import PageReader, Wanted
 from borealis_engine.images.lazy.read_ahead import ReadAhead
 from borealis_engine.proto.manifest import ManifestMalformed
-from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
+from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT_PAGES, PAGE
 from borealis_engine.proto.tree import FileTree, count_extents
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
@@ -48,6 +49,7 @@ class PageFaults:
         self._tree = tree
         self._serving = False  # within `serve`, which ends all tasks
         self._reader = PageReader(tree, read)
+        self._admission = PageAdmission()
         self._locked: dict[tuple[str, int], asyncio.Event] = {}  # locked extents; the event is set at the release
         self._tasks = set[asyncio.Task[object]]()  # conversations with the server, fetches ahead, and `_probe`
         self._expected = asyncio.Queue[tuple[str, int]](HINTS)  # file and page of each hint from the server
@@ -147,7 +149,9 @@ class PageFaults:
     async def evict(self, path: str, extent: int) -> int:
         """Call `MissingPages.evict` while no page of the extent is fetched. Return the number of evicted pages."""
         async with self._lock([(path, extent)]):
-            return await asyncio.to_thread(self.map.evict, path, extent)
+            evicted = await asyncio.to_thread(self.map.evict, path, extent)
+        self._admission.is_full |= evicted > 0
+        return evicted
 
     @asynccontextmanager
     async def _lock(self, extents: Collection[tuple[str, int]]) -> AsyncIterator[list[tuple[str, int]]]:
@@ -178,12 +182,16 @@ class PageFaults:
         """Answer the requests of one process, one after the other."""
         ahead, next_extents = ReadAhead(), None
         while True:
-            inode, first, count, is_hint, _ = QUESTION.unpack(await reader.readexactly(QUESTION.size))
+            inode, first, count, kind, _ = QUESTION.unpack(await reader.readexactly(QUESTION.size))
             path = self.map.path(inode)
-            if is_hint:
+            if kind == EXPECT:
                 self._expect(path, first, count)
                 continue
             wanted = ahead.widen(path, first, count)
+            if kind == READ and wanted == CHUNK_PAGES and not self._admission.admits():
+                with suppress(BlobUnavailable, ManifestMalformed):  # the fetch below reports it
+                    writer.write(ANSWER.pack(CONTENT) + await self._reader.read_content(path, first, count))
+                    continue
             if ahead.is_scanning and (next_extents is None or next_extents.done()):
                 next_extents = start_task(self._try(path, first + wanted, AHEAD), "the reading of pages ahead")
                 self._tasks.add(next_extents)

@@ -4,12 +4,13 @@ from collections import defaultdict
 from collections.abc import Container, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import islice
+from operator import itemgetter
 from typing import Final, TypeAlias
 
 from borealis_engine.core.messages import MAX_RANGES
 from borealis_engine.images.image_reader import Placement, Read, Stretch, find_neighbours, read_pieces
 from borealis_engine.proto.manifest import Piece
-from borealis_engine.proto.pages import EXTENT, PAGE, find_chunks, unpack_chunk
+from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE, find_chunks, unpack_chunk
 from borealis_engine.proto.tree import FileTree, count_pages, find_live
 
 Wanted: TypeAlias = Mapping[tuple[str, int], int]  # pages as bits, by file and number of the extent
@@ -48,6 +49,16 @@ class PageReader:
         pieces = (piece for each in chunks.values() for _, _, piece, _ in each)
         texts = await read_pieces(pieces, self._read, MAX_RANGES)
         return {path: _unpack(self._tree, each, texts) for path, each in chunks.items()}
+
+    async def read_content(self, path: str, first: int, count: int) -> bytes:
+        """Return a few pages of a file that follow each other. The errors are those of `read`."""
+        wanted = defaultdict[tuple[str, int], int](int)
+        for page in range(first, first + count):
+            wanted[path, page // EXTENT_PAGES] |= 1 << page % EXTENT_PAGES
+        stretches = (await self.read(wanted, exactly=wanted))[path]
+        content = b"".join(part for _, part in sorted(stretches, key=itemgetter(0)))
+        assert len(content) == count * PAGE
+        return content
 
     async def _read_tables(self, tables: set[Piece]) -> dict[Piece, bytes]:
         known = {table: self._tables[table] for table in tables if table in self._tables}

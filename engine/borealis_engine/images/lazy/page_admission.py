@@ -1,0 +1,22 @@
+"""Decides which missing pages are stored on a disk that is smaller than the database. Pure.
+
+Once the disk is full, each stored page costs a write and an eviction, which is slower than the fetch. So most scattered
+reads pass the disk. A page that is read often is still stored soon.
+"""
+
+from itertools import cycle
+from typing import Final
+
+ONE_IN: Final = 16  # of the scattered reads is stored
+
+
+class PageAdmission:
+    """The choice for one attachment."""
+
+    def __init__(self) -> None:
+        self.is_full = False  # pages were evicted
+        self._turns = cycle(range(ONE_IN))
+
+    def admits(self) -> bool:
+        """Return whether the pages of the next scattered read are stored."""
+        return not self.is_full or not next(self._turns)
