@@ -61,9 +61,10 @@ class ReplayRate:
     def without_pages(self, start: Lsn, end: Lsn, *, database: int) -> float:
         """Return the rate of a new instance for this log. It has to fetch each page that this replica has read for it.
 
-        It fetches no page twice, so a small `database` (bytes) costs little. Reads before `start` are forgotten.
+        It fetches no page twice, so a small `database` (bytes) costs little. Reads up to the stretch of `start` are
+        forgotten, so that those before an image make no further one due.
         """
-        self._reads = Counter({at: reads for at, reads in self._reads.items() if at >= start // STRETCH})
+        self._reads = Counter({at: reads for at, reads in self._reads.items() if at > start // STRETCH})
         fetches = min(self._reads.total(), CHUNK_FETCHES * database / (CHUNK_PAGES * PAGE))
         if end <= start or not fetches:
             return self.value

@@ -80,7 +80,7 @@ def test_scattered_changes_of_a_large_database_count_with_their_fetches() -> Non
     assert round(rate.without_pages(0, 10 * MIB, database=100 << 30) / MIB, 1) == 1
     assert rate.without_pages(0, 10 * MIB, database=100 * MIB) > 9 * MIB, "all of it is fetched in a second"
     rate.observe(replace(START, replayed=Lsn(110 * MIB), running=1.1, reads=24_500))
-    assert rate.without_pages(11 * MIB, 110 * MIB, database=100 << 30) > 99 * MIB, "an image has those pages"
+    assert rate.without_pages(10 * MIB, 110 * MIB, database=100 << 30) > 99 * MIB, "an image has those pages"
 
 
 def test_a_bulk_load_before_the_image_does_not_hide_scattered_changes():
@@ -105,3 +105,10 @@ def test_an_engine_that_fetches_page_by_page_needs_images_sooner() -> None:
         rate.observe(START)
         rate.observe(replace(START, replayed=Lsn(10 * MIB), running=2.0, reads=5000))
     assert [round(rate.without_pages(0, 10 * MIB, database=4 << 30) / MIB, 1) for rate in rates] == [2.5, 0.6]
+
+
+def test_reads_just_before_an_image_make_no_further_one_due():
+    rate = ReplayRate(engine=MYSQL)
+    rate.observe(START)
+    rate.observe(replace(START, replayed=Lsn(MIB + 1000), running=1.0, reads=50_000))
+    assert rate.without_pages(MIB + 999, MIB + 1000, database=4 << 30) == rate.value
