@@ -158,7 +158,7 @@ async def test_a_load_that_waits_for_the_volume_blocks_no_query_and_can_be_cance
 
         async def is_held() -> bool:
             ends.extend(await rows(other, end))
-            return ends[-1][0] > 64 << 20 and ends[-3:] == [ends[-1]] * 3
+            return 1 << 19 < ends[-1][0] < 4 << 20 and ends[-3:] == [ends[-1]] * 3
 
         assert not await is_held()
         sink.writer = None
