@@ -38,6 +38,8 @@ RETRY_S: Final = 2.0  # seconds between two attempts while an image is due and t
 FAILED_S: Final = 10.0  # seconds after an attempt that failed
 LONG_STATEMENT_S: Final = 5.0  # seconds of such statements that make no image due, whatever the target of replay is
 LEAST_REPLAY_S: Final = 3.0  # seconds of replay that are worth an image which frees no log
+# After an image, fetches make no further one due for so many times its pause. Otherwise replay could fall behind
+RESPITE: Final = 8
 NAMED: Final = 10  # differences that are logged one by one
 
 
@@ -96,6 +98,7 @@ class Imaging:
         self._comparison = ImageComparison(directory, images, policy)
         self._rest, self._rests = Rest(), False  # whether the log rests
         self._again_at = 0.0  # no attempt before this time
+        self._respite_until = 0.0  # see RESPITE
         self._publishing: asyncio.Task[None] | None = None  # one image at a time is published
         self._working: asyncio.Future[Any] | None = None  # the last call of `_in_thread`
 
@@ -183,8 +186,8 @@ class Imaging:
         """
         if self._repeated_s - self._imaged_s > max(self._config().replay_target, LONG_STATEMENT_S):
             return replayed > self.redo + 1  # the replay of a logical log begins one byte before the image's end
-        config, rate = self._config(), self._find_cold_rate(replayed)
-        most = 0 if self._early else most_log(config, rate)
+        rate = self._rate.value if time.monotonic() < self._respite_until else self._find_cold_rate(replayed)
+        most = 0 if self._early else most_log(self._config(), rate)
         if self._rests:
             most = min(most, self._rate.worthwhile_log)
         return replayed - self.redo > max(most, min(self._image.alignment, rate * LEAST_REPLAY_S))
@@ -206,7 +209,7 @@ class Imaging:
                 image = CapturedImage(point=point, captured=captured, size=size, paused=time.monotonic() - began)
                 self._publishing, self.trouble = asyncio.create_task(self._publish(image)), ""
                 self.saved = self.overflowed = False
-                self._imaged_s = self._repeated_s
+                self._imaged_s, self._respite_until = self._repeated_s, time.monotonic() + RESPITE * image.paused
         finally:
             self._rate.interrupt()
 

@@ -205,6 +205,17 @@ async def test_once_the_log_rests_a_checkpoint_and_an_image_are_made_of_what_is_
 
 
 @pytest.mark.postgres
+async def test_fetches_make_an_image_due_only_after_a_respite_since_the_last_pause(maker, monkeypatch):
+    monkeypatch.setattr(imaging, "RESPITE", 10**6)
+    await maker.make()
+    maker.config, replayed = replace(CONFIG, replay_target=5.0), maker.imaging.redo + MIB
+    monkeypatch.setattr(maker.rate, "without_pages", lambda *_, **__: MIB / 10)
+    assert not maker.imaging._is_due(replayed)
+    maker.imaging._respite_until = 0
+    assert maker.imaging._is_due(replayed)
+
+
+@pytest.mark.postgres
 async def test_little_log_gets_a_checkpoint_once_per_replay_target_and_a_trickle_gets_none(writer):
     end, config = [Lsn(100 * MIB)], replace(CONFIG, replay_target=5.0)
     keeper = CheckpointKeeper(
