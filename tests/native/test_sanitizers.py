@@ -30,7 +30,7 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
     ),
     "postgres/preload": (
         STACKED,
-        "agent/test_agent_failover.py::test_a_writer_is_never_far_ahead_of_the_volume[postgresql-agents0]",
+        "agent/test_agent_failover.py::test_a_writer_is_never_far_ahead_of_the_volume",
         "postgres/preload/test_writer_rules.py",
         "postgres/images/test_page_checksums.py",
         "agent/postgres/test_agent_slots.py::"

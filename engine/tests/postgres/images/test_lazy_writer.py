@@ -27,7 +27,8 @@ SECONDS = 5.0
 CHANGES = (
     "vacuum shorter", "vacuum full copy", "truncate refilled", "insert into refilled select * from t where i < 9000",
     "checkpoint", "create database copied strategy file_copy", "drop table copy",
-    "create table copy as select * from t where i % 3 = 0", "drop database copied", "vacuum full t", "checkpoint",
+    "create table if not exists copy as select * from t where i % 3 = 0",  # it may be terminated after its commit
+    "drop database copied", "vacuum full t", "checkpoint",
 )  # fmt: skip
 # From PostgreSQL 18 on, where it is built with copy_file_range
 CLONE = """
