@@ -69,9 +69,9 @@ class PgBench:
     program: str
     scratch: Path
 
-    def load(self, database: Database, scale: int, *, fillfactor: int = 100) -> None:
+    def load(self, database: Database, scale: int) -> None:
         """Create the tables anew, as pgbench fills them."""
-        self.initialize(database, f"--scale={scale}", f"--fillfactor={fillfactor}")
+        self.initialize(database, f"--scale={scale}")
 
     def initialize(self, database: Database, *words: str) -> None:
         """Run `pgbench --initialize`, and turn autovacuum off, which would disturb some measurements but not others."""

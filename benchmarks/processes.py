@@ -75,14 +75,12 @@ def end(process: "subprocess.Popen[bytes]", signum: signal.Signals = signal.SIGI
 
 
 @contextmanager
-def loading(
-    command: Sequence[str], *, cwd: Path, env: Mapping[str, str] | None = None, warm_s: float = WARM_S
-) -> Iterator[None]:
-    """Run a load from `warm_s` before the block until its end; BenchmarkFailed if it ends earlier."""
+def loading(command: Sequence[str], *, cwd: Path, env: Mapping[str, str] | None = None) -> Iterator[None]:
+    """Run a load from WARM_S before the block until its end; BenchmarkFailed if it ends earlier."""
     log = cwd / "load.log"
     load = start(command, cwd=cwd, log=log, env=env)
     try:
-        time.sleep(warm_s)
+        time.sleep(WARM_S)
         yield
         if load.poll() is not None:
             raise BenchmarkFailed(f"{command[0]} has ended: {log.read_text(errors='replace')[-1500:]}")

@@ -12,7 +12,7 @@ from benchmarks.mysql.cluster import MysqlCluster
 from benchmarks.mysql.server import Server, await_gtids, executed
 from benchmarks.mysql.stock import REPLICAS, ask_alike, replicating
 from benchmarks.mysql.sysbench import CLIENTS, Sysbench
-from benchmarks.production.setting import MEMORY, production
+from benchmarks.production.setting import production
 from benchmarks.rounds import Results, Turn
 from benchmarks.run import Run
 from benchmarks.settling import await_idle, await_image, await_pages
@@ -68,7 +68,7 @@ def measure(run: Run) -> Results:
         await_pages(cluster)
         pods, readers = cluster.processes(), [cluster.instance(pod) for pod in cluster.readers()]
         servers = (*peer.pids, *(pods[pod] for pod in cluster.pods("instance")), cluster.materializer()[1])
-        setting.bound_memory(*servers, size=MEMORY)
+        setting.bound_memory(*servers)
         ours = Side(
             writer=cluster.database, replicas=readers, pids=[*pods.values()], settle=lambda: await_idle(cluster)
         )

@@ -51,12 +51,12 @@ class Setting:
         """Prepare a disk and a zone for a stock server, and return its variables."""
         return self._prepare(folder.name, f"zone{number}", folder, disks.SIZE)
 
-    def bound_memory(self, *servers: int, size: int = MEMORY) -> None:
+    def bound_memory(self, *servers: int) -> None:
         """Bound the memory of each database server, given by its main process."""
         for server in servers:
             group = self._stack.enter_context(memory.make_group())
             group.adopt(server)
-            group.limit(size)
+            group.limit(MEMORY)
 
     @contextmanager
     def limited(self) -> Iterator[None]:
