@@ -20,7 +20,7 @@ help:  ## this list
 
 setup: $(STAMP)  ## virtual environment with the pinned dependencies
 
-NATIVE_FOLDERS := $(addprefix engine/borealis_engine/,fastpath preload postgres/preload postgres/fastpath mysql/preload mysql/plugin)
+NATIVE_FOLDERS := $(addprefix engine/borealis_engine/,fastpath preload postgres/preload postgres/fastpath mysql/fastpath mysql/preload mysql/plugin)
 NATIVE := $(filter-out %/layout.h,$(wildcard tools/fastpath_*.py $(foreach files,*.[ch] *.py build,$(NATIVE_FOLDERS:%=%/$(files)))))
 # Most of the installed code. Python compiles the few modules of it that are imported.
 RARELY_IMPORTED := /(moto|mypy|mypyc|pip|setuptools|kubernetes/(aio/)?client/(api|models))/

@@ -19,7 +19,7 @@ def check_libraries(package: Path) -> Iterator[str]:
         yield f"{package} has no native code"
     for build in builds:
         if not (libraries := sorted(build.parent.glob("*.so"))):
-            yield f"{build.parent} has no native library: the build stage needs gcc, libc6-dev and libssl-dev"
+            yield f"{build.parent} has no native library: install gcc, libc6-dev, libssl-dev and libzstd-dev"
         for library in libraries:
             linked = subprocess.run(["ldd", library], capture_output=True, text=True, check=False)
             if linked.returncode != 0 or "not found" in linked.stdout + linked.stderr:

@@ -25,7 +25,7 @@ LIBRARIES = {  # by the folder whose `build` compiles it
     "engine/borealis_engine/mysql/plugin": "libborealis-mysql-plugin.so",
 }
 REMEDY = (
-    "Install the headers of the C library and of OpenSSL (apt-get install libc6-dev libssl-dev). "
+    "Install the headers of the C library, OpenSSL and zstd (apt-get install libc6-dev libssl-dev libzstd-dev). "
     "If you need only the command, and not local mode, install with BOREALIS_NATIVE=off."
 )
 

@@ -22,9 +22,11 @@ def constants() -> Mapping[str, Constant]:
     from borealis_engine.client.log import group_commit, sparing
     from borealis_engine.contract.volume import WRITE_QUORUM, Lsn
     from borealis_engine.core.leading import leader
-    from borealis_engine.core.messages import Feed
+    from borealis_engine.core.messages import MAX_RANGES, BlobData, Feed, GetRanges
+    from borealis_engine.mysql.formats import binlog
+    from borealis_engine.mysql.formats import records as mysql_records
     from borealis_engine.postgres.formats import pgwire, wal, walsender
-    from borealis_engine.proto import bodies, frames
+    from borealis_engine.proto import bodies, frames, pages
     from borealis_engine.store import frames as journal
     from borealis_engine.store import index, records
 
@@ -41,6 +43,16 @@ def constants() -> Mapping[str, Constant]:
         **_message("ACK", frames.ACK, frames.HEADER_SIZE),
         **_message("FEED", feed, frames.HEADER_SIZE),
         "FEED_DATA": frames.HEADER_SIZE + len(feed_head),  # without a history: the byte at FEED_HEAD is 0 then
+        # Page reads: ranges.c and page_fetch.c.
+        "GET_RANGES": bodies.TYPES[GetRanges],
+        **_message("BLOB_DATA", bodies.TYPES[BlobData], frames.HEADER_SIZE),
+        "MAX_RANGES": MAX_RANGES,
+        "RANGE_SIZE": bodies._RANGE.size,
+        "FRAME_PIECE": frames.PIECE,
+        "IMAGE_PAGE": pages.PAGE,
+        "CHUNK_PAGES": pages.CHUNK_PAGES,
+        "SEAL_NONCE": pages.NONCE_BYTES,
+        "SEAL_OVERHEAD": pages.OVERHEAD,
         # Frames of the journal.
         **_places("JOURNAL", journal.FRAME, ("NONCE", "CRC", "LENGTH", "KIND", "FLAGS", "", "BATCH", "LSN")),
         "JOURNAL_HEAD": journal.FRAME.size,
@@ -73,6 +85,12 @@ def constants() -> Mapping[str, Constant]:
         },
         **_places("WAL_PAGE", wal._PAGE_HEADER, ("", "INFO", "", "ADDRESS", "REMAINING")),
         "WAL_MAX_SEND": walsender.MAX_SEND,
+        # MySQL's binlog, and its records in the log: mysql/fastpath/source_mysql.c.
+        "GTID_EVENT": binlog.GTID,
+        "GTID_BYTES": binlog.GTID_BYTES,
+        "RECORDS_PAGE": mysql_records.PAGE,
+        "RECORDS_PAGE_MARK": mysql_records.PAGE_MARK,
+        "RECORDS_TRANSACTION": int(mysql_records.Kind.TRANSACTION),
     }
 
 
@@ -127,6 +145,11 @@ def _render(value: Constant) -> str:
 
 if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).parent.parent / "engine"))
-    for library in ("cattrs", "cattrs.gen", "crc32c"):  # not there when a wheel is built, and not needed for constants
+    for library in (
+        "cattrs",
+        "cattrs.gen",
+        "crc32c",
+        "zstandard",
+    ):  # not there when a wheel is built, and not needed for constants
         sys.modules.setdefault(library, MagicMock())
     sys.stdout.write(render())

@@ -87,5 +87,5 @@ def explain_unbuilt() -> str:
     return (
         f"Borealis was installed without {', '.join(missing)}, so a cancelled commit can become visible before it is "
         "durable, and commits and new instances are slower: install a C compiler (`apt-get install gcc libc6-dev "
-        "libssl-dev`), then Borealis again with pip's --force-reinstall --no-cache-dir"
+        "libssl-dev libzstd-dev`), then Borealis again with pip's --force-reinstall --no-cache-dir"
     )

@@ -21,6 +21,9 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
         "storage/test_log_tail.py",
         "client/log/test_leader_lender.py",
         "postgres/log/test_feed_lender.py",
+        "mysql/test_mysql_native_gate.py",
+        "storage/test_page_answers.py",
+        "images/test_native_pages.py",
     ),
     "preload": (
         STACKED,

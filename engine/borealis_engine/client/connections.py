@@ -48,6 +48,11 @@ class Connections:
         """Return the configuration in force."""
         return self._volume.config
 
+    @property
+    def endpoint(self) -> Endpoint:
+        """Return this process's end of the connections."""
+        return self._volume.endpoint
+
     @asynccontextmanager
     async def conversation(self, member: Member) -> AsyncIterator[Conversation]:
         """Lend a connection for one request, whose answer the block has to take whole; NetError if there is none."""

@@ -13,6 +13,7 @@ import tempfile
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import IO, Final, TypeAlias, TypeVar
@@ -47,6 +48,17 @@ HOLD_S: Final = 2.0  # between two messages that an image is in use; it stays fo
 STORED_S: Final = 3.0  # for which no node is asked for a blob that only the backup had
 PAUSE_S: Final = 0.3  # between two rounds over all nodes
 BACKUP: Final = "the backup"  # names the backup in errors, beside the nodes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlobHost:
+    """A storage node, and the connections to its volume."""
+
+    connections: Connections
+    member: Member
+
+
+Locate: TypeAlias = Callable[[str], BlobHost | None]  # see `ImageClient.locate`
 
 
 class ImageClient:
@@ -97,6 +109,15 @@ class ImageClient:
         if not self._is_stored(piece.blob) and (data := await self._batches.read(piece)) is not None:
             return data
         return await self._ask(piece.blob, ask, lambda store: store.read(piece))
+
+    def locate(self, blob: str) -> BlobHost | None:
+        """Return the storage node that `read` asks first for a blob. None if it asks the backup, or all have failed."""
+        if self._is_stored(blob):
+            return None
+        if self._origin is not None and self._volume.origins and blob in self._borrowed:
+            return self._origin.locate(blob)
+        member = next((node for node in self._sources(blob) if not self._connections.failed_lately(node)), None)
+        return member and BlobHost(connections=self._connections, member=member)
 
     async def _read_batch(self, pieces: Sequence[Piece]) -> Mapping[Piece, bytes]:
         """Ask for pieces of one blob with one request. Return those whose checksums were right."""

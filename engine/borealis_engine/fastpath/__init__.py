@@ -1,4 +1,4 @@
-"""The native library: the fast path of a commit in C, and TLS streams for it. Loaded if it was built.
+"""The native library: the fast paths of commits and page reads in C, and their TLS. Loaded if it was built.
 
 Everything here has a counterpart in Python that does the same. That one is used where the library is missing (no
 compiler when the project was installed), where it was built from other sources than these, or
@@ -36,6 +36,11 @@ def library() -> ctypes.CDLL | None:
     except OSError as error:
         log.warning("the native library is not used, so commits are slower: %s", error)
         return None
+
+
+def find_address(library: ctypes.CDLL, name: str) -> int:
+    """Return the address of a function or a variable of a library."""
+    return ctypes.addressof(ctypes.c_char.in_dll(library, name))
 
 
 def load(file: Path) -> ctypes.CDLL | None:

@@ -1,4 +1,4 @@
-/* The fast path of a commit, in C, without a line of Python in it.
+/* The fast paths of a commit and of a page read, in C, without a line of Python in them.
 
    What is here does nothing that Python does not do as well; it does it with a tenth of the code and data, which is
    what a commit that waits for four processes pays for (docs/design/decisions/014). Everything is called through ctypes.
@@ -107,5 +107,24 @@ int leader_lend(leader *l, const leader_state *state, const void *waiting, const
 /* `log` is the log [first, end), `rest` and `size` what came from the source and nothing has parsed; both stay until it
    is lent again. The log below `offered` is as it was sent, so it may be encrypted; the log that waits never is. */
 void leader_take_back(leader *l, leader_state *state, const uint8_t **log, const uint8_t **rest, size_t *size);
+
+/* --- pages, on a storage node: ranges.c */
+/* Answer GetRanges until other bytes arrive or the terms expire: 1, or WIRE_... if it is over. A frame begins next. */
+int ranges_serve(wire *w, const range_terms *terms);
+
+/* --- pages, in an agent: page_fetch.c and page_faults.c. Functions that fetch return PAGES_... */
+typedef struct faults faults;
+
+void *pages_scratch_new(double answer_s);          /* seconds that a whole answer may take */
+void pages_scratch_free(void *scratch);
+int pages_fetch(const page_terms *terms, page_worker *worker, page_want *wants, int count);
+
+faults *faults_new(page_terms *terms);
+void faults_free(faults *f);
+void faults_lend(faults *f, page_extent *extent);  /* lending it twice does nothing */
+int faults_take_back(faults *f, page_extent *extent, int wait); /* 1 if no thread uses it any more */
+int faults_listen(faults *f, page_asker *asker);   /* 1 if the library has it, until `faults_serve` returns it */
+int faults_serve(faults *f, page_worker *worker, int idle_ms); /* answer requests until Python is needed */
+void faults_end(faults *f);
 
 #endif

@@ -26,4 +26,20 @@ static inline int frame_is_intact(const uint8_t *data, size_t size) {
   return borealis_crc32c(data + FRAME_HEAD, size - FRAME_HEAD, borealis_crc32c(data, FRAME_CRC, 0)) == be32(data + FRAME_CRC);
 }
 
+/* Begin a frame without a recipient. `frame_seal` completes its header. */
+static inline void frame_begin(uint8_t *head, int type, uint32_t generation, const uint8_t *sender) {
+  memset(head, 0, FRAME_HEAD);
+  memcpy(head, FRAME_MAGIC, 4);
+  head[FRAME_AT_VERSION] = FRAME_VERSION, head[FRAME_TYPE] = (uint8_t)type;
+  put32(head + FRAME_GENERATION, generation);
+  memcpy(head + FRAME_SENDER, sender, 16);
+}
+
+/* Set the size and the checksum of a frame that consists of `head` and `data`. */
+static inline void frame_seal(uint8_t *head, size_t head_size, const void *data, size_t size) {
+  put32(head + FRAME_SIZE, (uint32_t)(head_size - FRAME_HEAD + size));
+  uint32_t crc = borealis_crc32c(head + FRAME_HEAD, head_size - FRAME_HEAD, borealis_crc32c(head, FRAME_CRC, 0));
+  put32(head + FRAME_CRC, size ? borealis_crc32c(data, size, crc) : crc);
+}
+
 #endif

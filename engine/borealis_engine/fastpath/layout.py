@@ -13,6 +13,7 @@ from typing import Final, TypeAlias
 
 from borealis_engine.contract.volume import MEMBERS
 from borealis_engine.core.leading import leader_fastpath
+from borealis_engine.fastpath import page_layout
 from borealis_engine.proto.frames import VERSION
 
 u8, u32, u64 = ctypes.c_uint8, ctypes.c_uint32, ctypes.c_uint64
@@ -48,7 +49,9 @@ LEADER_GROUPS: Final = 64  # groups of commits that left and are not durable, at
 LEADER_BUCKETS: Final = 16  # of the histogram of latencies, at most
 SOURCE_OTHER: Final = 1  # the source of the log (source.h) sent something else than log, or more than there is room for
 SOURCE_BROKEN: Final = 2  # its connection is over
-LIMITS: Final = {name: value for name, value in dict(globals()).items() if name.isupper()}  # all of the above
+BINLOG_STEP: Final = 255 << 10  # bytes of a binlog that are framed at once; they fit one append
+BINLOG_LAST: Final = 96  # bytes that are kept of the last transaction
+LIMITS: Final = {name: value for name, value in dict(globals()).items() if name.isupper()} | page_layout.LIMITS
 
 
 class NodeTerms(ctypes.Structure):
@@ -203,12 +206,30 @@ class LeaderPeer(ctypes.Structure):
     )
 
 
+class BinlogPlace(ctypes.Structure):
+    """`binlog_place`: how far a source that reads a binlog has come."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("file", u64),  # its number, the bytes of it that are in the log, and its size at the last sync
+        ("offset", u64),
+        ("synced", u64),
+        ("statements", u64),  # transactions that are not rows alone
+        ("number", u64),  # of the last transaction
+        ("fd", i32),
+        ("server", Identity),
+        ("last", u8 * BINLOG_LAST),  # out: the beginning of that transaction, if `number` has changed
+    )
+
+
 class LeaderState(ctypes.Structure):
     """`leader_state`: a leader as Python lends it, and as Python takes it back."""
 
     __slots__ = ()
     _fields_ = (
         ("peers", LeaderPeer * LEADER_PEERS),
+        ("binlog", BinlogPlace),
+        ("source", pointer),  # a `log_source` of source.h
         ("epoch", u64),
         ("start", u64),  # of the epoch's log
         ("first", u64),  # log [first, offered) has left since it was lent, [offered, end) waits
@@ -260,7 +281,9 @@ STRUCTURES: Final[dict[str, type[ctypes.Structure]]] = {
     "broadcast_copy": BroadcastCopy,
     "peer_ack": PeerAck,
     "leader_peer": LeaderPeer,
+    "binlog_place": BinlogPlace,
     "leader_state": LeaderState,
+    **page_layout.STRUCTURES,
 }
 
 _int, _long, _size, _double = ctypes.c_int, ctypes.c_long, ctypes.c_size_t, ctypes.c_double
@@ -314,6 +337,7 @@ SIGNATURES: Final = {
         *(ctypes.POINTER(_pointer), ctypes.POINTER(_size)),
     ),
     "node_serve": (_int, _pointer, _pointer, ctypes.c_uint64, _int, _int, ctypes.POINTER(_int)),
+    **page_layout.SIGNATURES,
 }
 
 Field: TypeAlias = tuple[str, str, int, int]  # name, type in C, how many of it (0: no array), offset

@@ -24,7 +24,7 @@
 #include "source.h"
 #include "timing.h"
 
-#define INBOX (256 * 1024)     /* bytes of the source's stream; it must hold a whole message of log */
+#define INBOX SOURCE_INBOX     /* bytes of the source's stream; it must hold a whole message of log */
 #define BEAT_S 0.005           /* appends within so long share a beat: its time is that of the first of them */
 #define LONG_S 3600.0
 
@@ -48,6 +48,7 @@ struct leader {
   uint8_t log[LEADER_LOG];    /* [first, end) of the log */
 };
 
+static const log_source *source_of(const leader_state *at) { return at->source; }
 static double sooner(double one, double other) { return one < other ? one : other; }
 static double later(double one, double other) { return one > other ? one : other; }
 
@@ -189,14 +190,13 @@ static void leave_source(leader_state *at, int result) {
 static void report(leader *l) {
   leader_state *at = &l->at;
   uint8_t message[SOURCE_REPORT];
-  size_t size = source_render_report(message, at->durable);
+  if (!source_of(at)->owes(at)) return;
+  size_t size = source_of(at)->render_report(message, at->durable);
   ssize_t done = send(at->source_fd, message, size, MSG_DONTWAIT | MSG_NOSIGNAL);
   if (done == (ssize_t)size) at->reported = at->durable, at->reply_wanted = 0;
   else if (done >= 0 || (errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR))
     leave_source(at, SOURCE_BROKEN);
 }
-
-static int owes(const leader_state *at) { return at->reported < at->durable || at->reply_wanted; }
 
 /* What WRITE_QUORUM members of one six hold; a member that ends below the epoch's start counts as 0. */
 static uint64_t covered_by(const leader_state *at, int six) {
@@ -264,19 +264,13 @@ static void read_acks(leader *l, leader_peer *peer) {
 /* Take one whole message at `data`, and return its size; 0 if there is none, or if it is left to Python. */
 static size_t take_message(leader *l, const uint8_t *data, size_t have, int *got_log) {
   leader_state *at = &l->at;
-  source_message message = source_parse(data, have, INBOX);
-  if (message.kind == MESSAGE_PARTIAL) return 0;
-  if (message.kind == MESSAGE_KEEPALIVE) {
-    at->reply_wanted |= (uint8_t)message.reply_wanted;
-    return message.size;
-  }
-  if (message.kind != MESSAGE_LOG || message.lsn != at->end || at->end - at->first + message.length > LEADER_LOG) {
-    leave_source(at, SOURCE_OTHER);
-    return 0;
-  }
-  memcpy(l->log + (at->end - at->first), message.log, message.length);
+  size_t used = at->end - at->first;
+  source_message message = source_of(at)->take(at, data, have, l->log + used, LEADER_LOG - used);
+  if (message.kind == MESSAGE_OTHER) leave_source(at, SOURCE_OTHER);
+  if (message.kind != MESSAGE_TAKEN) return 0;
+  at->reply_wanted |= (uint8_t)message.reply_wanted;
   at->end += message.length;
-  *got_log = 1;
+  *got_log |= message.length > 0;
   return message.size;
 }
 
@@ -310,7 +304,7 @@ static void await(leader *l, struct pollfd *fds, double until) {
     fds[i] = (struct pollfd){.fd = peer->wire ? peer->fd : -1, .events = events};
   }
   short events = at->end - at->offered < ENOUGH ? POLLIN : 0;
-  if (owes(at)) events |= POLLOUT;
+  if (source_of(at)->owes(at)) events |= POLLOUT;
   fds[LEADER_PEERS] = (struct pollfd){.fd = at->source_fd, .events = events};
   fds[LEADER_PEERS + 1] = (struct pollfd){.fd = l->wakeup_fd, .events = POLLIN};
   double left = until - monotonic();

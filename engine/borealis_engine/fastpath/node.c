@@ -223,16 +223,13 @@ static void finish(node *n, double took) {
 }
 
 static int acknowledge(wire *w, const node_terms *at, uint64_t beat, int wait_ms) {
-  uint8_t ack[ACK_HEAD] = FRAME_MAGIC;
-  ack[FRAME_AT_VERSION] = FRAME_VERSION, ack[FRAME_TYPE] = ACK;
-  put32(ack + FRAME_GENERATION, at->generation);
-  memcpy(ack + FRAME_SENDER, at->member, 16);
-  put32(ack + FRAME_SIZE, ACK_HEAD - FRAME_HEAD);
+  uint8_t ack[ACK_HEAD];
+  frame_begin(ack, ACK, at->generation, at->member);
   put64(ack + ACK_EPOCH, at->epoch);
   put64(ack + ACK_FLUSH, at->flush);
   put64(ack + ACK_BEAT, beat);
   ack[ACK_FEEDING] = at->feeding;
-  put32(ack + FRAME_CRC, borealis_crc32c(ack + FRAME_HEAD, ACK_HEAD - FRAME_HEAD, borealis_crc32c(ack, FRAME_CRC, 0)));
+  frame_seal(ack, sizeof ack, NULL, 0);
   return wire_send(w, ack, sizeof ack, NULL, 0, MSG_DONTWAIT, wait_ms);
 }
 

@@ -1,29 +1,28 @@
 /* The source of a leader's log: the database server, which streams log on a socket and is told D on the same one.
 
-   leader.c does all input and output. The source only parses and renders messages, and has no state. `build` links one
-   SQL engine's; the log stream of another engine must not call itself `lendable`. */
+   leader.c does all input and output on that socket. The source parses and renders messages, and its only state is in
+   `leader_state`. */
 #ifndef BOREALIS_SOURCE_H
 #define BOREALIS_SOURCE_H
 
-#include <stddef.h>
-#include <stdint.h>
+#include "fastpath.h"
 
-#define SOURCE_REPORT 64 /* bytes of a report, at most */
+#define SOURCE_REPORT 64          /* bytes of a report, at most */
+#define SOURCE_INBOX (256 * 1024) /* bytes of a message, at most */
 
 typedef struct {
-  enum { MESSAGE_PARTIAL, MESSAGE_LOG, MESSAGE_KEEPALIVE, MESSAGE_OTHER } kind; /* the last is left to Python */
-  size_t size;        /* of a whole message of log, or a keepalive */
-  int reply_wanted;   /* a keepalive asks for a report */
-  uint64_t lsn;       /* where the log begins, */
-  const uint8_t *log; /* its place within the message, */
-  size_t length;      /* and its bytes */
+  enum { MESSAGE_PARTIAL, MESSAGE_TAKEN, MESSAGE_OTHER } kind; /* the last is left to Python */
+  size_t size;      /* of a message that was taken */
+  int reply_wanted; /* it asks for a report */
+  size_t length;    /* bytes of log that it has brought */
 } source_message;
 
-#pragma GCC visibility push(hidden) /* so the calls are direct */
-/* Parse the message that begins at `data`. One of more than `largest` bytes is MESSAGE_OTHER. */
-source_message source_parse(const uint8_t *data, size_t have, size_t largest);
-/* Render the message that releases all commits up to `durable`, and return its size. */
-size_t source_render_report(uint8_t report[SOURCE_REPORT], uint64_t durable);
-#pragma GCC visibility pop
+typedef struct {
+  /* Parse the message that begins at `data`. Its log continues at `at->end`, and is written to `log`. */
+  source_message (*take)(leader_state *at, const uint8_t *data, size_t have, uint8_t *log, size_t room);
+  int (*owes)(const leader_state *at); /* whether a report is due */
+  /* Render the message that releases all commits up to `durable`, and return its size. */
+  size_t (*render_report)(uint8_t report[SOURCE_REPORT], uint64_t durable);
+} log_source;
 
 #endif

@@ -25,10 +25,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from borealis_engine.encryption.errors import KeyMissing, SealBroken
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.proto.manifest import Encryption, KeyName, Manifest, ManifestMalformed
+from borealis_engine.proto.pages import NONCE_BYTES
 
 SALT_BYTES: Final = 24
-NONCE_BYTES: Final = 12
-OVERHEAD: Final = NONCE_BYTES + 16  # bytes by which a message grows: its nonce and its tag
 # Stored images depend on these two texts, and on those of the places below
 _BLOBS: Final = "image blobs"
 _MANIFEST: Final = "image manifest"
@@ -58,7 +57,7 @@ class BlobEncryptor:
 
     def __init__(self, keys: KeyRing) -> None:
         self.name = KeyName(key_id=keys.current_id, salt=os.urandom(SALT_BYTES))
-        self._cipher = _derive_cipher(keys, self.name)
+        self._cipher = AESGCM(_derive_key(keys, self.name))
         self._nonces, self._lock = itertools.count(), threading.Lock()
 
     def seal(self, place: str, data: bytes | memoryview) -> bytes:
@@ -84,9 +83,16 @@ class BlobDecryptor:
         try:
             if keys.open(_MANIFEST, manifest.encryption.tag) != _digest(manifest, self.names):
                 raise SealBroken("its manifest has changed since it was sealed")
-            self._ciphers = {name: _derive_cipher(keys, name) for name in set(self.names.values())}
+            self._keys = {name: _derive_key(keys, name) for name in set(self.names.values())}
         except (KeyMissing, SealBroken) as error:
             raise ImageUndecryptable(f"the image cannot be decrypted: {error}") from error
+        self._ciphers = {name: AESGCM(key) for name, key in self._keys.items()}
+
+    def find_key(self, blob: str) -> bytes:
+        """Return the key of a blob, for the native library. Raise ImageUndecryptable if the manifest names none."""
+        if blob not in self.names:
+            raise ImageUndecryptable(f"the image's manifest names no key for blob {blob[:12]}")
+        return self._keys[self.names[blob]]
 
     def open(self, blob: str, place: str, data: bytes | memoryview) -> bytes:
         """Return what was sealed for this place. Raise ImageUndecryptable if `data` is anything else."""
@@ -109,8 +115,8 @@ def seal_manifest(manifest: Manifest, names: Mapping[str, KeyName], keys: KeyRin
     return replace(manifest, encryption=Encryption(keys=names, tag=keys.seal(_MANIFEST, _digest(manifest, names))))
 
 
-def _derive_cipher(keys: KeyRing, name: KeyName) -> AESGCM:
-    return AESGCM(keys.derive(_BLOBS, name.salt, name.key_id))
+def _derive_key(keys: KeyRing, name: KeyName) -> bytes:
+    return keys.derive(_BLOBS, name.salt, name.key_id)
 
 
 def _digest(manifest: Manifest, names: Mapping[str, KeyName]) -> bytes:

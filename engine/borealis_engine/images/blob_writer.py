@@ -9,8 +9,9 @@ from typing import Final
 
 from crc32c import crc32c
 
-from borealis_engine.images.blob_cipher import OVERHEAD, BlobEncryptor
+from borealis_engine.images.blob_cipher import BlobEncryptor
 from borealis_engine.proto.manifest import Piece
+from borealis_engine.proto.pages import OVERHEAD
 
 NONCE: Final = 32  # random bytes at the start of a blob, so that no name is ever used twice
 

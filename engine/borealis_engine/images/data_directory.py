@@ -80,7 +80,7 @@ class DataDirectory:
             faults = None
             if later := {name: file for name, file in tree.files.items() if not is_wanted_now(file)}:
                 missing = await asyncio.to_thread(MissingPages.create, path, later, sockets=sockets, evicts=evicts)
-                faults = PageFaults(missing, replace(tree, files=later), image.read)
+                faults = PageFaults(missing, replace(tree, files=later), image.read, image.locate)
         except OSError as error:
             raise AttachFailed(f"the data directory cannot be written: {error}") from error
         return cls(path=path, image=image, rules=rules, tree=tree, faults=faults)

@@ -72,7 +72,14 @@ class ImageChoice:
                 manifest = await asyncio.to_thread(parse_manifest, await self._images.read_blob(held.manifest))
                 if keys is not None and manifest.encryption is None:
                     raise ManifestMalformed(NOT_ENCRYPTED)
-                self._image = LaterImage(held.manifest, manifest, self._images.read, lazily=self._lazily, keys=keys)
+                self._image = LaterImage(
+                    held.manifest,
+                    manifest,
+                    self._images.read,
+                    lazily=self._lazily,
+                    keys=keys,
+                    locate=self._images.locate,
+                )
                 return self._image
             except (BlobUnavailable, ManifestMalformed) as error:
                 log.warning("image %s at %s cannot be used: %s", held.manifest[:12], format_lsn(held.end), error)

@@ -6,6 +6,7 @@ the database consistent at `end`. `keys` are those of the volume that has the im
 
 from typing import TypeAlias
 
+from borealis_engine.client.images import Locate
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.images.image_reader import Read
 from borealis_engine.proto.image import Image
@@ -28,15 +29,23 @@ class LaterImage:
     """An image of pages, which a materializer or a point-in-time recovery has made."""
 
     def __init__(
-        self, name: str, manifest: Manifest, read: Read, *, lazily: bool = False, keys: KeyRing | None = None
+        self,
+        name: str,
+        manifest: Manifest,
+        read: Read,
+        *,
+        lazily: bool = False,
+        keys: KeyRing | None = None,
+        locate: Locate | None = None,
     ) -> None:
         """`read` returns the bytes of a piece, and raises VolumeError if no storage node has them.
 
         If `lazily`, large files of tables are extracted without content, and their pages are fetched later.
+        `locate` names the storage nodes from which the native library may fetch them.
         """
         point = manifest.point
         self.name, self.manifest, self.read, self.lazily = name, manifest, read, lazily
-        self.keys, self.encrypted = keys, manifest.encryption is not None
+        self.locate, self.keys, self.encrypted = locate, keys, manifest.encryption is not None
         self.system_identifier, self.major = point.system_identifier, point.major
         self.engine, self.alignment = point.engine, point.alignment
         self.log_start, self.end = point.log_start, point.end

@@ -35,7 +35,7 @@ class MysqlEngine:
         if missing := [each.name for each in (preload.LIBRARY, plugin.LIBRARY) if not each.exists()]:
             raise BinariesMissing(
                 f"MySQL needs {' and '.join(missing)}, which this installation of Borealis lacks: install a C compiler "
-                "(apt-get install gcc libc6-dev libssl-dev), then Borealis again"
+                "(apt-get install gcc libc6-dev libssl-dev libzstd-dev), then Borealis again"
             )
         self.name, self.title = MYSQL.name, MYSQL.title
         self.major, self.version, self.program = binaries.major, binaries.version, binaries.path("mysqld")

@@ -19,15 +19,7 @@
 #include <unistd.h>
 
 #include "missing_map.h"
-
-enum kind { FETCH, EXPECT, READ };
-#define CONTENT (1 << 16) /* an answer to READ: the pages follow */
-#define READ_PAGES 2      /* at most: a page of any SQL engine */
-
-struct question {
-  uint64_t inode;
-  uint32_t first, pages, kind, unused;
-};
+#include "page_question.h"
 
 static struct map *map; /* NULL until the first call, and if nothing is missing */
 

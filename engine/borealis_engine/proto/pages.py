@@ -24,6 +24,8 @@ CHUNK_PAGES: Final = 8
 EXTENT_PAGES: Final = 1024  # of a file: 8 MiB
 EXTENT: Final = EXTENT_PAGES * PAGE
 LEVEL: Final = 1  # of zstd: three times as fast as level 3, for a tenth more bytes
+NONCE_BYTES: Final = 12
+OVERHEAD: Final = NONCE_BYTES + 16  # bytes by which encryption lengthens a chunk: its nonce and its tag
 _ENTRY: Final = struct.Struct("<II")  # size and CRC-32C of a compressed chunk
 _CHUNK: Final = CHUNK_PAGES * PAGE
 # Seals or opens a compressed chunk of one layer. It gets the chunk's number in the layer, and its bytes.

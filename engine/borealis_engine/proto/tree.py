@@ -57,6 +57,9 @@ class Decryptor(Protocol):
     def names(self) -> Mapping[str, KeyName]:
         """The name of the key of each blob."""
 
+    def find_key(self, blob: str) -> bytes:
+        """Return the key of a blob's chunks."""
+
     def open_chunk(self, blob: str, path: str, extent: int, number: int, data: bytes | memoryview) -> bytes:
         """Return a compressed chunk. Raise ManifestMalformed unless it was sealed for exactly this place."""
 

@@ -209,7 +209,7 @@ class RealDisk:
     """A folder of the operating system."""
 
     def __init__(self, root: Path) -> None:
-        self._root = root
+        self.root = root
         # By folder, because writes of one `Direct` wait for each other, and the journal must not wait for blobs.
         self._direct = defaultdict[str, Direct](Direct)
         # Descriptors of the folders in the root. They stay open, so that a new name can be made durable when no
@@ -223,54 +223,54 @@ class RealDisk:
     def create(self, name: str) -> RealFile:
         """Create an empty file that only this user can read and write."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-        return RealFile(_open(self._root / name, flags), self._direct[_top(name)])
+        return RealFile(_open(self.root / name, flags), self._direct[_top(name)])
 
     def open(self, name: str) -> RealFile:
         """Open an existing file for reading and writing."""
-        return RealFile(_open(self._root / name, os.O_RDWR | os.O_CLOEXEC), self._direct[_top(name)])
+        return RealFile(_open(self.root / name, os.O_RDWR | os.O_CLOEXEC), self._direct[_top(name)])
 
     def list(self, folder: str) -> list[str]:
         """Return the sorted names of the files in `folder`; an empty list if it does not exist."""
         try:
-            with os.scandir(self._root / folder) as entries:
+            with os.scandir(self.root / folder) as entries:
                 return sorted(entry.name for entry in entries if entry.is_file())
         except FileNotFoundError:
             return []
 
     def written_at(self, name: str) -> float:
         """Return when a file was last written, in seconds since 1970."""
-        return (self._root / name).stat().st_mtime
+        return (self.root / name).stat().st_mtime
 
     def make_folder(self, folder: str) -> None:
         """Create a folder and make its name durable."""
-        (self._root / folder).mkdir(mode=0o700, parents=True, exist_ok=True)
+        (self.root / folder).mkdir(mode=0o700, parents=True, exist_ok=True)
         self.sync_directory(parent(folder))
 
     def rename(self, old: str, new: str) -> None:
         """Rename a file. It replaces a file named `new`."""
-        os.rename(self._root / old, self._root / new)
+        os.rename(self.root / old, self.root / new)
 
     def remove(self, name: str) -> None:
         """Remove a file by name."""
-        os.unlink(self._root / name)
+        os.unlink(self.root / name)
 
     def sync_directory(self, folder: str) -> None:
         """Make the names in `folder` durable with fsync(2) on the folder itself."""
         flags = os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC
         if parent(folder):
-            fd = _open(self._root / folder, flags)
+            fd = _open(self.root / folder, flags)
             try:
                 os.fsync(fd)
             finally:
                 os.close(fd)
             return
         if folder not in self._folders:
-            self._folders[folder] = _open(self._root / folder, flags)
+            self._folders[folder] = _open(self.root / folder, flags)
         os.fsync(self._folders[folder])
 
     def free(self) -> int:
         """Return the bytes available to an unprivileged process (statvfs(3), f_bavail)."""
-        stat = os.statvfs(self._root)
+        stat = os.statvfs(self.root)
         return stat.f_bavail * stat.f_frsize
 
 
@@ -319,7 +319,7 @@ class ReadOnlyDisk(RealDisk):
 
     def open(self, name: str) -> ReadOnlyFile:
         """Open an existing file for reading only."""
-        fd = _open(self._root / name, os.O_RDONLY | os.O_CLOEXEC)
+        fd = _open(self.root / name, os.O_RDONLY | os.O_CLOEXEC)
         return ReadOnlyFile(fd, lambda upto: self._reading(name, upto))
 
     def create(self, name: str) -> RealFile:

@@ -4,16 +4,19 @@ Invariant: every wait has a deadline, and every way in which a connection can fa
 """
 
 import asyncio
+import socket
 from collections import deque
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 
 from borealis_engine.contract.names import ROLE_STORAGE
 from borealis_engine.contract.volume import Member
 from borealis_engine.core.messages import Envelope, Message, Refused
 from borealis_engine.transport import wire_transport
-from borealis_engine.transport.channel import Channel, Endpoint, Receiver
+from borealis_engine.transport.channel import Channel, Endpoint, Receiver, tune
 from borealis_engine.transport.errors import Disconnected, PeerRejected, RequestRefused
+from borealis_engine.transport.stream import set_deadline
+from borealis_engine.transport.wire import Wire
 
 CONNECT_S = 2.0
 ANSWER_S = 5.0
@@ -35,6 +38,28 @@ async def dial(endpoint: Endpoint, receiver: Receiver, member: Member) -> Channe
         transport.abort()
         raise PeerRejected(f"{member.name} at {member.address}: {channel.reason}")
     return channel
+
+
+def dial_blocking(endpoint: Endpoint, member: Member, *, silence: float) -> tuple[socket.socket, Wire]:
+    """Do what `dial` does, for a thread of the native library. Each call on the socket waits for `silence` seconds."""
+    (host, _, port), contexts = member.address.rpartition(":"), endpoint.tls.wire
+    if not host or contexts is None:
+        raise Disconnected(f"{member.name} has no address yet")
+    try:
+        with ExitStack() as failure:
+            connection = failure.enter_context(socket.create_connection((host.strip("[]"), int(port)), silence))
+            connection.setblocking(True)
+            tune(connection)
+            for option in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO):
+                set_deadline(connection, option, silence)
+            wire = Wire(contexts, connection, server=False)
+            if (names := wire.handshake()) is None:
+                raise Disconnected(f"{member.name} at {member.address}: no answer in time")
+            endpoint.tls.require_uris(names, ROLE_STORAGE)
+            failure.pop_all()
+    except (OSError, ValueError) as error:
+        raise Disconnected(f"{member.name} at {member.address}: {error}") from error
+    return connection, wire
 
 
 async def _connect(endpoint: Endpoint, channel: Channel, host: str, port: int) -> asyncio.Transport:

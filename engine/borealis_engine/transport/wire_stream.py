@@ -12,6 +12,7 @@ from typing import Final
 from borealis_engine.core.effects import Conn
 from borealis_engine.core.messages import Message
 from borealis_engine.fastpath import layout
+from borealis_engine.fastpath.page_layout import RangeTerms
 from borealis_engine.proto.frames import encode
 from borealis_engine.service.accept_limiter import HANDSHAKE_S
 from borealis_engine.transport.channel import Endpoint
@@ -33,6 +34,7 @@ class WireStream(Stream):
         self._lock: LendingLock | None = None
         self._conn = Conn(0)
         self.error = 0  # errno of the append that was unfinished
+        self.range_terms: RangeTerms | None = None  # for the next wait alone: storage.pages.native_ranges
 
     def attach(self, lock: LendingLock, conn: Conn) -> None:
         """Let appends take the fast path."""
@@ -62,6 +64,9 @@ class WireStream(Stream):
         raise Disconnected(self._reason)
 
     def _wait(self) -> int:
+        terms, self.range_terms = self.range_terms, None
+        if terms and self.between_frames and (code := self._wire.library.ranges_serve(self._wire.pointer, terms)) != 1:
+            return int(code)
         if self._lock is None:
             got: int = self._wire.library.wire_receive(self._wire.pointer)
             return layout.NODE_BYTES if got == 1 else got

@@ -14,7 +14,7 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.errors import AttachFailed, CaptureFailed
 from borealis_engine.images import blob_cipher, capture
-from borealis_engine.images.blob_cipher import NONCE_BYTES, BlobEncryptor, ImageUndecryptable
+from borealis_engine.images.blob_cipher import BlobEncryptor, ImageUndecryptable
 from borealis_engine.images.capture import Capture, compare
 from borealis_engine.images.data_directory import LARGE, DataDirectory
 from borealis_engine.images.image_diff import Change, compare_images
@@ -26,7 +26,7 @@ from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import TOY, MemoryImages
 from borealis_engine.proto.image import Image, parse_head
 from borealis_engine.proto.manifest import ImagePoint, Loan, parse_manifest, render_manifest
-from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT, PAGE, find_chunks
+from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT, NONCE_BYTES, PAGE, find_chunks
 
 POINT = ImagePoint(
     system_identifier=1, engine="toy", major="0.1", alignment=PAGE, epoch=Epoch(1), redo=Lsn(8), end=Lsn(8), size=0,

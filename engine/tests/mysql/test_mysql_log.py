@@ -1,9 +1,7 @@
 """MySQL's log without a server: its pages, the binlog that the gate reads, and the packets that the feed sends."""
 
 import asyncio
-import struct
 from datetime import UTC, datetime
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -16,23 +14,13 @@ from borealis_engine.mysql.formats.records import HEAD, PAGE, Framer, Kind, LogM
 from borealis_engine.mysql.log import applier, binlog_tail, marks
 from borealis_engine.mysql.log.binlog_tail import BinlogTail
 from borealis_engine.mysql.log.gate import REQUEST, Gate
+from borealis_engine.mysql.testing.binlog import event, transaction, write_binlog
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 START = Lsn(4 << 20)
-SERVER = bytes(range(16))
 # Sizes that put the end of a record, or its successor's head, at the end of a page
 SIZES = st.lists(st.integers(1, 40) | st.integers(PAGE - 40, PAGE) | st.integers(1, 3 * PAGE), min_size=1, max_size=8)
-
-
-def event(kind, body):
-    return binlog.EVENT_HEAD.pack(0, kind, 7, binlog.EVENT_HEAD.size + len(body), 0, 0) + body
-
-
-def transaction(number, size=200, *, at=0, server=SERVER):
-    head = struct.pack("<B16sQ9xQ", 0, server, number, number) + at.to_bytes(7, "little")
-    first = event(binlog.GTID, head + b"\xfe" + size.to_bytes(8, "little") + bytes(8))
-    return first + event(30, bytes([number % 256]) * (size - len(first) - binlog.EVENT_HEAD.size))
 
 
 def frame(bodies, kind=Kind.TRANSACTION):
@@ -80,12 +68,6 @@ def test_a_time_is_found_to_the_microsecond(until_us, count):
     assert (scan.end, scan.found) == ([START, *ends][count], count < 3)
 
 
-def write_binlog(folder: Path, number, *events):
-    content = b"\xfebin" + event(binlog.FORMAT_DESCRIPTION, bytes(100)) + b"".join(events)
-    (folder / f"binlog.{number:06}").write_bytes(content)
-    return len(content)
-
-
 def read_all(tail, framer):
     while not tail.read(framer):
         pass
@@ -121,7 +103,7 @@ async def test_a_sync_is_answered_only_when_all_of_its_transactions_are_durable(
     wanted, appended, answers = [transaction(1), transaction(2, 3 << 20)], bytearray(), []
     more = asyncio.Event()
     leadership = SimpleNamespace(
-        ended=asyncio.get_running_loop().create_future(), room=1 << 19,
+        ended=asyncio.get_running_loop().create_future(), room=1 << 19, take_back=lambda: None,
         append_wal=lambda lsn, data: (appended.extend(data), more.set()),
     )  # fmt: skip
     size = write_binlog(tmp_path, 1, *wanted)

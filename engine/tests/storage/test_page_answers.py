@@ -3,15 +3,19 @@
 import hashlib
 import secrets
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from borealis_engine import fastpath
 from borealis_engine.contract.names import ROLE_STORAGE
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core import messages as m
 from borealis_engine.core.journal import Entered, Logged, Trimmed
 from borealis_engine.storage.damage import StoredBlob, Subject
+from borealis_engine.storage.pages import native_ranges
 from borealis_engine.store.blobs import Blobs, file_of
+from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.member import open_store
 from borealis_engine.store.testing import FakeDisk
 from borealis_engine.testing import make_certificates
@@ -192,3 +196,38 @@ async def test_an_instance_learns_what_the_node_knows(site: InProcessNode, peer:
     (held,) = known.images
     assert (held.manifest, held.redo, held.complete) == (image.name, image.redo, True)
     assert held.unused < 5
+
+
+@pytest.mark.skipif(fastpath.library() is None, reason="the native library is not built here")
+async def test_the_library_answers_further_ranges_and_leaves_all_refusals_to_python(tmp_path, monkeypatch):
+    (tmp_path / "disk").mkdir()
+    site = InProcessNode(make_certificates(tmp_path, cluster_uid=CLUSTER), RealDisk(tmp_path / "disk"))
+    data, in_python, read_ranges, generation = secrets.token_bytes(2 * MIB), [], Blobs.read_ranges, [1]
+    monkeypatch.setattr(Blobs, "read_ranges", lambda *given: in_python.append(1) or read_ranges(*given))
+    monkeypatch.setattr(native_ranges, "TERMS_S", 600)
+
+    async def ask(name, *ranges):
+        await peer.send(m.GetRanges(blob=name, ranges=ranges))
+        return await peer.receive()
+
+    endpoint = replace(site.endpoint(), generation=lambda: generation[0])
+    async with site.serving(), converse(endpoint, site.member) as peer:
+        blob, ranges = await put(peer, data), ((MIB, 7), (0, 0), (5, MIB - 8), (2 * MIB - 1, 1))
+        first = await ask(blob, *ranges)
+        assert first.data == b"".join(data[offset : offset + size] for offset, size in ranges)
+        assert [await ask(blob, *ranges) for _ in range(3)] == [first] * 3
+        assert len(in_python) == 1
+        for name, wrong in ((blob, (2 * MIB, 1)), (blob, (2**64 - 1, 2)), (f"{blob[:4]}/../{blob[8:]}", (0, 1))):
+            await ask(blob, (0, 1))
+            with pytest.raises(RequestRefused):
+                await ask(name, wrong)
+        await ask(blob, (0, 1))
+        generation[0] = 2
+        with pytest.raises(RequestRefused, match="generation"):
+            await ask(blob, (0, 1))
+        generation[0] = 1
+        monkeypatch.setattr(native_ranges, "TERMS_S", 0)
+        await ask(blob, (0, 1))
+        site.shell.fail(OSError("the disk has failed"))
+        with pytest.raises(RequestRefused, match="the disk has failed"):
+            await ask(blob, (0, 1))

@@ -167,7 +167,8 @@ class VolumeOrigin:
         manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))
         if images.keys is not None and manifest.encryption is None:
             raise ImageNotMade(f"the Snapshot's image cannot be used: {NOT_ENCRYPTED}")
-        return LaterImage(name, manifest, images.read, lazily=self.shares_blobs and is_available(), keys=images.keys)
+        lazily = self.shares_blobs and is_available()
+        return LaterImage(name, manifest, images.read, lazily=lazily, keys=images.keys, locate=images.locate)
 
     async def _initial_image(self, digest: str) -> Image:
         return open_image(await self._log.image(digest), digest)

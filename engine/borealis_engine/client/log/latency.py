@@ -37,6 +37,11 @@ class Latency:
             self.seconds += took
             self.counts[bisect_left(BOUNDS_S, took)] += 1
 
+    @staticmethod
+    def describe(state: layout.LeaderState) -> None:
+        """Have the native library count from zero."""
+        state.bytes, state.latency_seconds, state.latency_counts = 0, 0.0, type(state.latency_counts)()
+
     def take_back(self, state: layout.LeaderState) -> None:
         """Add what the native library has counted, and what it left under way."""
         self.counts = [ours + theirs for ours, theirs in zip(self.counts, state.latency_counts, strict=False)]

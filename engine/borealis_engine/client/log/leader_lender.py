@@ -21,7 +21,7 @@ from borealis_engine.contract.volume import Lsn, MemberId
 from borealis_engine.core.errors import SafetyViolated
 from borealis_engine.core.leading.leader_fastpath import LeaderProgress, LentLeader, PeerProgress
 from borealis_engine.core.leading.proposer import Proposer
-from borealis_engine.fastpath import layout
+from borealis_engine.fastpath import find_address, layout
 from borealis_engine.transport.wire_transport import WireTransport
 
 
@@ -61,7 +61,9 @@ class LeaderLender:
         if not self._leader:
             os.close(self._notify_fd)
             raise MemoryError("no memory for a leader")
-        self._state = layout.LeaderState(sender=layout.Identity.from_buffer_copy(sender))
+        self._state = layout.LeaderState(
+            sender=layout.Identity.from_buffer_copy(sender), source=find_address(library, writer.source)
+        )
         self._lent: _Lent | None = None
         self._sparing, self._announcing = Sparing(), Announcing(self._loop.time())
         self._loop.add_reader(self._notify_fd, self._notified)

@@ -171,7 +171,7 @@ class Leadership(LeadershipState):
 
     def attach(self, writer: LogStream) -> None:
         """Report D to the log writer, which offers log. The native library serves both while it can."""
-        self.on_durable = writer.durable
+        self.on_durable = writer.note_durable
         broadcast = self.members.broadcast
         if broadcast is not None and not self._closed:
             entry = self.elected.result().history[-1]

@@ -9,7 +9,11 @@ from borealis_engine.fastpath import layout
 class LogStream(Protocol):
     """The source of a leadership's log. Each SQL engine has its own."""
 
-    def durable(self, lsn: Lsn) -> None:
+    @property
+    def source(self) -> str:
+        """The name of the native library's `log_source` (fastpath/source.h) for this SQL engine."""
+
+    def note_durable(self, lsn: Lsn) -> None:
         """Report D to the database, which releases commits."""
 
     @property

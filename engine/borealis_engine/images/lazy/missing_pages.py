@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final, Self
 
-from borealis_engine.fastpath import is_wanted
+from borealis_engine.fastpath import find_address, is_wanted
 from borealis_engine.host.account import Account
 from borealis_engine.host.path_aliases import name_library
 from borealis_engine.host.process import Launcher
@@ -84,6 +84,11 @@ class MissingPages:
     def environment(self) -> Mapping[str, str]:
         """Return the variables with which the server has to be started."""
         return {"LD_PRELOAD": name_library(LIBRARY), VARIABLE: str(self._file)}
+
+    @property
+    def native_parts(self) -> tuple[int, int, int]:
+        """Return the addresses of the map, and of the functions behind `fill` and `of`."""
+        return self._address, find_address(_library(), "borealis_fill"), find_address(_library(), "borealis_unclaimed")
 
     def is_honoured_by(self, program: str, account: Account | None) -> bool:
         """Return whether a program that this account runs loads the library and can tell the files apart.

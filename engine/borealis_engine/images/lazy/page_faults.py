@@ -7,7 +7,6 @@ because others have the page as well.
 """
 
 import asyncio
-import errno
 import logging
 import time
 from collections import defaultdict, deque
@@ -15,15 +14,18 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
+from borealis_engine import fastpath
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
+from borealis_engine.client.images import Locate
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.image_reader import Read, Stretch, each_in_parallel
-from borealis_engine.images.lazy.missing_pages import ANSWER, CONTENT, EXPECT, QUESTION, READ, MissingPages
-from borealis_engine.images.lazy.page_admission import PageAdmission
+from borealis_engine.images.lazy.missing_pages import MissingPages
+from borealis_engine.images.lazy.native_pages import CREDIT, UNLIMITED, NativePages
+from borealis_engine.images.lazy.page_admission import ONE_IN, PageAdmission
+from borealis_engine.images.lazy.page_questions import PageQuestions
 from borealis_engine.images.lazy.page_reader import PageReader, Wanted
-from borealis_engine.images.lazy.read_ahead import ReadAhead
 from borealis_engine.proto.manifest import ManifestMalformed
-from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT_PAGES, PAGE
+from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
 from borealis_engine.proto.tree import FileTree, count_extents
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
@@ -33,7 +35,6 @@ BATCH: Final = 256  # hinted pages that are fetched at once
 BATCH_S: Final = 3.0  # seconds after which a batch is given up: one unreachable blob must not block other extents
 WARM: Final = 64  # pages of an extent; if the server has needed so many, it will need most chunks again
 STEP: Final = 256  # pages that the background fetches at once
-AHEAD: Final = 2 * EXTENT_PAGES  # pages that are fetched while a scan works on earlier ones
 AT_ONCE: Final = 4  # extents that `fetch_all` fetches at once
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
 
@@ -41,17 +42,18 @@ PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no stora
 class PageFaults:
     """The missing pages of one attachment, and where they come from."""
 
-    def __init__(self, missing: MissingPages, tree: FileTree, read: Read) -> None:
-        """`tree` has the files with missing pages."""
+    def __init__(self, missing: MissingPages, tree: FileTree, read: Read, locate: Locate | None = None) -> None:
+        """`tree` has the files with missing pages. With `locate`, the native library fetches most of them."""
         self.map, self.paths = missing, frozenset(tree.files)
         self._await_space: Callable[[], Awaitable[None]] | None = None  # see `before_each_fetch`
         self.error = ""  # the file whose pages cannot be read, and why; `_probe` empties it
-        self._tree = tree
+        self._tree, self._locate = tree, locate
+        self.native: NativePages | None = None  # only within `serve`
         self._serving = False  # within `serve`, which ends all tasks
         self._reader = PageReader(tree, read)
         self._admission = PageAdmission()
         self._locked: dict[tuple[str, int], asyncio.Event] = {}  # locked extents; the event is set at the release
-        self._tasks = set[asyncio.Task[object]]()  # conversations with the server, fetches ahead, and `_probe`
+        self._tasks = set[asyncio.Task[object]]()  # the fetches of hinted pages, and `_probe`
         self._expected = asyncio.Queue[tuple[str, int]](HINTS)  # file and page of each hint from the server
 
     @property
@@ -83,21 +85,24 @@ class PageFaults:
     def before_each_fetch(self, await_space: Callable[[], Awaitable[None]] | None) -> None:
         """Have each fetch wait for `await_space`, which raises OSError if the disk stays full. None ends that."""
         self._await_space = await_space
+        if self.native is not None:
+            self.native.terms.credit = 0
 
     @asynccontextmanager
     async def serve(self) -> AsyncIterator[None]:
         """Answer the server's processes during the block."""
-        socket = self.map.socket
-        socket.unlink(missing_ok=True)
-        server = await asyncio.start_unix_server(self._accept, socket)
-        socket.chmod(0o666)
+        if self._locate is not None and (library := fastpath.library()) is not None:
+            self.native = NativePages(library, self.map, self._tree, self._reader, self._locate)
+        questions = PageQuestions(
+            self.map, self.native, fetch=self._try, read_past_disk=self._read_past_disk, expect=self._expect
+        )
         self._serving = True
         self._tasks.add(start_task(self._fetch_expected(), "the prefetching of pages"))
         try:
-            yield
+            async with questions.listen():
+                yield
         finally:
-            self._serving = False
-            server.close()
+            self._serving, self.native = False, None
             await stop_tasks(*self._tasks)
 
     async def fill(self) -> None:
@@ -151,6 +156,8 @@ class PageFaults:
         async with self._lock([(path, extent)]):
             evicted = await asyncio.to_thread(self.map.evict, path, extent)
         self._admission.is_full |= evicted > 0
+        if evicted and self.native is not None:
+            self.native.terms.stores_one_in = ONE_IN
         return evicted
 
     @asynccontextmanager
@@ -158,46 +165,25 @@ class PageFaults:
         """Lock those of the extents that are free, at least one, so that no page is fetched twice. Yield them."""
         while not (free := [extent for extent in extents if extent not in self._locked]):
             await self._locked[next(iter(extents))].wait()
-        ended = asyncio.Event()
+        ended, native = asyncio.Event(), self.native
         self._locked |= dict.fromkeys(free, ended)
         try:
+            if native is not None:
+                await native.take_back(free)
             yield free
         finally:
+            if native is not None:
+                native.lend(free)
             for extent in free:
                 del self._locked[extent]
             ended.set()
 
-    async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        self._tasks.add(task)
-        try:
-            with suppress(ConnectionError, asyncio.IncompleteReadError, asyncio.CancelledError):
-                await self._answer(reader, writer)
-        finally:
-            self._tasks.discard(task)
-            writer.close()
-
-    async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answer the requests of one process, one after the other."""
-        ahead, next_extents = ReadAhead(), None
-        while True:
-            inode, first, count, kind, _ = QUESTION.unpack(await reader.readexactly(QUESTION.size))
-            path = self.map.path(inode)
-            if kind == EXPECT:
-                self._expect(path, first, count)
-                continue
-            wanted = ahead.widen(path, first, count)
-            if kind == READ and wanted == CHUNK_PAGES and not self._admission.admits():
-                with suppress(BlobUnavailable, ManifestMalformed):  # the fetch below reports it
-                    writer.write(ANSWER.pack(CONTENT) + await self._reader.read_content(path, first, count))
-                    continue
-            if ahead.is_scanning and (next_extents is None or next_extents.done()):
-                next_extents = start_task(self._try(path, first + wanted, AHEAD), "the reading of pages ahead")
-                self._tasks.add(next_extents)
-                next_extents.add_done_callback(self._tasks.discard)
-            done = await self._try(path, first, wanted) or (wanted > count and await self._try(path, first, count))
-            writer.write(ANSWER.pack(0 if done else errno.EIO))
+    async def _read_past_disk(self, path: str, first: int, count: int) -> bytes | None:
+        """Return the pages of a scattered read, or None if they are to be stored."""
+        if not self._admission.admits():
+            with suppress(BlobUnavailable, ManifestMalformed):  # the fetch reports it
+                return await self._reader.read_content(path, first, count)
+        return None
 
     def _expect(self, path: str, first: int, count: int) -> None:
         """Note pages that the server is going to read."""
@@ -224,16 +210,14 @@ class PageFaults:
         try:
             if self._await_space is not None:
                 await self._await_space()
-            await self._fetch(path, first, count)
+            if self.native is not None:
+                self.native.terms.credit = CREDIT if self.has_eviction else UNLIMITED
+            for extent in range(first // EXTENT_PAGES, (first + count - 1) // EXTENT_PAGES + 1):
+                await self.fetch_pages(path, extent, _window(first - extent * EXTENT_PAGES, count))
         except (BlobUnavailable, ManifestMalformed, OSError) as error:
             log.error("pages from %d on of %s cannot be had: %s", first, path, error)
             return False
         return True
-
-    async def _fetch(self, path: str, first: int, count: int) -> None:
-        """Fetch the missing ones of `count` pages from `first` on."""
-        for extent in range(first // EXTENT_PAGES, (first + count - 1) // EXTENT_PAGES + 1):
-            await self.fetch_pages(path, extent, _window(first - extent * EXTENT_PAGES, count))
 
     async def fetch_pages(self, path: str, extent: int, pages: int) -> None:
         """Fetch what is missing of some pages of one extent, given as bits."""
@@ -252,8 +236,12 @@ class PageFaults:
         left = dict(wanted)
         while left:
             async with self._lock(left) as locked:
-                if missing := self._find_missing({extent: left.pop(extent) for extent in locked}):
-                    cold = {each for each in missing if hinted and (self.evicts or _is_cold(self.map.of(*each)))}
+                missing = self._find_missing({extent: left.pop(extent) for extent in locked})
+                cold = {each for each in missing if hinted and (self.evicts or _is_cold(self.map.of(*each)))}
+                if missing and self.native is not None:
+                    await self.native.fetch(missing, cold, seconds=BATCH_S if hinted else None)
+                    missing = self._find_missing(missing)
+                if missing:
                     async with asyncio.timeout(BATCH_S if hinted else None):
                         files = await self._reader.read(missing, exactly=cold)
                     await asyncio.to_thread(self._write, files)

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 from borealis_engine.core.messages import MAX_RANGES
 from borealis_engine.images.image_reader import Placement, Read, Stretch, find_neighbours, read_pieces
 from borealis_engine.proto.manifest import Piece
-from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE, find_chunks, unpack_chunk
+from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE, Layer, find_chunks, unpack_chunk
 from borealis_engine.proto.tree import FileTree, count_pages, find_live
 
 Wanted: TypeAlias = Mapping[tuple[str, int], int]  # pages as bits, by file and number of the extent
@@ -27,6 +27,20 @@ class PageReader:
         self._extents = lru_cache(maxsize=FILES)(tree.extents)
         self._tables: dict[Piece, bytes] = {}  # the oldest first
 
+    def find_layers(self, path: str, extent: int) -> list[tuple[Layer, int]]:
+        """Return the layers of an extent that have live pages, and those pages as bits."""
+        pages = count_pages(self._files[path].size, extent)
+        return [each for each in find_live(self._extents(path)[extent], pages) if each[1]] if pages else []
+
+    def find_table(self, layer: Layer) -> bytes | None:
+        """Return the table of a layer's chunks, or None if it is not cached."""
+        return self._tables.get(layer.table)
+
+    async def read_tables(self, wanted: Wanted) -> None:
+        """Cache the tables that `read` would need."""
+        layers = ((layer, live & pages) for each, pages in wanted.items() for layer, live in self.find_layers(*each))
+        await self._read_tables({layer.table for layer, pages in layers if pages})
+
     async def read(self, wanted: Wanted, *, exactly: Container[tuple[str, int]] = ()) -> dict[str, Iterator[Stretch]]:
         """Return for each file the content of the wanted pages: whole chunks, but in the extents `exactly`.
 
@@ -37,7 +51,7 @@ class PageReader:
             (Placement(path=path, extent=extent, layer=layer, live=live & shown), live & pages)
             for (path, extent), pages in sorted(wanted.items())
             for shown in [pages if (path, extent) in exactly else -1]
-            for layer, live in find_live(self._extents(path)[extent], count_pages(self._files[path].size, extent))
+            for layer, live in self.find_layers(path, extent)
             if live & pages
         ]
         tables = await self._read_tables({placement.layer.table for placement, _ in layers})

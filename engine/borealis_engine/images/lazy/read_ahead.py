@@ -18,10 +18,18 @@ class ReadAhead:
         """Return whether the process has read so much in order that the next extents are worth fetching."""
         return self._pages == EXTENT_PAGES
 
+    @property
+    def window(self) -> tuple[int, int]:
+        """Return the pages [from, to) of the last file at which a request would continue a scan."""
+        return self._next[1], self._next[1] + SKIP * self._pages
+
+    def restart(self, path: str, end: int) -> None:
+        """Note that the process has read a few pages up to `end` without a call of `widen`."""
+        self._pages, self._next = CHUNK_PAGES, (path, end)
+
     def widen(self, path: str, first: int, count: int) -> int:
         """Return how many pages to fetch when the process waits for `count` pages from `first` on."""
-        before, expected = self._next
-        goes_on = path == before and expected <= first < expected + SKIP * self._pages
+        goes_on = path == self._next[0] and first in range(*self.window)
         self._pages = min(2 * self._pages, EXTENT_PAGES) if goes_on else CHUNK_PAGES
         wanted = max(count, self._pages)
         if self.is_scanning:  # up to the end of an extent, because the next one is fetched meanwhile

@@ -10,12 +10,13 @@ import os
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.fastpath import layout
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.mysql.formats import binlog
 from borealis_engine.mysql.formats.records import Framer, Kind
 from borealis_engine.mysql.settings import BINLOG
 
-STEP: Final = 255 << 10  # bytes that are read at once at most; framed, they fit one append, which all members share
+STEP: Final = layout.BINLOG_STEP
 
 
 class BinlogTail:
@@ -58,6 +59,23 @@ class BinlogTail:
         self.number, self._offset = self.number + 1, binlog.FIRST_EVENT
         self._file = self._open()
         return False
+
+    @property
+    def lendable(self) -> bool:
+        """Return whether the native library can go on: a transaction was read, and so was all of the earlier files."""
+        return self.last is not None and self.number == self._synced[0]
+
+    def describe(self, place: layout.BinlogPlace) -> None:
+        """Copy the position for the native library."""
+        assert self.last is not None
+        place.file, place.synced, place.offset, place.fd = *self._synced, self._offset, self._file
+        place.statements, place.number, place.server[:] = self.statements, self.last.number, self.last.server
+
+    def take_back(self, place: layout.BinlogPlace) -> None:
+        """Continue from the native library's position."""
+        if place.offset != self._offset:
+            self.last = binlog.parse_gtid(bytes(place.last))
+        self._offset, self._synced, self.statements = place.offset, (place.file, place.synced), place.statements
 
     def close(self) -> None:
         """Close the file. A second call does nothing."""

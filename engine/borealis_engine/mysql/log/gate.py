@@ -3,7 +3,9 @@
 Invariant: a sync of the binlog gets its answer only when D covers every whole transaction that the file had at that
 call. No other answer is ever sent: whatever fails, the leadership ends and the server with it.
 
-mysqld gathers the next group of commits while one waits here, so there is no group commit of the agent's own.
+mysqld gathers the next group of commits while one waits here, so there is no group commit of the agent's own. Small
+groups take the native library's path (mysql/fastpath/source_mysql.c). Each method takes the leader back before it
+reads or changes a position.
 """
 
 import asyncio
@@ -17,6 +19,7 @@ from borealis_engine.client.errors import Cause
 from borealis_engine.client.log.latency import Latency
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.contract.volume import Lsn
+from borealis_engine.fastpath import layout
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.mysql.formats.records import Framer, Kind
 from borealis_engine.mysql.log.binlog_tail import BinlogTail
@@ -30,10 +33,11 @@ LONGEST_DELAY_S: Final = 1.0  # of one group of commits, while the writer is slo
 class Gate(asyncio.Protocol):
     """The connection of one mysqld. Positions obey `_durable <= _offered <= end`."""
 
+    source = "source_mysql"
+
     def __init__(self, leadership: Leadership, tail: BinlogTail, start: Lsn, latency: Latency) -> None:
-        self.tail = tail
-        self.answered = start  # the end of the log that the last sync has waited for
         self.rate: float | None = None  # bytes a second to which commits are slowed; None: they are not
+        self._tail, self._answered = tail, start
         self._leadership, self._latency, self._loop = leadership, latency, asyncio.get_running_loop()
         self._framer = Framer(start)
         self._offered = self._durable = start
@@ -49,11 +53,25 @@ class Gate(asyncio.Protocol):
     @property
     def end(self) -> Lsn:
         """Return the end of the log that was framed."""
+        self._leadership.take_back()
         return self._framer.end
+
+    @property
+    def tail(self) -> BinlogTail:
+        """Return the reader of the binlog, which is current until the caller awaits something."""
+        self._leadership.take_back()
+        return self._tail
+
+    @property
+    def answered(self) -> Lsn:
+        """Return the end of the log that the last sync has waited for."""
+        self._leadership.take_back()
+        return self._answered
 
     @property
     def durable(self) -> Lsn:
         """Return the durable LSN."""
+        self._leadership.take_back()
         return self._durable
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -65,11 +83,8 @@ class Gate(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Begin to take a sync's transactions to the volume."""
-        self._request += data
-        if len(self._request) >= REQUEST.size:
-            self.tail.extend(*REQUEST.unpack(self._request))
-            self._request, self._reading = b"", True
-            self._pass_on()
+        self._parse(data)
+        self._pass_on()
 
     def connection_lost(self, exc: Exception | None) -> None:
         """End the leadership, because mysqld has ended."""
@@ -92,6 +107,7 @@ class Gate(asyncio.Protocol):
     def paused(self) -> Iterator[bool]:
         """Take no further transaction from the binlog during the block. It gets whether the last one is whole."""
         self._paused = True
+        self._leadership.take_back()
         try:
             yield not self._framer.left
         finally:
@@ -105,16 +121,64 @@ class Gate(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
+    # --- client.log.log_stream.LogStream
+
+    @property
+    def lendable(self) -> bool:
+        """Return whether all that was framed is on its way, and nothing holds commits back."""
+        transport, framer = self._transport, self._framer
+        if transport is None or transport.is_closing() or transport.get_write_buffer_size() or not self._tail.lendable:
+            return False
+        return not (framer.out or framer.left or self._reading or self._notes or self._paused or self.rate)
+
+    def describe(self, state: layout.LeaderState) -> tuple[bytes, bytes]:
+        """Copy the state for the native library. Return no waiting log, and the beginning of a request."""
+        assert self._transport is not None
+        self._tail.describe(state.binlog)
+        state.end, state.reported, state.reply_wanted = self._offered, self._answered, self._awaited is not None
+        state.source_fd, state.source_result = self._transport.get_extra_info("socket").fileno(), 0
+        state.groups = state.pieces_waiting = state.last_group = 0
+        self._latency.describe(state)
+        return b"", self._request
+
+    def keep(self, rest: bytes) -> None:
+        """Do nothing: `describe` has changed nothing."""
+
+    def lend(self) -> None:
+        """Leave the connection to the native library."""
+        assert self._transport is not None
+        self._transport.pause_reading()
+
+    def take_back(self, state: layout.LeaderState, waiting: bytes, rest: bytes) -> None:
+        """Continue from the native library's state. `waiting` is log to append, and `rest` a request to parse."""
+        assert self._transport is not None
+        self._tail.take_back(state.binlog)
+        self._latency.take_back(state)
+        self._framer.out += waiting
+        self._framer.end, self._offered, self._durable = Lsn(state.end), Lsn(state.offered), Lsn(state.durable)
+        self._answered, self._awaited = Lsn(state.reported), Lsn(state.end) if state.reply_wanted else None
+        self._transport.resume_reading()
+        self._request = b""
+        self._parse(rest)
+        self._go_on(0)
+
+    def _parse(self, data: bytes) -> None:
+        self._request += data
+        if len(self._request) >= REQUEST.size:
+            self._tail.extend(*REQUEST.unpack(self._request))
+            self._request, self._reading = b"", True
+
     def _pass_on(self) -> None:
         """Frame one step of the binlog, and append as much as the volume has room for."""
         framer, leadership = self._framer, self._leadership
+        leadership.take_back()
         if leadership.ended.done():
             return
         while self._notes and not framer.left:
             framer.add_record(*self._notes.pop(0))
         if self._reading and not self._paused and not framer.out:
             try:
-                self._reading = not self.tail.read(framer)
+                self._reading = not self._tail.read(framer)
             except ServerDied as error:
                 leadership.end(str(error), Cause.SERVER_DIED)
                 return
@@ -141,7 +205,7 @@ class Gate(asyncio.Protocol):
     def _answer(self) -> None:
         if self._awaited is None or self._durable < self._awaited:
             return
-        size, self.answered, self._awaited = self._awaited - self.answered, self._awaited, None
+        size, self._answered, self._awaited = self._awaited - self._answered, self._awaited, None
         if self.rate is None:
             self._release()
             return

@@ -76,7 +76,7 @@ class MysqlPromotion:
         await self._end_replication(end)
         [(file, offset, *_)] = await self._sessions.rows("show binary log status")
         gate = self._gate = Gate(leadership, BinlogTail(self._data, int(file.rpartition(".")[2]), offset), end, latency)
-        leadership.on_durable = gate.note_durable
+        leadership.attach(gate)
         self._rules.gate.unlink(missing_ok=True)
         self._listener = await asyncio.get_running_loop().create_unix_server(lambda: gate, self._rules.gate)
         self._rules.gate.chmod(0o666)  # only the server's user may enter its folder

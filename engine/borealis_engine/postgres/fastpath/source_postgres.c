@@ -9,19 +9,22 @@
 
 _Static_assert(STATUS_SIZE <= SOURCE_REPORT, "a status update fits into a report");
 
-source_message source_parse(const uint8_t *data, size_t have, size_t largest) {
+static source_message take(leader_state *at, const uint8_t *data, size_t have, uint8_t *log, size_t room) {
   if (have < 5) return (source_message){.kind = MESSAGE_PARTIAL};
   size_t size = (size_t)be32(data + 1) + 1;
-  if (data[0] != 'd' || size < 6 || size > largest) return (source_message){.kind = MESSAGE_OTHER};
+  if (data[0] != 'd' || size < 6 || size > SOURCE_INBOX) return (source_message){.kind = MESSAGE_OTHER};
   if (have < size) return (source_message){.kind = MESSAGE_PARTIAL};
   if (data[5] == 'k' && size == KEEPALIVE_SIZE)
-    return (source_message){.kind = MESSAGE_KEEPALIVE, .size = size, .reply_wanted = data[KEEPALIVE_SIZE - 1] != 0};
-  if (data[5] != 'w' || size < XLOG_DATA_HEAD) return (source_message){.kind = MESSAGE_OTHER};
-  return (source_message){
-      .kind = MESSAGE_LOG, .size = size, .lsn = be64(data + 6), .log = data + XLOG_DATA_HEAD, .length = size - XLOG_DATA_HEAD};
+    return (source_message){.kind = MESSAGE_TAKEN, .size = size, .reply_wanted = data[KEEPALIVE_SIZE - 1] != 0};
+  if (data[5] != 'w' || size < XLOG_DATA_HEAD || be64(data + 6) != at->end || size - XLOG_DATA_HEAD > room)
+    return (source_message){.kind = MESSAGE_OTHER};
+  memcpy(log, data + XLOG_DATA_HEAD, size - XLOG_DATA_HEAD);
+  return (source_message){.kind = MESSAGE_TAKEN, .size = size, .length = size - XLOG_DATA_HEAD};
 }
 
-size_t source_render_report(uint8_t report[SOURCE_REPORT], uint64_t durable) {
+static int owes(const leader_state *at) { return at->reported < at->durable || at->reply_wanted; }
+
+static size_t render_report(uint8_t report[SOURCE_REPORT], uint64_t durable) {
   struct timespec now;
   clock_gettime(CLOCK_REALTIME, &now);
   report[0] = 'd', report[5] = 'r';
@@ -31,3 +34,5 @@ size_t source_render_report(uint8_t report[SOURCE_REPORT], uint64_t durable) {
   report[STATUS_SIZE - 1] = 0; /* no reply is wanted */
   return STATUS_SIZE;
 }
+
+const log_source source_postgres = {take, owes, render_report};

@@ -53,6 +53,8 @@ class LogWriter(asyncio.Protocol):
     Positions obey `_durable <= _offered`; PostgreSQL has sent the log up to `_offered + len(_waiting)`.
     """
 
+    source = "source_postgres"
+
     def __init__(
         self,
         sink: Sink,
@@ -147,7 +149,7 @@ class LogWriter(asyncio.Protocol):
         """End the log writer, because PostgreSQL or `close` has ended the connection."""
         self._end(ServerDied(f"PostgreSQL ended the log writer's stream: {exc or 'closed'}"))
 
-    def durable(self, lsn: Lsn) -> None:
+    def note_durable(self, lsn: Lsn) -> None:
         """Report D to PostgreSQL, which releases commits, and append waiting log if there is room again."""
         self._durable = max(self._durable, lsn)
         now = time.monotonic()
@@ -179,8 +181,7 @@ class LogWriter(asyncio.Protocol):
         """
         state.end, state.reported, state.reply_wanted = self._offered + len(self._waiting), self._durable, 0
         state.source_fd, state.source_result = self._socket, 0
-        state.bytes, state.latency_seconds = 0, 0.0
-        state.latency_counts = type(state.latency_counts)()
+        self._latency.describe(state)
         self._group_commit.describe(state)
         return bytes(self._waiting), self._receiver.surrender()
 

@@ -104,4 +104,4 @@ class MemorySink:
         """Append the next bytes. With a `writer` they are durable at once."""
         self.volume.append(data, durable=self.writer is not None)
         if self.writer is not None:
-            self.writer.durable(self.volume.end)
+            self.writer.note_durable(self.volume.end)

@@ -33,12 +33,15 @@ from borealis_engine.storage.damage import DamageReport, StoredBlob
 from borealis_engine.storage.inputs import NodeLock, refusal
 from borealis_engine.storage.pages.fetch import PageFetch, PagePeers
 from borealis_engine.storage.pages.inventory import ImageOutdated, PageInventory
+from borealis_engine.storage.pages.native_ranges import NativeRanges
 from borealis_engine.storage.space import FOR_LOG
 from borealis_engine.storage.standby_feedback import FeedbackBoard
-from borealis_engine.store.blobs import BlobUpload
+from borealis_engine.store.blobs import FOLDER, BlobUpload
+from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.errors import BlobUnknown, DiskCorrupt, DiskFull, Exhausted, StoreError
 from borealis_engine.store.member import HOT_PAGES_LIMIT, Store
 from borealis_engine.transport.stream import Stream
+from borealis_engine.transport.wire_stream import WireStream
 
 Answer: TypeAlias = BlobStored | Published | ImageList
 
@@ -63,6 +66,7 @@ class Pages:
         self._throttle = CatchupThrottle()  # for other storage nodes; instances wait for what they read
         self._hot = threading.Lock()  # of the list of hot pages
         self._feedback = FeedbackBoard()
+        self._native = NativeRanges(store.disk.root / FOLDER) if isinstance(store.disk, RealDisk) else None
 
     def answer(self, effect: AnswerPages) -> None:
         """Answer one request to the end."""
@@ -184,7 +188,10 @@ class Pages:
             stream.close(f"ranges have at most {PIECE} bytes together")
             return
         blob, data = request.blob, self._blobs.read_ranges(request.blob, request.ranges)
-        stream.send_bulk(BlobData(blob=blob, size=self._blobs.size(blob), offset=0, data=data, last=True))
+        size, node = self._blobs.size(blob), self._shell.node
+        stream.send_bulk(BlobData(blob=blob, size=size, offset=0, data=data, last=True))
+        if self._native is not None and isinstance(stream, WireStream):
+            self._native.permit(stream, blob, size, member=node.member, generation=node.config.generation)
 
     def _send_pieces(self, request: GetBlob, stream: Stream) -> None:
         if request.size == 1 and stream.role != ROLE_STORAGE:  # a maker asks whether it has to bring it

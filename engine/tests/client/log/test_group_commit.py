@@ -103,7 +103,7 @@ async def test_d_may_move_after_postgresql_has_ended(pair: tuple[Volume, Server]
     volume, server = pair
     server.send(b"x")
     server.writer.connection_lost(None)
-    server.writer.durable(volume.end)
+    server.writer.note_durable(volume.end)
 
 
 async def test_a_single_client_never_waits(pair: tuple[Volume, Server]) -> None:
@@ -111,7 +111,7 @@ async def test_a_single_client_never_waits(pair: tuple[Volume, Server]) -> None:
     for number in range(5):
         server.send(b"x")
         assert len(volume.offered) == number + 1
-        server.writer.durable(volume.end)
+        server.writer.note_durable(volume.end)
 
 
 async def test_what_comes_while_a_piece_is_under_way_goes_as_one(pair: tuple[Volume, Server]) -> None:
@@ -120,13 +120,13 @@ async def test_what_comes_while_a_piece_is_under_way_goes_as_one(pair: tuple[Vol
         server.send(bytes([number]))
     assert volume.offered == [b"\0", b"\1"]
     assert server.wire.reading, "more company is welcome"
-    server.writer.durable(Lsn(START + 1))
+    server.writer.note_durable(Lsn(START + 1))
     assert volume.offered == [b"\0", b"\1", b"\2\3\4"]
     for number in range(3):
         server.send(bytes([number]))
-    server.writer.durable(Lsn(START + 2))
+    server.writer.note_durable(Lsn(START + 2))
     assert len(volume.offered) == 3, "now they go one by one"
-    server.writer.durable(volume.end)
+    server.writer.note_durable(volume.end)
     assert volume.offered[3] == b"\0\1\2"
 
 
@@ -134,9 +134,9 @@ async def test_what_came_alone_waits_for_those_who_were_released_but_not_for_lon
     volume, server = pair
     for number in range(4):
         server.send(bytes([number]))
-    server.writer.durable(volume.end)  # so two pieces left together
+    server.writer.note_durable(volume.end)  # so two pieces left together
     await asyncio.sleep(HOLD_S / 10)  # a group that takes long enough to wait for
-    server.writer.durable(volume.end)
+    server.writer.note_durable(volume.end)
     server.send(b"a")
     assert volume.offered == [b"\0", b"\1", b"\2\3"]
     volume.more.clear()
@@ -304,7 +304,7 @@ async def test_without_room_postgresql_waits_until_there_is_some(
     assert not volume.offered
     assert not server.wire.reading
     volume.room = free(volume)
-    server.writer.durable(START)
+    server.writer.note_durable(START)
     assert len(volume.offered) == 1
     assert server.wire.reading
 

@@ -42,7 +42,7 @@ class Leadership:
         assert lsn == self.volume.end
         self.volume.append(data, durable=not self.frozen)
         if self.writer and not self.frozen:
-            self.writer.durable(self.volume.durable)
+            self.writer.note_durable(self.volume.durable)
 
 
 async def crown(replica: Replica, volume: MemoryVolume, epoch: int, *, may_pad: bool = True) -> Leadership:
@@ -137,7 +137,7 @@ async def test_a_writer_dies_among_the_zeros_of_a_switch_that_nobody_may_pad(
     await run(a, "select pg_switch_wal()")
 
     async def has_all_zeros() -> bool:
-        leadership.writer.durable(volume.end)  # else group commit holds them back; D of the volume stays
+        leadership.writer.note_durable(volume.end)  # else group commit holds them back; D of the volume stays
         return await switched(volume, a)
 
     await eventually(has_all_zeros, seconds=120)

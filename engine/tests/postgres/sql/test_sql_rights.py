@@ -203,7 +203,7 @@ async def test_a_walsender_of_the_log_writers_name_releases_no_commit(
         await asyncio.wait({commit}, timeout=1.0)
         assert not commit.done()
         sink.writer = writer  # from now on, log becomes durable when it arrives
-        writer.durable(volume.end)
+        writer.note_durable(volume.end)
         await asyncio.wait_for(commit, DEADLINE_S)
     writer.close()
 

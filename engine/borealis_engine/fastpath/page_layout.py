@@ -1,0 +1,155 @@
+"""The part of `layout` for page reads: from a database server through its agent to a storage node (decision 113)."""
+
+import ctypes
+from ctypes import POINTER, c_double, c_int, c_int32, c_int64, c_uint8, c_uint32, c_uint64, c_void_p
+from typing import Final
+
+PAGE_NODES: Final = 64  # storage nodes from which one instance reads natively
+PAGE_WORDS: Final = 16  # that have one bit for each page of an extent
+PAGE_SCAN: Final = 32  # a request that begins within so many pages behind the last one continues a scan
+BLOB_NAME: Final = 64  # hexadecimal digits
+BLOB_SLOTS: Final = 1 << 14  # of a storage node's table of blob sizes
+# Why the library returns to Python: page_fetch.c and page_faults.c
+PAGES_DONE: Final = 1
+PAGES_OTHER: Final = 2  # it does not handle this request, or the instance's disk has failed it
+PAGES_NO_WIRE: Final = 3  # the thread has no connection to the storage node
+PAGES_REFUSED: Final = 4  # the storage node has refused the request, or has sent damaged pages
+PAGES_CLOSED: Final = 5  # the connection is unusable
+PAGES_SILENT: Final = 6  # likewise, because the storage node has not answered in time
+PAGES_IDLE: Final = 7  # no request has arrived
+PAGES_ENDED: Final = 8  # `faults_end` was called
+LIMITS: Final = {name: value for name, value in dict(globals()).items() if name.startswith(("PAGE", "BLOB"))}
+
+
+class RangeTerms(ctypes.Structure):
+    """`range_terms`: the conditions on which the library answers a storage node's `GetRanges`."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("folder", c_void_p),  # of the blobs
+        ("sizes", c_void_p),  # BLOB_SLOTS sizes, by the first digits of the blob's name. A file's name has its size
+        ("until", c_double),  # by CLOCK_MONOTONIC
+        ("generation", c_uint32),
+        ("member", c_uint8 * 16),
+    )
+
+
+class BlobSource(ctypes.Structure):
+    """`blob_source`: a blob, and the storage node that is asked for it. Python changes it while threads read it."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("until", c_double),  # by CLOCK_MONOTONIC; afterwards Python has to choose the node again
+        ("node", c_uint32),  # index into `PageWorker.wires`
+        ("generation", c_uint32),
+        ("sender", c_uint8 * 16),
+        ("recipient", c_uint8 * 16),
+        ("name", c_uint8 * BLOB_NAME),
+        ("key", c_uint8 * 32),
+        ("encrypted", c_uint8),
+    )
+
+
+class PageLayer(ctypes.Structure):
+    """`page_layer`: a `proto.pages.Layer`."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("pages", c_uint64 * PAGE_WORDS),
+        ("live", c_uint64 * PAGE_WORDS),  # those that no newer layer replaces
+        ("offset", c_uint64),  # of the first chunk in the blob
+        ("table", c_void_p),  # of the chunks; NULL until Python has read it
+        ("source", c_void_p),  # a `BlobSource`
+    )
+
+
+class PageExtent(ctypes.Structure):
+    """`page_extent`: an extent of a file, with its layers."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("inode", c_uint64),
+        ("number", c_uint64),
+        ("file", c_void_p),  # its absolute path
+        ("path", c_void_p),  # its path in the image, to which encrypted chunks are bound
+        ("layers", c_void_p),
+        ("count", c_uint64),
+        ("next", c_void_p),  # only for the library: the chain in its hash table,
+        ("users", c_uint64),  # and the threads that fetch pages of the extent
+    )
+
+
+class PageWant(ctypes.Structure):
+    """`page_want`: pages of one extent that are to be fetched."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("extent", c_void_p),
+        ("pages", c_uint64 * PAGE_WORDS),
+        ("exactly", c_uint64),  # the other pages of their chunks are not stored
+        ("content", c_void_p),  # if not NULL, the pages follow each other, and are copied here instead of the file
+    )
+
+
+class PageAsker(ctypes.Structure):
+    """`page_asker`: the connection of one process of the database server."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("inode", c_uint64),  # a request for this file that begins in [scan_from, scan_to) continues a scan
+        ("scan_from", c_uint64),
+        ("scan_to", c_uint64),
+        ("fd", c_int32),
+    )
+
+
+class PageTerms(ctypes.Structure):
+    """`page_terms`: what all threads of one attachment share."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("map", c_void_p),  # preload/missing_map.h, and two functions of preload/resident_pages.c
+        ("fill", c_void_p),
+        ("unclaimed", c_void_p),
+        ("credit", c_int64),  # requests whose pages may be stored before Python checks the disk space again
+        ("stores_one_in", c_uint64),  # of the requests that could pass the disk: images.lazy.page_admission
+        ("answered", c_uint64),  # out: requests
+    )
+
+
+class PageWorker(ctypes.Structure):
+    """`page_worker`: one thread's connections, and the subject of the code that the library has returned."""
+
+    __slots__ = ()
+    _fields_ = (
+        ("wires", c_void_p * PAGE_NODES),
+        ("scratch", c_void_p),  # of `pages_scratch_new`
+        ("source", c_void_p),  # out: the `BlobSource` that was asked last,
+        ("node", c_uint64),  # out: and its node at that time
+        ("asker", c_void_p),  # out: the `PageAsker` whose request Python has to answer, or NULL
+    )
+
+
+STRUCTURES: Final[dict[str, type[ctypes.Structure]]] = {
+    "range_terms": RangeTerms,
+    "blob_source": BlobSource,
+    "page_layer": PageLayer,
+    "page_extent": PageExtent,
+    "page_want": PageWant,
+    "page_asker": PageAsker,
+    "page_terms": PageTerms,
+    "page_worker": PageWorker,
+}
+SIGNATURES: Final = {
+    "ranges_serve": (c_int, c_void_p, POINTER(RangeTerms)),
+    "pages_scratch_new": (c_void_p, c_double),
+    "pages_scratch_free": (None, c_void_p),
+    "pages_fetch": (c_int, POINTER(PageTerms), POINTER(PageWorker), POINTER(PageWant), c_int),
+    "faults_new": (c_void_p, POINTER(PageTerms)),
+    "faults_free": (None, c_void_p),
+    "faults_lend": (None, c_void_p, POINTER(PageExtent)),
+    "faults_take_back": (c_int, c_void_p, POINTER(PageExtent), c_int),
+    "faults_listen": (c_int, c_void_p, POINTER(PageAsker)),
+    "faults_serve": (c_int, c_void_p, POINTER(PageWorker), c_int),
+    "faults_end": (None, c_void_p),
+}

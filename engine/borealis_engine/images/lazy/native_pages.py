@@ -1,0 +1,201 @@
+"""Lends extents and the server's connections to the native library, which then fetches their pages (decision 113).
+
+Invariants:
+- The library only saves time. Pages that it has not fetched stay missing, and Python fetches them.
+- Between `take_back` and `lend`, the library writes into an extent only within a call of `fetch`.
+"""
+
+import asyncio
+import ctypes
+import os
+import threading
+from collections.abc import Container, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, TypeAlias
+
+from borealis_engine.client.images import Locate
+from borealis_engine.fastpath import page_layout as layout
+from borealis_engine.images.lazy.missing_pages import MissingPages
+from borealis_engine.images.lazy.page_reader import PageReader, Wanted
+from borealis_engine.images.lazy.page_workers import BlobSources, FetchWorker
+from borealis_engine.proto.pages import Layer
+from borealis_engine.proto.tree import FileTree
+
+Extent: TypeAlias = tuple[str, int]  # a file, and the number of the extent
+THREADS: Final = 16  # requests that are answered at once; the kernel wakes the thread that has waited the least
+EXTENTS: Final = 8192  # that stay described, at about 2 KiB for each layer
+LEAST: Final = 1 << 20  # bytes of a file; describing a smaller one costs more than it saves
+IDLE_S: Final = 30  # seconds after which unused connections to storage nodes are closed
+UNLIMITED: Final = 1 << 62
+CREDIT: Final = 64  # requests whose pages are stored between two checks of a small disk
+_Bits: Final = ctypes.c_uint64 * layout.PAGE_WORDS
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Described:
+    """An extent as the library sees it, and all memory to which it points."""
+
+    native: layout.PageExtent
+    layers: Sequence[tuple[Layer, layout.PageLayer]]
+    texts: list[bytes]  # paths and tables
+
+
+class NativePages:
+    """The native part of one `PageFaults.serve`."""
+
+    def __init__(
+        self, library: ctypes.CDLL, missing: MissingPages, tree: FileTree, reader: PageReader, locate: Locate
+    ) -> None:
+        self._library, self._missing, self._files, self._reader = library, missing, tree.files, reader
+        self._sources = BlobSources(locate, tree.decryptor.find_key if tree.decryptor else None)
+        self._loop = asyncio.get_running_loop()
+        self._described: dict[Extent, _Described] = {}  # the oldest first
+        self._held = set[Extent]()  # taken back
+        self._lent: dict[int, asyncio.Future[None]] = {}  # connections, by the address of their `PageAsker`
+        self._idle: list[FetchWorker] = []  # for `fetch`
+        self._timer: asyncio.TimerHandle | None = None  # disconnects those
+        self._threads: list[threading.Thread] = []  # none until a connection is lent
+        self.terms = layout.PageTerms(*missing.native_parts, stores_one_in=1)
+        self._faults = library.faults_new(self.terms)
+        if not self._faults:
+            raise OSError("no memory or file descriptor is left for the page requests")
+
+    def __del__(self) -> None:
+        if self._faults:
+            self._library.faults_free(self._faults)
+
+    async def aclose(self) -> None:
+        """End the threads. Only then may the lent connections be closed."""
+        self._library.faults_end(self._faults)
+        if self._timer is not None:
+            self._timer.cancel()
+        self._idle.clear()
+        for thread in self._threads:
+            if thread.is_alive():
+                await asyncio.to_thread(thread.join)
+
+    def describe(self, extent: Extent) -> None:
+        """Tell the library the tables that were read of an extent, and the nodes of its blobs."""
+        if self._files[extent[0]].size < LEAST:
+            return
+        described = self._described.get(extent) or self._add(extent)
+        for layer, native in described.layers:
+            if not native.table and (table := self._reader.find_table(layer)) is not None:
+                native.table = _keep(described.texts, table)
+            self._sources.choose(layer.piece.blob)
+        if extent not in self._held:
+            self._library.faults_lend(self._faults, described.native)
+
+    async def take_back(self, extents: Sequence[Extent]) -> None:
+        """Wait until no thread of the library writes into these extents. Call `lend` afterwards, in any case."""
+        self._held.update(extents)
+        take_back = partial(self._library.faults_take_back, self._faults)
+        for native in [each.native for each in self._find(extents) if not take_back(each.native, 0)]:
+            await asyncio.to_thread(take_back, native, 1)
+
+    def lend(self, extents: Sequence[Extent]) -> None:
+        """Let the library answer the requests for pages of these extents again."""
+        self._held.difference_update(extents)
+        for described in self._find(extents):
+            self._library.faults_lend(self._faults, described.native)
+
+    async def fetch(self, wanted: Wanted, exactly: Container[Extent], *, seconds: float | None) -> None:
+        """Try to fetch pages of extents that were taken back.
+
+        Raise what `PageReader.read` raises, and TimeoutError if the tables of their chunks take longer than `seconds`.
+        """
+        if not (wanted := {each: pages for each, pages in wanted.items() if self._files[each[0]].size >= LEAST}):
+            return
+        async with asyncio.timeout(seconds):
+            await self._reader.read_tables(wanted)
+        wants = (layout.PageWant * len(wanted))()
+        for want, (extent, pages) in zip(wants, wanted.items(), strict=True):
+            self.describe(extent)
+            want.extent, want.exactly = ctypes.addressof(self._described[extent].native), extent in exactly
+            want.pages = _render_bits(pages)
+        worker = self._idle.pop() if self._idle else self._make_worker()
+        await asyncio.to_thread(self._fetch, worker, wants, self._find(wanted))
+        self._idle.append(worker)
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._loop.call_later(IDLE_S, self._idle.clear)
+
+    async def listen(self, asker: layout.PageAsker) -> None:
+        """Have the library answer the requests of a connection. Return once Python has to read the next one."""
+        if not self._described:
+            return
+        while len(self._threads) < THREADS:
+            thread = threading.Thread(target=self._serve, args=(self._make_worker(),), name="pages", daemon=True)
+            thread.start()
+            self._threads.append(thread)
+        if self._library.faults_listen(self._faults, asker):
+            returned = self._lent[ctypes.addressof(asker)] = self._loop.create_future()
+            await returned
+
+    def _find(self, extents: Iterable[Extent]) -> list[_Described]:
+        return [self._described[extent] for extent in extents if extent in self._described]
+
+    def _add(self, extent: Extent) -> _Described:
+        if len(self._described) >= EXTENTS:
+            self._forget_oldest()
+        (path, number), found, texts = extent, self._reader.find_layers(*extent), list[bytes]()
+        layers = (layout.PageLayer * len(found))()
+        for native, (layer, live) in zip(layers, found, strict=True):
+            native.pages, native.live = _render_bits(layer.pages), _render_bits(live)
+            native.offset = layer.piece.offset + layer.table.size
+            native.source = ctypes.addressof(self._sources.choose(layer.piece.blob))
+        described = self._described[extent] = _Described(
+            native=layout.PageExtent(
+                inode=self._missing.inodes[path],
+                number=number,
+                file=_keep(texts, os.fsencode(self._missing.data / path)),
+                path=_keep(texts, path.encode()),
+                layers=ctypes.addressof(layers),
+                count=len(layers),
+            ),
+            layers=[(layer, native) for (layer, _), native in zip(found, layers, strict=True)],  # keeps `layers`
+            texts=texts,
+        )
+        return described
+
+    def _forget_oldest(self) -> None:
+        for extent, described in self._described.items():
+            if extent not in self._held and self._library.faults_take_back(self._faults, described.native, 0):
+                del self._described[extent]
+                return
+
+    def _make_worker(self) -> FetchWorker:
+        report = partial(self._loop.call_soon_threadsafe, self._sources.note_failure)
+        return FetchWorker(self._library, self._sources, report)
+
+    def _fetch(self, worker: FetchWorker, wants: "ctypes.Array[layout.PageWant]", kept: Sequence[_Described]) -> None:
+        """Run on a thread. `kept` has the memory to which `wants` point, in case the caller is cancelled."""
+        while worker.recover(self._library.pages_fetch(self.terms, worker.state, wants, len(wants))):
+            pass
+
+    def _serve(self, worker: FetchWorker) -> None:
+        serve, state = self._library.faults_serve, worker.state
+        while (code := serve(self._faults, state, IDLE_S * 1000 if worker.is_connected else -1)) != layout.PAGES_ENDED:
+            if code == layout.PAGES_IDLE:
+                worker.disconnect()
+            elif not worker.recover(code) or not self._listen_again(state.asker):
+                self._loop.call_soon_threadsafe(self._return, state.asker)
+        worker.disconnect()
+
+    def _listen_again(self, asker: int) -> bool:
+        return bool(self._library.faults_listen(self._faults, layout.PageAsker.from_address(asker)))
+
+    def _return(self, asker: int) -> None:
+        if not (returned := self._lent.pop(asker)).done():
+            returned.set_result(None)
+
+
+def _render_bits(pages: int) -> "ctypes.Array[ctypes.c_uint64]":
+    return _Bits.from_buffer_copy(pages.to_bytes(ctypes.sizeof(_Bits), "little"))
+
+
+def _keep(texts: list[bytes], text: bytes) -> int | None:
+    """Return the address of `text`, which stays valid for as long as `texts` does."""
+    texts.append(text)
+    return ctypes.cast(text, ctypes.c_void_p).value

@@ -1,0 +1,15 @@
+/* A server's request for missing pages. The answer is an int32_t: 0, an errno, or CONTENT. images/lazy/missing_pages.py
+   has the same definitions. */
+#ifndef BOREALIS_PAGE_QUESTION_H
+#define BOREALIS_PAGE_QUESTION_H
+#include <stdint.h>
+
+enum kind { FETCH, EXPECT, READ };
+#define CONTENT (1 << 16) /* an answer to READ: the pages follow */
+#define READ_PAGES 2      /* at most: a page of any SQL engine */
+
+struct question {
+  uint64_t inode;
+  uint32_t first, pages, kind, unused;
+};
+#endif

@@ -1,0 +1,217 @@
+"""The native library fetches pages from real storage nodes, and leaves every failure to Python.
+
+A test reads without running the event loop where only the library may answer.
+"""
+
+import asyncio
+import os
+import random
+import subprocess
+import sys
+from contextlib import aclosing, asynccontextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from borealis_engine import fastpath
+from borealis_engine.client.images import ImageClient
+from borealis_engine.client.members import Members
+from borealis_engine.contract.names import ROLE_INSTANCE
+from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.encryption.ring import KeyRing
+from borealis_engine.images.capture import Capture
+from borealis_engine.images.extraction import extract_files
+from borealis_engine.images.lazy import native_pages, page_workers
+from borealis_engine.images.lazy.missing_pages import MissingPages
+from borealis_engine.images.lazy.page_faults import PageFaults
+from borealis_engine.images.lazy.page_reader import PageReader
+from borealis_engine.images.testing import TOY
+from borealis_engine.proto.manifest import ImagePoint, parse_manifest
+from borealis_engine.proto.pages import PAGE
+from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.waiting import eventually
+
+pytestmark = [
+    pytest.mark.skipif(fastpath.library() is None, reason="the native library is not built here"),
+    pytest.mark.long,
+]
+NAME, PAGES = "tables/5/0", 2500
+SCATTERED = range(PAGES - 1, 0, -37)  # backwards, so that no read continues a scan
+DEADLINE_S = 60
+READER = """
+import os, signal, sys
+lazy, complete = (os.open(path, os.O_RDONLY) for path in sys.argv[1:])
+for line in sys.stdin:
+    signal.alarm(60)
+    try:
+        print(all(os.pread(lazy, 8192, int(n) * 8192) == os.pread(complete, 8192, int(n) * 8192) for n in line.split()))
+    except OSError as error:
+        print(error.strerror)
+    signal.alarm(0)
+"""
+
+
+@dataclass
+class Attached:
+    nodes: StorageNodes
+    client: ImageClient
+    faults: PageFaults
+    blobs: list[str]
+    complete: Path
+    server: subprocess.Popen
+
+    def read(self, pages):
+        print(*pages, file=self.server.stdin, flush=True)
+        return self.server.stdout.readline().strip()
+
+    async def read_beside_loop(self, pages):
+        return await asyncio.to_thread(self.read, pages)
+
+    async def prepare(self):
+        """Have the library know all tables and all nodes, and the reader's connection."""
+        await self.faults._reader.read_tables(dict.fromkeys(self.faults.extents, -1))
+        for extent in self.faults.extents:
+            self.faults.native.describe(extent)
+        assert await self.read_beside_loop([0]) == "True"
+        await eventually(lambda: self.faults.native._lent, seconds=DEADLINE_S)
+
+    def number_of(self, blob):
+        return self.nodes.config.members.index(self.client.locate(blob).member)
+
+
+async def publish(client, data, keys):
+    """Publish three images, between which pages change. Return the last manifest."""
+    chance = random.Random(1)
+    (data / NAME).parent.mkdir(parents=True)
+    (data / NAME).write_bytes(b"".join(chance.randbytes(512) * (PAGE // 512) for _ in range(PAGES)))
+    capture = Capture(data, data.with_name("spool"), TOY, keys=keys)
+    for number in range(1, 4):
+        with (data / NAME).open("r+b") as file:
+            for page in chance.sample(range(PAGES), 200):
+                os.pwrite(file.fileno(), chance.randbytes(PAGE), page * PAGE)
+        point = ImagePoint(
+            system_identifier=1, major="15", alignment=1 << 24, epoch=Epoch(1), redo=Lsn(number << 24),
+            end=Lsn(number << 24), size=0, made_at=0, replay_rate=1,
+        )  # fmt: skip
+        captured = await asyncio.to_thread(capture.capture, point, largest_blob=1 << 22, tidy=False)
+        await client.publish(captured.manifest, captured.blobs)
+        capture.published(captured)
+    return parse_manifest(captured.manifest)
+
+
+@asynccontextmanager
+async def attach(folder, *, keys=None, evicts=False):
+    async with StorageNodes(folder) as nodes, asyncio.timeout(3 * DEADLINE_S):
+        members = Members(tls=nodes.tls(ROLE_INSTANCE), identity="reader", config=nodes.config)
+        async with aclosing(ImageClient(members, zone="zone-a")) as client:
+            manifest, lazy = await publish(client, folder / "complete", keys), folder / "lazy"
+            lazy.mkdir()
+            tree = await extract_files(manifest, lazy, client.read, lambda *_: None, lambda _: False, keys=keys)
+            missing = MissingPages.create(lazy, tree.files, sockets=folder, evicts=evicts)
+            faults, complete = PageFaults(missing, tree, client.read, client.locate), folder / "complete" / NAME
+            command = (sys.executable, "-u", "-c", READER, lazy / NAME, complete)
+            pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+            async with faults.serve():
+                with subprocess.Popen(command, env={**os.environ, **missing.environment}, **pipes) as server:  # noqa: ASYNC220
+                    try:
+                        yield Attached(nodes, client, faults, list(manifest.blobs), complete, server)
+                    finally:
+                        server.kill()
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch):
+    """Keep the library's choices for as long as a test does not run the event loop."""
+    monkeypatch.setattr(page_workers, "CHOICE_S", 3 * DEADLINE_S)
+    monkeypatch.setattr(page_workers, "SILENCE_S", DEADLINE_S)
+
+
+@pytest.mark.parametrize("keys", [None, KeyRing.generate()], ids=["plain", "encrypted"])
+async def test_scattered_reads_need_no_event_loop_and_a_bulk_fetch_no_unpacking_in_python(tmp_path, monkeypatch, keys):
+    async with attach(tmp_path, keys=keys) as attached:
+        monkeypatch.setattr(PageReader, "read", None)
+        await attached.prepare()
+        assert attached.read(SCATTERED) == "True"
+        assert attached.faults.native.terms.answered > len(SCATTERED) // 2
+        assert attached.faults.left > PAGES // 2
+        assert await attached.read_beside_loop(range(1500)) == "True"
+        await attached.faults.fetch_all()
+        assert (attached.faults.map.data / NAME).read_bytes() == attached.complete.read_bytes()
+        assert attached.faults.left == 0
+
+
+async def test_scattered_reads_pass_a_full_disk_and_survive_eviction(tmp_path):
+    async with attach(tmp_path, evicts=True) as attached:
+        faults = attached.faults
+        await attached.prepare()
+        assert [await faults.evict(NAME, 0) > 0 for _ in range(2)] == [False, True]
+        before = faults.left
+        assert attached.read(SCATTERED) == "True"
+        assert 0 < before - faults.left <= 8 * (len(SCATTERED) // 16 + 1)
+        reading = asyncio.ensure_future(attached.read_beside_loop(random.Random(2).choices(range(PAGES), k=5000)))
+        while not reading.done():
+            for extent in faults.extents:
+                with suppress(OSError):  # the reader is slow
+                    await faults.evict(*extent)
+        assert reading.result() == "True"
+
+
+async def test_a_small_disk_is_checked_again_after_a_few_stored_pages(tmp_path):
+    async with attach(tmp_path, evicts=True) as attached:
+        await attached.prepare()
+
+        async def refuse():
+            raise OSError("the disk is full")
+
+        attached.faults.before_each_fetch(refuse)
+        assert await attached.read_beside_loop([2000]) == "Input/output error"
+
+
+@pytest.mark.parametrize("fault", ["killed", "frozen", "damaged", "deleted"])
+async def test_the_failure_of_a_storage_node_only_costs_time(tmp_path, monkeypatch, fault):
+    monkeypatch.setattr(page_workers, "SILENCE_S", 0.5)
+    async with attach(tmp_path) as attached:
+        await attached.prepare()
+        nodes, near = attached.nodes, {attached.number_of(blob) for blob in attached.blobs}
+        assert await attached.read_beside_loop(SCATTERED[:9]) == "True"
+        if fault == "killed":
+            await nodes.kill(*near)
+        for file in (file for number in near for file in nodes.data(number).glob("blobs/*/*")):
+            if fault == "damaged":
+                file.write_bytes(bytes(byte ^ (not at % 1000) for at, byte in enumerate(file.read_bytes())))
+            elif fault == "deleted":
+                file.unlink()
+        async with nodes.frozen(*(near if fault == "frozen" else ())):
+            assert await attached.read_beside_loop(SCATTERED) == "True"
+
+
+async def test_an_extent_is_locked_only_when_the_library_has_stopped_writing_into_it(tmp_path, monkeypatch):
+    """A capture would otherwise copy a page that is claimed, but still zeros."""
+    monkeypatch.setattr(native_pages, "THREADS", 1)
+    async with attach(tmp_path) as attached:
+        await attached.prepare()
+        assert attached.read(page for page in SCATTERED if abs(page - 1524) > 200) == "True"  # so it has connections
+        extent = attached.faults.native._described[NAME, 1].native
+
+        async def lock():
+            async with attached.faults._lock([(NAME, 1)]):
+                return extent.users, attached.faults.map.of(NAME, 1) >> 500 & 1
+
+        async with attached.nodes.frozen(*{attached.number_of(blob) for blob in attached.blobs}):
+            reading = asyncio.ensure_future(attached.read_beside_loop([1524]))
+            await eventually(lambda: extent.users, seconds=DEADLINE_S)
+            locking = asyncio.ensure_future(lock())
+            await eventually(lambda: attached.faults.native._held or locking.done(), seconds=DEADLINE_S)
+        assert await locking == (0, 0)
+        assert await reading == "True"
+
+
+async def test_a_renamed_file_and_more_extents_than_are_described_get_their_pages(tmp_path, monkeypatch):
+    monkeypatch.setattr(native_pages, "EXTENTS", 2)
+    async with attach(tmp_path) as attached:
+        assert await attached.read_beside_loop(random.Random(3).choices(range(PAGES), k=60)) == "True"
+        assert len(attached.faults.native._described) == 2
+        (attached.faults.map.data / NAME).rename(attached.faults.map.data / "tables/5/1")
+        (attached.faults.map.data / NAME).write_bytes(b"another file")
+        assert await attached.read_beside_loop(SCATTERED) == "True"
+        assert (attached.faults.map.data / NAME).read_bytes() == b"another file"
