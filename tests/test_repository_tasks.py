@@ -16,6 +16,7 @@ TAKEN = {
     "host/directories.py": (1, "wait_empty awaits it"),
     "client/creation.py": (1, "make awaits it"),
     "images/image_reader.py": (1, "the caller awaits all"),
+    "images/lazy/native_pages.py": (1, "the thread reports its end"),
     "agent/imaging/imaging.py": (2, "look takes the result; _in_thread awaits it"),
     "agent/supervisor.py": (2, "an error ends the incarnation; the other only waits for an event"),
     "agent/attachment.py": (1, "it only waits for an event"),

@@ -86,7 +86,7 @@ def _measure_commits(run: Run, setting: Setting, ours: Side, theirs: Side) -> Re
     found: dict[str, float] = {}
     with setting.limited():
         for side in (ours, theirs):
-            take_turn(side, max(CLIENTS), run.size.seconds / 2)  # fills the caches
+            take_turn(side, max(CLIENTS))  # fills the caches
         for clients in CLIENTS:
             found |= run.compare(f"production.c{clients}", ours, theirs, partial(take_turn, clients=clients))
     return found

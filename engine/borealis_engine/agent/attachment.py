@@ -90,7 +90,7 @@ class Attachment:
         self._engine, self._setup, self._identity, self._members = engine, setup, identity, members
         self._on_change, self._created, self._has_clients = on_change, created, purpose is Purpose.CLIENTS
         self._source = NearestLogSource(members, zone=identity.zone, batched=not self._has_clients)
-        self._trash = Trash()
+        self.trash = Trash()
         self._connections = Connections(members)  # for second opinions on D
         self.state = RoleState(on_change, self._note_ready)
         self.counters = Counters()
@@ -329,7 +329,7 @@ class Attachment:
         if self.replica is not None:
             await self.replica.aclose()
             _note_end(self, self.replica)
-            await self._trash.put(self.replica.data)
+            await self.trash.put(self.replica.data)
         self._connections.close()
         self.replica, self.following, self._warm = None, Following(), False
         self.serving.clear()
@@ -337,7 +337,7 @@ class Attachment:
 
     async def wait_deleted(self) -> None:
         """Wait until the directory of the last replica is gone."""
-        await self._trash.wait_empty()
+        await self.trash.wait_empty()
 
     async def _start(
         self, image: StartingImage, history: History, durable: Lsn, launch: Launch, configuration: ServerConfiguration
@@ -346,7 +346,7 @@ class Attachment:
         engine, setup, state = self._engine, self._setup, self.state
         space = engine.working_space(setup, configuration)
         if not (self._has_clients and isinstance(image, LaterImage) and fits(image, setup.data, space)):
-            await self._trash.wait_empty()
+            await self.trash.wait_empty()
         state.begin_step()
         state.become(Role.ATTACHING, f"from image {image.name[:12]} and the log from {format_lsn(image.log_start)} on")
         replica = self.replica = Replica(
@@ -389,7 +389,7 @@ class Attachment:
     def _note_ready(self) -> None:
         self.serving.set()
         self.crashes.forget()
-        self._trash.begin_deleting()
+        self.trash.begin_deleting()
         self._release_log()
 
     def _release_log(self) -> None:

@@ -100,7 +100,9 @@ class Instance:
             on_change, lambda: members.config.is_secondary or self._state.role is Role.WRITER
         )
         branching = Branching(identity, members, images)
-        self._backtracker = Backtracker(engine, setup, identity, members, images, branching, on_change)
+        self._backtracker = Backtracker(
+            engine, setup, identity, members, images, branching, self.attachment.trash, on_change
+        )
         self._resync = Resync(engine, setup, self.attachment, branching, on_change)
         self._returns = False  # a resynchronization has ended the last incarnation, so the next one campaigns at once
         self._borrower = Borrower(members, images, setup.data, on_change)

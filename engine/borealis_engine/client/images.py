@@ -117,7 +117,7 @@ class ImageClient:
         if self._origin is not None and self._volume.origins and blob in self._borrowed:
             return self._origin.locate(blob)
         member = next((node for node in self._sources(blob) if not self._connections.failed_lately(node)), None)
-        return member and BlobHost(connections=self._connections, member=member)
+        return None if member is None else BlobHost(connections=self._connections, member=member)
 
     async def _read_batch(self, pieces: Sequence[Piece]) -> Mapping[Piece, bytes]:
         """Ask for pieces of one blob with one request. Return those whose checksums were right."""

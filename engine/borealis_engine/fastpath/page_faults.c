@@ -144,10 +144,9 @@ static int answer(faults *f, page_worker *worker, page_asker *asker) {
 }
 
 int faults_serve(faults *f, page_worker *worker, int idle_ms) {
-  for (;;) {
-    struct epoll_event event;
-    worker->asker = NULL;
-    int ready = epoll_wait(f->epoll_fd, &event, 1, idle_ms);
+  for (;; worker->asker = NULL) {
+    struct epoll_event event = {.data.ptr = worker->asker};
+    int ready = worker->asker ? 1 : epoll_wait(f->epoll_fd, &event, 1, idle_ms);
     if (ready < 0 && errno == EINTR) continue;
     if (ready <= 0) return PAGES_IDLE;
     if (!event.data.ptr) return PAGES_ENDED;

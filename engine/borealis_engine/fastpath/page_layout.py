@@ -126,7 +126,7 @@ class PageWorker(ctypes.Structure):
         ("scratch", c_void_p),  # of `pages_scratch_new`
         ("source", c_void_p),  # out: the `BlobSource` that was asked last,
         ("node", c_uint64),  # out: and its node at that time
-        ("asker", c_void_p),  # out: the `PageAsker` whose request Python has to answer, or NULL
+        ("asker", c_void_p),  # the `PageAsker` whose request is not answered yet, or NULL
     )
 
 

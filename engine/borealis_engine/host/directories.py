@@ -11,7 +11,7 @@ from typing import Final
 
 from borealis_engine.host.account import Account, make_private
 
-DEFER_S: Final = 3.0  # seconds for which a deletion leaves the processor to a start
+DEFER_S: Final = 10.0  # seconds for which a deletion leaves the processor to a start
 KEPT: Final = "kept"  # a file beside the directories: the id of the machine's boot, and their names
 _BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
 _GET_FLAGS: Final = 0x80086601  # FS_IOC_GETFLAGS (linux/fs.h)
@@ -59,13 +59,20 @@ class Trash:
 
     def __init__(self) -> None:
         self._deleting: asyncio.Task[None] | None = None
-        self._due = asyncio.Event()  # `put` clears it
+        self._waiting: list[Path] = []  # directories whose deletion has not begun
+        self._due = asyncio.Event()  # cleared when `_deleting` starts
 
     async def put(self, data: Path) -> None:
         """Have a directory deleted, once the last one is gone."""
         await self.wait_empty()
-        self._due.clear()
-        self._deleting = asyncio.create_task(self._delete(data))
+        self.add(data)
+
+    def add(self, data: Path) -> None:
+        """Have a directory deleted together with the last one."""
+        self._waiting.append(data)
+        if self._deleting is None or self._deleting.done():
+            self._due.clear()
+            self._deleting = asyncio.create_task(self._delete())
 
     def begin_deleting(self) -> None:
         """Put off the deletion of the last directory no longer."""
@@ -77,11 +84,12 @@ class Trash:
         if self._deleting is not None:
             await asyncio.shield(self._deleting)
 
-    async def _delete(self, data: Path) -> None:
+    async def _delete(self) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(DEFER_S):
                 await self._due.wait()
-        await asyncio.to_thread(discard, data)
+        while self._waiting:
+            await asyncio.to_thread(discard, self._waiting.pop())
 
 
 def spread(parent: Path) -> None:

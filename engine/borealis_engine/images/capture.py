@@ -86,6 +86,7 @@ class Capture:
         self._count_used(self._tree.files)
         self._unpublished: dict[str, Path] = {}  # blobs of the last image that `published` has not confirmed
         self._dropped = frozenset[str]()  # see `keep_only`
+        self._frozen: ImageFiles | None = None  # see `freeze`
         self._written = 0  # bytes of the new blobs of the last image
         shutil.rmtree(spool, ignore_errors=True)
         spool.mkdir(mode=0o700, parents=True)
@@ -98,7 +99,8 @@ class Capture:
         again what was not published. Raise CaptureFailed if the directory changes meanwhile. With `tidy`, what is left
         in half-empty blobs is written anew.
         """
-        self._lazy.fetch_moved()
+        if self._frozen is None:
+            self._lazy.fetch_moved()
         written = self._notes.read() if self._notes and self._notes.used else None
         if written is None or written.full:
             self.copy_whole(*self._lazy.paths)
@@ -127,6 +129,14 @@ class Capture:
             self._notes.clear()
         manifest = self._make_manifest(replace(point, size=sum(times.size for times in seen.files.values())), writer)
         return Captured(manifest=render_manifest(manifest), blobs=dict(self._unpublished))
+
+    def freeze(self) -> None:
+        """List the files once for all further images, after the server has been shut down. This blocks.
+
+        From now on a file may change only if `copy_whole` is called for it afterwards.
+        """
+        self._lazy.fetch_moved()
+        self._frozen = find_files(self._data, self._rules)
 
     def keep_only(self, blobs: frozenset[str]) -> None:
         """Have images name no other blobs of the base than these. No page may be missing in the directory."""
@@ -163,6 +173,8 @@ class Capture:
         """Have the next image copy all pages of these files that are on the disk, changed or not."""
         for path in paths:
             self._times.pop(path, None)
+            if self._frozen is not None and path in self._frozen.files:
+                self._frozen.files[path] = FileTimes.of(os.stat(self._data / path))
 
     def _make_manifest(self, point: ImagePoint, writer: BlobWriter) -> Manifest:
         """Return the manifest of the tree that was just adopted. `writer` has written its new blobs."""
@@ -190,14 +202,18 @@ class Capture:
         return frozenset(blob for blob, total in zip(blobs, totals, strict=True) if total <= space)
 
     def _list_files(self) -> ImageFiles:
-        seen = find_files(self._data, self._rules)
+        seen = (
+            replace(self._frozen, files=dict(self._frozen.files))
+            if self._frozen
+            else find_files(self._data, self._rules)
+        )
         self._without_fetches(seen.files)
         return seen
 
     def _without_fetches(self, files: dict[str, FileTimes]) -> dict[str, FileTimes]:
         """Erase the times of lazy files, which each fetch changes."""
         for path in self._lazy.paths & files.keys():
-            files[path] = files[path]._replace(changed_ns=0)
+            files[path] = FileTimes(*files[path][:2], changed_ns=0)
         return files
 
     def _trust_times(self, written: WrittenPages | None) -> None:
@@ -206,7 +222,7 @@ class Capture:
         A file with write marks keeps its old time, and so still looks changed. Otherwise its changes would be lost if
         this capture fails and the next one finds the table of marks full.
         """
-        files = find_files(self._data, self._rules).files
+        files = (self._frozen or find_files(self._data, self._rules)).files
         for path in self._lazy.paths & self._times.keys() & files.keys():
             if written and not written.knows(files[path].inode):
                 self._times[path] = self._times[path]._replace(changed_ns=files[path].changed_ns)

@@ -17,6 +17,11 @@ class FileTimes(NamedTuple):
     size: int
     changed_ns: int
 
+    @classmethod
+    def of(cls, info: os.stat_result) -> "FileTimes":
+        """Return the times in a file's status."""
+        return cls(info.st_ino, info.st_size, info.st_mtime_ns)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageFiles:
@@ -39,8 +44,7 @@ def find_files(data: Path, rules: FileRules) -> ImageFiles:
                 directories.append(path)
                 left.append(path)
             elif entry.is_file(follow_symlinks=False):
-                info = entry.stat(follow_symlinks=False)
-                files[path] = FileTimes(info.st_ino, info.st_size, info.st_mtime_ns)
+                files[path] = FileTimes.of(entry.stat(follow_symlinks=False))
             else:
                 raise CaptureFailed(f"{data / path} is neither file nor directory, so no image can be made")
     return ImageFiles(directories=frozenset(directories), files=files)

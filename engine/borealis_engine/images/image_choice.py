@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from borealis_engine.client.errors import BlobUnavailable
-from borealis_engine.client.images import ALL, repeat
+from borealis_engine.client.images import ALL, BlobHost, repeat
 from borealis_engine.contract.volume import WRITE_QUORUM, MemberId, format_lsn
 from borealis_engine.core.attachable import by_age, find_attachable
 from borealis_engine.core.history import branch_start, leads_to_end
@@ -36,6 +36,9 @@ class ImageReader(Protocol):
 
     async def read(self, piece: Piece) -> bytes:
         """Return the bytes of a piece."""
+
+    def locate(self, blob: str) -> BlobHost | None:
+        """Return the storage node that is asked first for a blob, or None."""
 
     async def read_blob(self, name: str) -> bytes:
         """Return a whole blob."""

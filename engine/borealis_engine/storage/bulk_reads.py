@@ -26,7 +26,9 @@ from borealis_engine.transport.wire_stream import WireStream
 
 FEED_SILENCE_S: Final = 1.0  # an empty Feed says that the node lives
 BATCH_S: Final = 0.1  # between two pieces of a batched feed that has caught up
-PACE_S: Final = 0.03  # the same of a paced feed
+RESTING_S: Final = 0.5  # the same once no log has come for REST_AFTER_S
+REST_AFTER_S: Final = 10.0
+PACE_S: Final = 0.03  # between two pieces of a paced feed
 
 
 class ReadsHost(NodeLock, Protocol):
@@ -130,7 +132,7 @@ class BulkReads:
 
     def _feed(self, effect: ServeFeed, stream: Stream) -> None:
         shell, node = self._shell, self._shell.node
-        sent, told = effect.start, None
+        sent, told, grew_at = effect.start, None, time.monotonic()
         pause = BATCH_S if effect.batched else PACE_S if effect.paced else 0.0
         while stream.open:
             with shell.lock:
@@ -149,12 +151,14 @@ class BulkReads:
                 self._fed[effect.conn] = Lsn(sent + len(data))
             stream.send_bulk(Feed(lsn=sent, durable=upto, data=data, history=history if history != told else None))
             told, sent = history, Lsn(sent + len(data))
+            grew_at = time.monotonic() if data else grew_at
             if sent < upto:
                 continue
             if self._tail is not None and isinstance(stream, WireStream) and not pause:
                 sent = self._lend_feed(self._tail, effect.conn, stream, sent, upto, told)
             else:
-                self._await_news(stream, upto, told, pause)
+                is_resting = effect.batched and time.monotonic() - grew_at > REST_AFTER_S
+                self._await_news(stream, upto, told, RESTING_S if is_resting else pause)
 
     def _lend_feed(self, tail: LogTail, conn: Conn, stream: WireStream, sent: Lsn, upto: Lsn, told: object) -> Lsn:
         """Do what `_await_news` does, while the library sends the log that comes. Return up to where it has."""

@@ -32,7 +32,7 @@ def digest(data: bytes) -> str:
 class Images:
     """The images of a volume, as `client.images` reads them. Each has the blob OLD and one of its own."""
 
-    keys = None
+    keys = locate = None
 
     def __init__(self) -> None:
         self.blobs = {digest(OLD): OLD}

@@ -33,3 +33,18 @@ async def test_a_deletion_is_not_put_off_for_ever(tmp_path: Path, monkeypatch: p
     await trash.put(data)
     await eventually(lambda: not data.exists(), seconds=60, every=0.01)
     await trash.wait_empty()
+
+
+async def test_an_added_directory_waits_with_the_last_one(tmp_path, monkeypatch):
+    monkeypatch.setattr(directories, "DEFER_S", 3600)
+    trash, folders = directories.Trash(), [tmp_path / name for name in "123"]
+    for folder in folders:
+        folder.mkdir()
+    await trash.put(folders[0])
+    trash.add(folders[1])
+    await asyncio.sleep(0)
+    assert [folder.exists() for folder in folders] == [True] * 3
+    await trash.wait_empty()
+    trash.add(folders[2])
+    await trash.wait_empty()
+    assert [folder.exists() for folder in folders] == [False] * 3

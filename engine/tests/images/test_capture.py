@@ -402,3 +402,15 @@ def test_the_comparison_finds_every_difference(data: Path, tmp_path: Path, chang
             victim.mkdir()
     (difference,) = storage.compare(manifest, data)
     assert difference.startswith(f"{victim.relative_to(data)}: ")
+
+
+def test_a_frozen_directory_is_listed_once_and_named_files_may_still_change(data, tmp_path, monkeypatch):
+    capture, storage = Capture(data, tmp_path / "spool", TOY), Storage()
+    capture.freeze()
+    for text in ("17\n", "a longer text\n"):
+        (data / "PG_VERSION").write_text(text)
+        with monkeypatch.context() as patch:
+            patch.setattr("borealis_engine.images.capture.find_files", None)
+            capture.copy_whole("PG_VERSION")
+            captured = capture.capture(POINT, largest_blob=8 * MIB)
+        assert storage.compare(storage.publish(captured), data) == ()

@@ -70,7 +70,7 @@ def test_no_image_is_chosen_whose_log_was_dropped() -> None:
 class Images:
     """A volume with images. Its blobs are manifests."""
 
-    keys = None
+    keys = locate = None
 
     def __init__(self, *images: HeldImage) -> None:
         self.images, self.used, self.blobs = images, list[str](), dict[str, bytes]()

@@ -10,7 +10,7 @@ Invariant: the history keeps the backtrack's name, so a backtrack happens once a
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -30,6 +30,7 @@ from borealis_engine.contract.volume import Epoch, format_lsn
 from borealis_engine.core.history import STRANDED
 from borealis_engine.core.messages import History
 from borealis_engine.core.point import Point
+from borealis_engine.host.directories import Trash
 from borealis_engine.host.disk_space import LEAST, DiskSpace
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
@@ -64,11 +65,12 @@ class Backtracker:
         members: Members,
         images: ImageClient,
         branching: Branching,
+        trash: Trash,
         on_change: Callable[[], None],
     ) -> None:
         self.status: BacktrackStatus | None = None  # answers the last request; `abandon` resets it
         self._engine, self._setup, self._identity, self._members = engine, setup, identity, members
-        self._images, self._branching, self._on_change = images, branching, on_change
+        self._images, self._branching, self._trash, self._on_change = images, branching, trash, on_change
         self._preparing: asyncio.Task[None] | None = None
         self._asked: BacktrackRequest | None = None  # the last request that was begun
         self._alone: tuple[BacktrackRequest, Point] | None = None  # until `prepare_alone`
@@ -149,6 +151,9 @@ class Backtracker:
         except FAILURES as error:
             reason = str(error) or "the storage nodes are too slow"
             log.warning("backtrack %s is interrupted: %s", prepared.name, reason)
+        else:  # clients wait for the next server, which starts before the restored files are deleted
+            with suppress(OSError):  # then they are deleted now
+                self._trash.add(prepared.restored.data.rename(self._setup.fresh("data")))
         finally:
             await self._stack.pop_all().aclose()
 

@@ -143,10 +143,12 @@ async def restore_point(
                 continue
             if check:
                 await replica.server.check_integrity(tell)
+            lowest = await replica.server.shut_down()
+            await asyncio.to_thread(capture.freeze)
             yield Restored(
                 image=image,
                 reached=source.end,
-                lowest=await replica.server.shut_down(),
+                lowest=lowest,
                 engine=engine,
                 log=replica.records.log,
                 data=replica.data,

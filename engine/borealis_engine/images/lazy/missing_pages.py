@@ -47,6 +47,7 @@ class MissingPages:
         """Open the map in the data directory `data`. `inodes` are those of its files, by their paths in the image."""
         self._file, self.data, self.inodes = data / MAP, data, inodes
         self._paths = {inode: path for path, inode in inodes.items()}
+        self._is_on_one_device = True  # `create` finds out
         self._renamed: dict[str, Path] = {}  # where files were last found that are not at their path in the image
         with self._file.open("rb+") as file:
             self._map = mmap.mmap(file.fileno(), 0)
@@ -70,6 +71,7 @@ class MissingPages:
             file.write(_HEAD.pack(MAGIC, device, slots, 0, evicts, 0, 0, 0, os.fsencode(sockets / SOCKET)))
         (data / MAP).chmod(0o666)
         created = cls(data, {path: info.st_ino for path, info in found.items()})
+        created._is_on_one_device = all(info.st_dev == device for info in found.values())
         for info in found.values():
             for extent in range(count_extents(info.st_size)):
                 _library().borealis_add(created._address, info.st_ino, extent, count_pages(info.st_size, extent))
@@ -96,8 +98,7 @@ class MissingPages:
         Otherwise the program would read zeros in place of missing pages.
         """
         Launcher().run([program, "--version"], account, cwd=self.data, variables=self.environment)
-        devices = {os.stat(f"{self.data}/{path}").st_dev for path in self.inodes}
-        return len(devices) == 1 and struct.unpack_from("=Q", self._map, _USERS_AT)[0] > 0
+        return self._is_on_one_device and struct.unpack_from("=Q", self._map, _USERS_AT)[0] > 0
 
     @property
     def left(self) -> int:

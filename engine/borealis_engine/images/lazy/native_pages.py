@@ -10,6 +10,7 @@ import ctypes
 import os
 import threading
 from collections.abc import Container, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeAlias
@@ -21,6 +22,7 @@ from borealis_engine.images.lazy.page_reader import PageReader, Wanted
 from borealis_engine.images.lazy.page_workers import BlobSources, FetchWorker
 from borealis_engine.proto.pages import Layer
 from borealis_engine.proto.tree import FileTree
+from borealis_engine.transport.tasks import report_end
 
 Extent: TypeAlias = tuple[str, int]  # a file, and the number of the extent
 THREADS: Final = 16  # requests that are answered at once; the kernel wakes the thread that has waited the least
@@ -125,11 +127,12 @@ class NativePages:
         """Have the library answer the requests of a connection. Return once Python has to read the next one."""
         if not self._described:
             return
-        while len(self._threads) < THREADS:
-            thread = threading.Thread(target=self._serve, args=(self._make_worker(),), name="pages", daemon=True)
-            thread.start()
-            self._threads.append(thread)
-        if self._library.faults_listen(self._faults, asker):
+        with suppress(RuntimeError):  # the pod has no process id left, so there are fewer threads for now
+            while len(self._threads) < THREADS:
+                thread = threading.Thread(target=self._run, args=(self._make_worker(),), name="pages", daemon=True)
+                thread.start()
+                self._threads.append(thread)
+        if any(thread.is_alive() for thread in self._threads) and self._library.faults_listen(self._faults, asker):
             returned = self._lent[ctypes.addressof(asker)] = self._loop.create_future()
             await returned
 
@@ -166,7 +169,9 @@ class NativePages:
                 return
 
     def _make_worker(self) -> FetchWorker:
-        report = partial(self._loop.call_soon_threadsafe, self._sources.note_failure)
+        def report(code: int, blob: str, node: int) -> None:
+            self._loop.call_soon_threadsafe(self._sources.note_failure, code, blob, node)
+
         return FetchWorker(self._library, self._sources, report)
 
     def _fetch(self, worker: FetchWorker, wants: "ctypes.Array[layout.PageWant]", kept: Sequence[_Described]) -> None:
@@ -174,17 +179,24 @@ class NativePages:
         while worker.recover(self._library.pages_fetch(self.terms, worker.state, wants, len(wants))):
             pass
 
+    def _run(self, worker: FetchWorker) -> None:
+        try:
+            self._serve(worker)
+        except Exception as error:  # noqa: BLE001 - it becomes a fault in the status
+            report_end("a thread that fetches pages", error)
+        finally:
+            worker.disconnect()
+            if worker.state.asker:
+                self._loop.call_soon_threadsafe(self._return, worker.state.asker)
+
     def _serve(self, worker: FetchWorker) -> None:
         serve, state = self._library.faults_serve, worker.state
         while (code := serve(self._faults, state, IDLE_S * 1000 if worker.is_connected else -1)) != layout.PAGES_ENDED:
             if code == layout.PAGES_IDLE:
                 worker.disconnect()
-            elif not worker.recover(code) or not self._listen_again(state.asker):
+            elif not worker.recover(code):
                 self._loop.call_soon_threadsafe(self._return, state.asker)
-        worker.disconnect()
-
-    def _listen_again(self, asker: int) -> bool:
-        return bool(self._library.faults_listen(self._faults, layout.PageAsker.from_address(asker)))
+                state.asker = None
 
     def _return(self, asker: int) -> None:
         if not (returned := self._lent.pop(asker)).done():
@@ -198,4 +210,4 @@ def _render_bits(pages: int) -> "ctypes.Array[ctypes.c_uint64]":
 def _keep(texts: list[bytes], text: bytes) -> int | None:
     """Return the address of `text`, which stays valid for as long as `texts` does."""
     texts.append(text)
-    return ctypes.cast(text, ctypes.c_void_p).value
+    return ctypes.cast(ctypes.c_char_p(text), ctypes.c_void_p).value
