@@ -26,6 +26,7 @@ from borealis_engine.images.lazy.missing_pages import MissingPages
 from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.images.lazy.page_reader import PageReader
 from borealis_engine.images.testing import TOY
+from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.proto.manifest import ImagePoint, parse_manifest
 from borealis_engine.proto.pages import PAGE
 from borealis_engine.testing import StorageNodes
@@ -38,6 +39,11 @@ pytestmark = [
 NAME, PAGES = "tables/5/0", 2500
 SCATTERED = range(PAGES - 1, 0, -37)  # backwards, so that no read continues a scan
 DEADLINE_S = 60
+WRITER = """
+import os, sys
+for page in sys.argv[2:]:
+    os.pwrite(os.open(sys.argv[1], os.O_RDWR), os.urandom(8192), int(page) * 8192)
+"""
 READER = """
 import os, signal, sys
 lazy, complete = (os.open(path, os.O_RDONLY) for path in sys.argv[1:])
@@ -84,11 +90,12 @@ async def publish(client, data, keys):
     chance = random.Random(1)
     (data / NAME).parent.mkdir(parents=True)
     (data / NAME).write_bytes(b"".join(chance.randbytes(512) * (PAGE // 512) for _ in range(PAGES)))
-    capture = Capture(data, data.with_name("spool"), TOY, keys=keys)
+    notes = WriteNotes(data.with_name("notes"))
+    capture = Capture(data, data.with_name("spool"), TOY, keys=keys, notes=notes)
     for number in range(1, 4):
-        with (data / NAME).open("r+b") as file:
-            for page in chance.sample(range(PAGES), 200):
-                os.pwrite(file.fileno(), chance.randbytes(PAGE), page * PAGE)
+        command = (sys.executable, "-c", WRITER, data / NAME, *map(str, chance.sample(range(PAGES), 200)))
+        writer = await asyncio.create_subprocess_exec(*command, env={**os.environ, **notes.environment})
+        assert await writer.wait() == 0
         point = ImagePoint(
             system_identifier=1, major="15", alignment=1 << 24, epoch=Epoch(1), redo=Lsn(number << 24),
             end=Lsn(number << 24), size=0, made_at=0, replay_rate=1,
@@ -107,6 +114,7 @@ async def attach(folder, *, keys=None, evicts=False):
             manifest, lazy = await publish(client, folder / "complete", keys), folder / "lazy"
             lazy.mkdir()
             tree = await extract_files(manifest, lazy, client.read, lambda *_: None, lambda _: False, keys=keys)
+            assert [len(layers) for layers in tree.extents(NAME)] == [3] * 3
             missing = MissingPages.create(lazy, tree.files, sockets=folder, evicts=evicts)
             faults, complete = PageFaults(missing, tree, client.read, client.locate), folder / "complete" / NAME
             command = (sys.executable, "-u", "-c", READER, lazy / NAME, complete)
