@@ -28,6 +28,7 @@ log = logging.getLogger(__name__)
 
 THREADS: Final = 2 * (PEERS + UNAUTHENTICATED)  # at most: those of connections, and readers that hang in the disk
 GUESTS: Final = PEERS // 2  # connections of clones; the volume's own instances and members need the rest
+CROWDED: Final = PEERS * 3 // 4  # connections from which those for page reads make way; the log needs the rest
 STOP_S: Final = 10.0  # for a thread to end
 
 
@@ -160,11 +161,19 @@ class Port:
         for stream in guests[:-GUESTS]:
             stream.close("too many connections of clones")
 
+    def _limit_page_readers(self) -> None:
+        """Close the oldest connections for page reads while the port is crowded. An instance has many of them."""
+        with self._lock:
+            streams = [line.stream for line in self._lines.values() if line.stream.role and line.stream.open]
+        for stream in [each for each in streams if each.reads_pages][: max(0, len(streams) - CROWDED)]:
+            stream.close("too many connections for page reads")
+
     def _greet(self, line: _AcceptedConnection) -> None:
         """Accept the peer by its certificate, then read."""
         line.stream.handshake()
         if line.stream.role == ROLE_GUEST:
             self._limit_guests()
+        self._limit_page_readers()
         if not self._limiter.admit(line.accepted):
             raise Disconnected("dropped before its certificate was seen")
         self._handler.opened(line.conn, line.stream)

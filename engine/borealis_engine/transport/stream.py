@@ -50,6 +50,7 @@ class Stream(ABC):
         self._endpoint = endpoint
         self._roles = roles
         self.role = ""  # of the peer, once the handshake is done
+        self.reads_pages = False  # the peer has asked for ranges of a blob here
         self._decoder = Decoder()
         self.between_frames = True  # whether what comes next begins a frame
         self._reason = ""

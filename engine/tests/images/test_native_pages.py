@@ -134,6 +134,7 @@ def patient(monkeypatch):
     monkeypatch.setattr(page_workers, "SILENCE_S", DEADLINE_S)
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("keys", [None, KeyRing.generate()], ids=["plain", "encrypted"])
 async def test_scattered_reads_need_no_event_loop_and_a_bulk_fetch_no_unpacking_in_python(tmp_path, monkeypatch, keys):
     async with attach(tmp_path, keys=keys) as attached:

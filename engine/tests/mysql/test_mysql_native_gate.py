@@ -103,6 +103,7 @@ async def mysqld(tmp_path, monkeypatch):
             played.line.close()
 
 
+@pytest.mark.core
 async def test_commits_need_no_event_loop_wherever_a_page_ends(mysqld):
     chance = random.Random(1)
     for short in range(2 * HEAD + 2):  # of the page's end, where the next record begins

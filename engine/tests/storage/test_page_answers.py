@@ -3,6 +3,7 @@
 import hashlib
 import secrets
 from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 
@@ -231,3 +232,15 @@ async def test_the_library_answers_further_ranges_and_leaves_all_refusals_to_pyt
         site.shell.fail(OSError("the disk has failed"))
         with pytest.raises(RequestRefused, match="the disk has failed"):
             await ask(blob, (0, 1))
+
+
+async def test_connections_for_page_reads_leave_room_for_the_log(site, peer, monkeypatch):
+    monkeypatch.setattr("borealis_engine.transport.port.CROWDED", 3)
+    request = m.GetRanges(blob=await put(peer, b"pages"), ranges=((1, 3),))
+    async with AsyncExitStack() as stack:
+        readers = []
+        for _ in range(4):
+            readers.append(await stack.enter_async_context(converse(site.endpoint(), site.member)))
+            await readers[-1].send(request)
+            assert (await readers[-1].receive()).data == b"age"
+        await eventually(lambda: [each.open for each in (peer, *readers)] == [True, False, False, True, True])

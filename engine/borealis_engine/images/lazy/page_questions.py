@@ -55,10 +55,13 @@ class PageQuestions:
             try:
                 yield
             finally:
-                await stop_tasks(accepting)
-                if self._native is not None:
-                    await self._native.aclose()
-                await stop_tasks(*self._tasks)
+                await asyncio.shield(start_task(self._close(accepting), "the closing of the socket for missing pages"))
+
+    async def _close(self, accepting: asyncio.Task[None]) -> None:
+        await stop_tasks(accepting)
+        if self._native is not None:
+            await self._native.aclose()
+        await stop_tasks(*self._tasks)
 
     async def _accept(self, listener: socket.socket) -> None:
         while True:

@@ -31,7 +31,7 @@ class BlobSources:
         self._locate, self._find_key = locate, find_key
         self._sources: dict[str, layout.BlobSource] = {}  # never removed: layers point to them
         self._paused: dict[str, float] = {}  # until when, by the monotonic clock
-        self._nodes: dict[object, int] = {}  # by volume, id and address
+        self._nodes: dict[object, int] = {}  # by volume and member id; a new address ends the old connections anyway
         self._hosts: dict[int, BlobHost] = {}
 
     def find_host(self, node: int) -> BlobHost:
@@ -46,7 +46,7 @@ class BlobSources:
             source.key[:] = self._find_key(blob) if self._find_key else bytes(32)
         now = time.monotonic()
         if now > max(source.until, self._paused.get(blob, 0)) and (host := self._locate(blob)) is not None:
-            key = host.connections, host.member.id, host.member.address
+            key = host.connections, host.member.id
             if (node := self._nodes.setdefault(key, len(self._nodes))) < layout.PAGE_NODES:
                 self._hosts[node], endpoint = host, host.connections.endpoint
                 source.sender, source.recipient = identity(endpoint.identity), identity(host.member.id)
