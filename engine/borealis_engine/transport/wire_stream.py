@@ -28,13 +28,14 @@ SEND_WAIT_MS: Final = int(SEND_WAIT_S * 1000)
 class WireStream(Stream):
     """A connection under mutual TLS."""
 
+    range_terms: RangeTerms | None = None  # for the next wait alone: storage.pages.native_ranges
+
     def __init__(self, sock: socket.socket, endpoint: Endpoint, roles: Sequence[str], contexts: Contexts) -> None:
         super().__init__(sock, endpoint, roles)
         self._wire = Wire(contexts, sock, server=True)
         self._lock: LendingLock | None = None
         self._conn = Conn(0)
         self.error = 0  # errno of the append that was unfinished
-        self.range_terms: RangeTerms | None = None  # for the next wait alone: storage.pages.native_ranges
 
     def attach(self, lock: LendingLock, conn: Conn) -> None:
         """Let appends take the fast path."""
