@@ -165,7 +165,7 @@ async def test_scattered_reads_pass_a_full_disk_and_survive_eviction(tmp_path):
         assert reading.result() == "True"
 
 
-async def test_a_small_disk_is_checked_again_after_a_few_stored_pages(tmp_path):
+async def test_a_disk_without_space_gets_no_page_and_scattered_reads_go_on(tmp_path):
     async with attach(tmp_path, evicts=True) as attached:
         await attached.prepare()
 
@@ -173,7 +173,9 @@ async def test_a_small_disk_is_checked_again_after_a_few_stored_pages(tmp_path):
             raise OSError("the disk is full")
 
         attached.faults.before_each_fetch(refuse)
-        assert await attached.read_beside_loop([2000]) == "Input/output error"
+        before = attached.faults.left
+        assert await attached.read_beside_loop(SCATTERED) == "True"
+        assert attached.faults.left == before
 
 
 @pytest.mark.parametrize("fault", ["killed", "frozen", "damaged", "deleted"])

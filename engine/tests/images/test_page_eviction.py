@@ -1,6 +1,8 @@
 """A fetch fails for lack of room only if eviction has not made enough."""
 
 import asyncio
+import errno
+from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -50,3 +52,23 @@ async def test_pages_that_came_after_a_fruitless_search_are_evicted(monkeypatch:
         room = 0.25
         await running
     halt.assert_awaited_once()
+
+
+@pytest.mark.parametrize(("busy_s", "gain", "fails"), [(0, 0.01, False), (5, 1, False), (600, 1, True)])
+async def test_a_fetch_waits_for_an_eviction_that_is_slow_or_held_up_for_some_time(monkeypatch, busy_s, gain, fails):
+    now = room = 0.0
+
+    async def evict(path, extent):
+        nonlocal now, room
+        now += PATIENCE_S / 2
+        if now < busy_s:
+            raise OSError(errno.EBUSY, "a call takes long")
+        room += gain
+        return 1
+
+    eviction = PageEviction(Mock(extents=[("file", 0)], evict=evict), Mock(), Mock(), Mock())
+    monkeypatch.setattr(page_eviction, "time", SimpleNamespace(monotonic=lambda: now))
+    monkeypatch.setattr(eviction, "_find_free", lambda: room)
+    with pytest.raises(OSError, match="disk is full") if fails else nullcontext():
+        await eviction.await_space()
+    assert (room >= FOR_PAGES) != fails

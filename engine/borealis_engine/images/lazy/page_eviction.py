@@ -8,6 +8,7 @@ them.
 import asyncio
 import errno
 import logging
+import math
 import time
 from collections.abc import Awaitable, Callable
 from itertools import cycle
@@ -18,7 +19,8 @@ from borealis_engine.images.lazy.page_faults import PageFaults
 
 log = logging.getLogger(__name__)
 POLL_S: Final = 0.1  # seconds between two checks of the free space
-PATIENCE_S: Final = 1.0  # seconds for which a fetch waits for space; also the longest search for pages to evict
+PATIENCE_S: Final = 1.0  # seconds that a fetch waits for any gain of space; also the longest search for pages to evict
+BUSY_S: Final = 10.0  # seconds that it waits longer while slow calls of the server prevent eviction
 ENOUGH: Final = 5 / 4  # share of the reserve that is free after an eviction
 FOR_PAGES: Final = 1 / 2  # share of the reserve that a fetch needs free; the rest is for log and checkpoints
 
@@ -42,6 +44,7 @@ class PageEviction:
         self._hand = cycle(self._extents)
         self._database = faults.size
         self._fruitless = 0  # extents in a row that had nothing to evict while no fetch had space
+        self._busy_at = -math.inf  # when a slow call of the server last prevented an eviction
         self._evicting = asyncio.Lock()
         faults.before_each_fetch(self.await_space)
 
@@ -59,10 +62,12 @@ class PageEviction:
             self._faults.before_each_fetch(None)
 
     async def await_space(self) -> None:
-        """Return once there is space for more pages. Raise OSError if there is none within PATIENCE_S."""
-        until = time.monotonic() + PATIENCE_S
+        """Return once there is space for more pages. Raise OSError if eviction gains none for PATIENCE_S."""
+        most, until = -1.0, 0.0
         while self._is_full():
-            if time.monotonic() > until:
+            if (free := self._find_free()) > most:
+                most, until = free, time.monotonic() + PATIENCE_S
+            elif time.monotonic() > until and (self._busy_at < until - PATIENCE_S or time.monotonic() > until + BUSY_S):
                 raise OSError(errno.ENOSPC, "the disk is full of changed pages", str(self._faults.map.data))
             await self._free_space(self._find_free)
 
@@ -77,6 +82,7 @@ class PageEviction:
                 except OSError as error:
                     if error.errno != errno.EBUSY:
                         raise
+                    self._busy_at = time.monotonic()
                     return  # a process is slow, and the next attempt would wait for it as well
                 self._on_evicted(evicted)
                 fruitless = 0 if evicted else fruitless + 1

@@ -180,9 +180,13 @@ class PageFaults:
 
     async def _read_past_disk(self, path: str, first: int, count: int) -> bytes | None:
         """Return the pages of a scattered read, or None if they are to be stored."""
-        if not self._admission.admits():
-            with suppress(BlobUnavailable, ManifestMalformed):  # the fetch reports it
-                return await self._reader.read_content(path, first, count)
+        if self._admission.admits():
+            with suppress(OSError):  # no space: a read that can do without must not fail for that
+                if self._await_space is not None:
+                    await self._await_space()
+                return None
+        with suppress(BlobUnavailable, ManifestMalformed):  # the fetch reports it
+            return await self._reader.read_content(path, first, count)
         return None
 
     def _expect(self, path: str, first: int, count: int) -> None:
