@@ -28,10 +28,11 @@ def test_all_workers_drained(
     assert len(set(homes.values())) == len(homes), f"a drain need not wait where no storage pod is: {homes}"
     before = {*quickstart.pod_uids("storage").values(), *quickstart.pod_uids("instance").values()}
     logs = {node: tmp_path / f"{node}.log" for node in cluster.nodes() if node != cluster.control_plane}
-    # The client runs on the control plane, but CoreDNS may run on workers, and has no budget.
-    address = cluster.kubectl("get", "service", quickstart.name, "-o", "jsonpath={.spec.clusterIP}")
 
-    with Ledger(client=client, url=quickstart.url(address), name="drain") as ledger, _draining(cluster, logs) as drains:
+    with (
+        Ledger(client=client, url=quickstart.url_without_dns(), name="drain") as ledger,
+        _draining(cluster, logs) as drains,
+    ):
 
         def wait_in_turn() -> bool:
             _check_budgets(quickstart)

@@ -132,7 +132,11 @@ def test_writer_node_frozen(
     with (
         client.converse(scripts.HOLD_TRANSACTION, url) as session,
         Ledger(
-            client=client, url=quickstart.url(), name=f"frozen-{repeat}", rate=UNLIMITED, deadline=IMPATIENT_S
+            client=client,
+            url=quickstart.url_without_dns(),
+            name=f"frozen-{repeat}",
+            rate=UNLIMITED,
+            deadline=IMPATIENT_S,
         ) as ledger,
     ):
         cluster.pause(node)
