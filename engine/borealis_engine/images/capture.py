@@ -201,12 +201,13 @@ class Capture:
         totals = accumulate(needs[blob] for blob in blobs)
         return frozenset(blob for blob, total in zip(blobs, totals, strict=True) if total <= space)
 
+    def _find_files(self) -> ImageFiles:
+        """Return a listing that the caller may change."""
+        frozen = self._frozen
+        return replace(frozen, files=dict(frozen.files)) if frozen else find_files(self._data, self._rules)
+
     def _list_files(self) -> ImageFiles:
-        seen = (
-            replace(self._frozen, files=dict(self._frozen.files))
-            if self._frozen
-            else find_files(self._data, self._rules)
-        )
+        seen = self._find_files()
         self._without_fetches(seen.files)
         return seen
 
@@ -222,7 +223,7 @@ class Capture:
         A file with write marks keeps its old time, and so still looks changed. Otherwise its changes would be lost if
         this capture fails and the next one finds the table of marks full.
         """
-        files = (self._frozen or find_files(self._data, self._rules)).files
+        files = self._find_files().files
         for path in self._lazy.paths & self._times.keys() & files.keys():
             if written and not written.knows(files[path].inode):
                 self._times[path] = self._times[path]._replace(changed_ns=files[path].changed_ns)

@@ -188,7 +188,8 @@ class Pages:
             stream.close(f"ranges have at most {PIECE} bytes together")
             return
         blob, data = request.blob, self._blobs.read_ranges(request.blob, request.ranges)
-        size, node, stream.reads_pages = self._blobs.size(blob), self._shell.node, True
+        size, node = self._blobs.size(blob), self._shell.node
+        stream.reads_pages = True
         stream.send_bulk(BlobData(blob=blob, size=size, offset=0, data=data, last=True))
         if self._native is not None and isinstance(stream, WireStream):
             self._native.permit(stream, blob, size, member=node.member, generation=node.config.generation)
