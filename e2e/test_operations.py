@@ -50,10 +50,11 @@ def test_upgrade(
     """The chart upgraded to other images and values under load: the operator rolls, no database pod restarts."""
     quickstart.wait_until_whole(READERS, timeout=180)
     before, operators = _lives(quickstart), set(release.pods())
+    renamed = images.renamed(cluster, published)
     with Ledger(client=client, url=quickstart.url(), name="upgrade") as ledger:
         start = time.monotonic()
         cluster.kubectl("apply", "--server-side", "--force-conflicts", "-f", "crds")  # helm upgrades no definitions
-        release.install(images.renamed(cluster, published), "operator.verbose=true")
+        release.install(renamed, "operator.verbose=true")
         scenario.figures["seconds_to_upgrade"] = round(time.monotonic() - start, 1)
         wait_until("other operators", lambda: not operators & set(release.pods()), timeout=60)
         wait_until("an operator that works", lambda: release.leader() in release.pods(), timeout=60)
@@ -62,6 +63,9 @@ def test_upgrade(
     ledger.audit(scenario, longest_gap=CALM_S)
     assert ledger.summary["refused"] == ledger.summary["unknown"] == 0, ledger.summary
     assert _lives(quickstart) == before
+    wait_until(
+        "a materializer of the new image", lambda: _materializer_images(quickstart) == [renamed.engine], timeout=60
+    )
     scenario.figures["pods_kept"] = len(before)
     quickstart.wait_until_whole(READERS, timeout=60)
 
@@ -96,14 +100,18 @@ def test_uninstall(
 
 
 def _lives(database: Database) -> dict[str, tuple[str, int]]:
-    """Return uid and restart count of each pod of a cluster."""
+    """Return uid and restart count of each storage node and instance. The materializer follows the chart at once."""
     return {
         pod["metadata"]["name"]: (
             pod["metadata"]["uid"],
             sum(c["restartCount"] for c in pod["status"]["containerStatuses"]),
         )
-        for pod in database.pods()
+        for pod in (*database.pods(component="storage"), *database.pods(component="instance"))
     }
+
+
+def _materializer_images(database: Database) -> list[str]:
+    return [pod["spec"]["containers"][0]["image"] for pod in database.pods(component="materializer")]
 
 
 def _await_repair(cluster: Kind, database: Database) -> None:

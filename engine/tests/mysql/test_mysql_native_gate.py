@@ -142,7 +142,10 @@ async def test_no_commit_passes_without_a_quorum_or_while_the_gate_is_paused(mys
         mysqld.add(200)
         mysqld.ask()
         assert not select.select([mysqld.line], [], [], 0.3)[0]
-        assert mysqld.gate.durable < mysqld.gate.end == mysqld.expected.end
+        # A heartbeat may have taken the leader from the library. Then the event loop reads the request
+        await eventually(lambda: mysqld.gate.end == mysqld.expected.end, seconds=DEADLINE_S)
+        assert not (await asyncio.to_thread(select.select, [mysqld.line], [], [], 0.3))[0]
+        assert mysqld.gate.durable < mysqld.gate.end
     assert await asyncio.to_thread(mysqld.line.recv, 2) == b"\1"
     await mysqld.lent()
     with mysqld.gate.paused():
