@@ -13,7 +13,7 @@ SHIPPED = PG_BIN="$(or $(PG_BIN),$(CURDIR)/.programs/postgresql-$(PG_MAJOR)/bin)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check units static test test-long test-files test-all postgresql mysql programs guests suite background installcheck sim mutants growth demo soak bench images postgis-image mysql-image s3-image image-names docs manifest e2e clean
+.PHONY: help setup check units static test test-long test-files test-all postgresql mysql programs guests suite background installcheck sim mutants growth demo soak bench images conda-image postgis-image mysql-image s3-image image-names docs manifest e2e clean
 
 help:  ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## */\t/' | expand -t 14
@@ -67,6 +67,7 @@ mysql:
 
 programs: postgresql
 	tools/prepare postgres
+	tools/prepare postgresql-15
 	tools/prepare postgresql-18
 	tools/prepare valgrind
 	tools/prepare mysql
@@ -88,10 +89,11 @@ background: setup
 	nice -n 19 $(MAKE) --no-print-directory $(BACKGROUND)
 
 # The suites are fetched when it runs and not kept; where they cannot be had, this says why.
-installcheck: setup  ## PostgreSQL's own suites against encrypted local clusters (PLAIN=1: not encrypted; ENGINE=mysql: clients, Django and SQLAlchemy, or only PARTS=...)
+installcheck: setup  ## PostgreSQL's own suites against encrypted local clusters (PLAIN=1: not encrypted; UPGRADE=1: a major upgrade beside pg_upgrade; ENGINE=mysql: clients, Django and SQLAlchemy, or only PARTS=...)
 	tools/prepare $(PROGRAMS)
 	$(if $(filter mysql,$(PROGRAMS)),tools/prepare mysqlclient)
-	$(BIN)/python -m installcheck --engine $(ENGINE) $(if $(PLAIN),--plain) $(if $(LONG),--long) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
+	$(if $(UPGRADE),tools/prepare postgresql-18)
+	$(BIN)/python -m installcheck --engine $(ENGINE) $(if $(UPGRADE),--upgrade) $(if $(PLAIN),--plain) $(if $(LONG),--long) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
 
 docs: setup  ## the generated parts of the manual: reference, index of the decisions, layout of the source
 	$(BIN)/python -m tools.reference
@@ -121,6 +123,7 @@ soak: setup $(if $(findstring mysql,$(ENGINE)),mysql,postgresql)  ## an encrypte
 
 bench: setup  ## against stock PostgreSQL and MySQL; writes docs/reference/performance.md (2 hours; LONG=1; QUICK=1; PARTS=mysql; MINUTES=150 is a limit)
 	tools/prepare postgres
+	$(if $(filter upgrade postgresql,$(or $(PARTS),upgrade)),tools/prepare postgresql-18)
 	$(if $(filter mysql%,$(or $(PARTS),mysql)),tools/prepare mysql && tools/prepare sysbench)
 	$(BIN)/python -m benchmarks $(if $(QUICK),--quick --output benchmarks/results/quick.json) $(if $(DIR),--directory $(DIR)) \
 		$(if $(LONG),--long) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
@@ -137,10 +140,21 @@ CLIENT_IMAGE ?= borealis/client:$(VERSION)
 BUILD := docker build --quiet --build-arg BASE=$(BASE) \
 	$(if $(PIP_INDEX_URL),--build-arg PIP_INDEX_URL) $(if $(PIP_EXTRA_INDEX_URL),--build-arg PIP_EXTRA_INDEX_URL)
 
-images:  ## operator, engine and client images (BASE=..., PG_MAJOR=..., OPERATOR_IMAGE=...)
+images:  ## operator, engine and client images (BASE=..., PG_MAJOR=..., OPERATOR_IMAGE=...; MAJORS="15 16 18": these engines too)
 	$(BUILD) --file images/operator.Dockerfile --tag $(OPERATOR_IMAGE) .
 	$(BUILD) --file images/engine.Dockerfile --build-arg PG_MAJOR=$(PG_MAJOR) --tag $(ENGINE_IMAGE) .
 	$(BUILD) --file images/client.Dockerfile --build-arg ENGINE=$(ENGINE_IMAGE) --tag $(CLIENT_IMAGE) .
+	for major in $(filter-out $(PG_MAJOR),$(MAJORS)); do \
+		$(BUILD) --file images/engine.Dockerfile --build-arg PG_MAJOR=$$major --tag $(subst :$(PG_MAJOR)-,:$$major-,$(ENGINE_IMAGE)) . || exit; \
+	done
+
+# For the scenario of a major upgrade on kind, after `make images`. Prints the name of the image.
+CONDA_IMAGE ?= borealis/engine-conda:18-$(VERSION)
+conda-image:
+	@tools/prepare postgresql-18
+	@docker build --quiet --file images/conda-postgres.Dockerfile --build-arg ENGINE=$(ENGINE_IMAGE) \
+		--build-arg PREFIX=$(CURDIR)/.programs/postgresql-18 --tag $(CONDA_IMAGE) .programs/postgresql-18 >&2
+	@echo $(CONDA_IMAGE)
 
 postgis-image:  ## the engine image with PostGIS, after `make images` (ENGINE_IMAGE=..., POSTGIS_IMAGE=...)
 	docker build --quiet --file images/postgis.Dockerfile --build-arg ENGINE=$(ENGINE_IMAGE) --build-arg PG_MAJOR=$(PG_MAJOR) --tag $(POSTGIS_IMAGE) .

@@ -1,6 +1,7 @@
 """The peer: a tuned stock PostgreSQL primary with streaming standbys, of which one must flush each commit."""
 
 import signal
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -61,6 +62,34 @@ def streaming(
         streams = f"SELECT count(*) = {standbys} FROM pg_stat_replication WHERE sync_state = 'quorum'"
         eventually_sync(lambda: servers[0].ask(streams), "the standbys do not stream")
         yield Stock(database=servers[0], standbys=servers[1:], pids=pids)
+
+
+def time_upgrade(given: Run, later: Run, load: Callable[[Database], None], *, standbys: int) -> tuple[float, float]:
+    """Upgrade a primary to the programs of `later` by `pg_upgrade --link`, and copy new standbys from it.
+
+    Return the seconds from its shutdown until it serves again, and until all standbys do.
+    """
+    servers = [Database(host=ADDRESS, port=FIRST_PORT + n, user=USER, name="postgres") for n in range(standbys + 1)]
+    with ExitStack() as stack:
+        old, *folders = (stack.enter_context(given.folder(f"stock{number}")) for number in range(standbys + 2))
+        for folder in (old, *folders):
+            make_private(folder, given.account)
+        _initialize(given, old)
+        with _serving(given, old, servers[0], {}):
+            load(servers[0])
+            _initialize(later, folders[0])
+            servers[0].ask("CHECKPOINT")
+            began = time.monotonic()
+            run([given.binaries.path("pg_ctl"), "stop", "--pgdata=data"], cwd=old, account=given.account)
+        words = ["--link", "--no-sync", f"--username={USER}", f"--old-bindir={given.binaries.directory}"]
+        words += [f"--old-datadir={old / 'data'}", "--new-datadir=data", "--jobs=2"]
+        run([later.binaries.path("pg_upgrade"), *words], cwd=folders[0], account=given.account)
+        stack.enter_context(_serving(later, folders[0], servers[0], {}))
+        primary_s = time.monotonic() - began
+        for number in range(1, standbys + 1):
+            _copy(later, folders[number], servers[0], f"standby{number}")
+            stack.enter_context(_serving(later, folders[number], servers[number], {}))
+        return primary_s, time.monotonic() - began
 
 
 def await_replay(writer: Database, *replicas: Database) -> None:

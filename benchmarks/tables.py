@@ -62,6 +62,12 @@ TIMES: Final = {  # the keys of the median and of the slowest
     "under load: a clone": ("busy.clone.median_s", "busy.clone_s"),
     "under load: a failover without readers, once": ("busy.failover.median_s", "busy.failover_s"),
 }
+UPGRADES: Final = {
+    "downtime_s": "Borealis: median, s",
+    "slowest_s": "slowest, s",
+    "stock.primary_s": "peer: until its primary serves, s",
+    "stock.standbys_s": "until its standbys do, s",
+}
 HEADLINES: Final = ("production.c1", "production.c16", "batch.rate", "batch.commit_p99_ms", "mysql.production.c16")
 HEADLINE_TIMES: Final = ("failover.sigkill.median_s", "busy.reader.median_s", "busy.backtrack.median_s")
 _MACHINE: Final = (
@@ -71,7 +77,7 @@ _MACHINE: Final = (
 
 def render_blocks(results: Results) -> dict[str, str]:
     """Return the generated blocks of the performance page, by name."""
-    blocks = {"times": _render_times(results, TIMES)}
+    blocks = {"times": _render_times(results, TIMES), "upgrade": _render_upgrades(results)}
     for name, (sides, rows) in COMPARISONS.items():
         table = render_table(
             ("", *sides, "ratio", "control"),
@@ -114,6 +120,15 @@ def _render_times(results: Results, times: Mapping[str, tuple[str, str]]) -> str
     lost = [int(count) for key, count in results.items() if key.endswith(".lost")]
     note = f"Acknowledged commits that the failovers and switchovers lost: {sum(lost)}." if lost else ""
     return join_paragraphs((render_table(("", "median, s", "slowest, s"), rows), note))
+
+
+def _render_upgrades(results: Results) -> str:
+    rows = (
+        (f"{size} GB", *(_round(results[f"upgrade.{name}.{size}gb"]) for name in UPGRADES))
+        for size in (1, 10)
+        if f"upgrade.downtime_s.{size}gb" in results
+    )
+    return render_table(("", *UPGRADES.values()), rows) or "Not measured."
 
 
 def _render_machine(results: Results) -> str:

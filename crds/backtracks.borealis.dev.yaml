@@ -46,8 +46,8 @@ spec:
               x-kubernetes-validations:
                 - rule: "self == oldSelf"
                   message: "spec: cannot change; make another Backtrack"
-                - rule: "[has(self.time), has(self.lsn), has(self.snapshot), has(self.undo), has(self.recover)].exists_one(given, given)"
-                  message: "spec: must name one of time, lsn, snapshot, undo and recover; leave out the others"
+                - rule: "[has(self.time), has(self.lsn), has(self.snapshot), has(self.undo), has(self.undoUpgrade), has(self.recover)].exists_one(given, given)"
+                  message: "spec: must name one of time, lsn, snapshot, undo, undoUpgrade and recover; leave out the others"
               properties:
                 clusterName:
                   description: Name of the DBCluster, in the same namespace.
@@ -82,6 +82,12 @@ spec:
                   type: string
                   minLength: 1
                   maxLength: 253
+                undoUpgrade:
+                  description: >-
+                    The database becomes what it was just before its last major upgrade, in the version of that time. A Snapshot
+                    keeps the later commits. This needs no spec.backtrackWindow.
+                  type: boolean
+                  enum: [true]
                 recover:
                   description: >-
                     For a MySQL cluster that has no writer because replay has stopped: replay all of the log, and apply each
@@ -103,6 +109,12 @@ spec:
                   description: Epoch of the writer that the operator asked first.
                   type: integer
                   format: int64
+                engineVersion:
+                  description: Major version of the point, if an upgrade lies in between.
+                  type: string
+                snapshot:
+                  description: The Snapshot with the commits that undoUpgrade has left behind.
+                  type: string
                 leftLsn:
                   description: End of the log that was left behind. A Backtrack or a clone can name it.
                   type: string

@@ -52,8 +52,8 @@ spec:
               message: "metadata.name: must have 45 characters at most, because pod names derive from it; use a shorter name"
             - rule: "self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')"
               message: "metadata.name: must start with a letter and have lower case letters, digits and '-' only, because it becomes the name of a Service; use another name"
-            - rule: "!has(self.spec.engineVersion) || !has(self.status) || !has(self.status.engineVersion) || self.spec.engineVersion == self.status.engineVersion"
-              message: "spec.engineVersion: cannot change from what status.engineVersion says the cluster runs; set it to that, or leave it out"
+            - rule: "!has(self.spec.engineVersion) || !has(self.status) || !has(self.status.engineVersion) || self.spec.engineVersion >= self.status.engineVersion || (has(oldSelf.spec.engineVersion) && self.spec.engineVersion == oldSelf.spec.engineVersion)"
+              message: "spec.engineVersion: cannot be lower than status.engineVersion; set it to that, or go back to before an upgrade with `borealis upgrade --undo`"
             - rule: "!has(self.spec.customEndpoints) || self.spec.customEndpoints.all(each, size(self.metadata.name) + size(each.name) <= 55)"
               message: "spec.customEndpoints: a name and that of the DBCluster may have 55 characters together, because they make the name of a Service; use a shorter name"
           properties:
@@ -75,8 +75,6 @@ spec:
                   message: "spec.availabilityZones: cannot change, because the disks are in their zones; make a clone in the other zones"
                 - rule: "has(self.source) == has(oldSelf.source)"
                   message: "spec.source: cannot be added or removed; make another DBCluster"
-                - rule: "!has(oldSelf.engineVersion) || (has(self.engineVersion) && self.engineVersion == oldSelf.engineVersion)"
-                  message: "spec.engineVersion: cannot change, because major version upgrades are not available in this release; keep the old value"
                 - rule: "(has(self.storageEncrypted) && self.storageEncrypted) == has(self.kmsKeyId)"
                   message: "spec.storageEncrypted and spec.kmsKeyId: each needs the other; set storageEncrypted: true and name a key such as secret://my-key, or leave both out"
                 - rule: "(has(self.kmsKeyId) ? self.kmsKeyId : '') == (has(oldSelf.kmsKeyId) ? oldSelf.kmsKeyId : '')"
@@ -189,7 +187,8 @@ spec:
                 engineVersion:
                   description: >-
                     Major version of the engine, as a string: "15" to "18" for PostgreSQL, "8.4" for MySQL. Left out, it
-                    is the newest one of that engine that the operator has an image for when the cluster is made.
+                    is the chart's default when the cluster is made. A later version than that of the data asks for a major
+                    upgrade, which is rehearsed at once and cuts over in the maintenance window.
                   type: string
                   enum: ["15", "16", "17", "18", "8.4"]
                 readers:
@@ -1024,7 +1023,8 @@ spec:
                   description: >-
                     Whether running pods take a new engine image of the chart by themselves, within the maintenance window if
                     there is one: storage nodes, the materializer, the readers, then the writer. Without it they wait for
-                    `borealis maintenance apply`. A pod that is made for another reason gets the new image in any case.
+                    `borealis maintenance apply`. The materializer, and a pod that is made for another reason, get the new image
+                    in any case.
                   type: boolean
                 preferredMaintenanceWindow:
                   description: >-
@@ -1625,8 +1625,8 @@ spec:
               properties:
                 status:
                   description: >-
-                    creating, available, failing-over, backtracking, inaccessible-encryption-credentials-recoverable, stopping,
-                    stopped, starting or deleting.
+                    creating, available, failing-over, backtracking, upgrading, inaccessible-encryption-credentials-recoverable,
+                    stopping, stopped, starting or deleting.
                   type: string
                 observedGeneration:
                   description: Generation of the spec that this status describes.
@@ -1635,6 +1635,71 @@ spec:
                 engineVersion:
                   description: Major version that the cluster runs.
                   type: string
+                upgrade:
+                  description: The major upgrade that spec.engineVersion asks for, or has asked for last.
+                  type: object
+                  properties: &upgrade
+                    request:
+                      description: The version, and the text of the annotation that tells this request from an earlier one.
+                      type: string
+                    to:
+                      description: The major version that is asked for.
+                      type: string
+                    step:
+                      description: >-
+                        rehearsing, scheduled, waiting, switching, starting, analyzing and completed; passed for a check; failed
+                        or declined if the database is unchanged.
+                      type: string
+                    message:
+                      description: What happens now, or why nothing does.
+                      type: string
+                    obstacles:
+                      description: Why it has failed.
+                      type: array
+                      items:
+                        description: One obstacle, with its remedy.
+                        type: string
+                    notes:
+                      description: What to expect or to do after the upgrade.
+                      type: array
+                      items:
+                        description: One note.
+                        type: string
+                    expectedDowntimeSeconds:
+                      description: For how long there will be no writer, by the last rehearsal; 0 before there was one.
+                      type: integer
+                    attempts:
+                      description: Number of cut-overs that were begun for this request.
+                      type: integer
+                    observedGeneration:
+                      description: Generation of the spec for which it has failed. An upgrade is tried again for another one.
+                      type: integer
+                      format: int64
+                upgradeCheck:
+                  description: The rehearsal that the annotation borealis.dev/check-upgrade asks for.
+                  type: object
+                  properties: *upgrade
+                lastVersionChange:
+                  description: The last change of the major version, by an upgrade or by a Backtrack across one.
+                  type: object
+                  properties:
+                    from:
+                      description: The major version before.
+                      type: string
+                    to:
+                      description: The major version afterwards.
+                      type: string
+                    epoch:
+                      description: Epoch in which the change was first seen.
+                      type: integer
+                      format: int64
+                    leftLsn:
+                      description: End of the log of the version before. A Backtrack or a clone can name it.
+                      type: string
+                    time:
+                      description: When the version before served last.
+                      type: string
+                      format: date-time
                 engineImage:
                   description: Engine image with which all storage nodes and instances served last; the one to go back to.
                   type: string
@@ -1646,7 +1711,7 @@ spec:
                     type: object
                     properties:
                       action:
-                        description: upgrade for a new engine image, restart for a change of the spec.
+                        description: upgrade for a new engine image, major-upgrade for spec.engineVersion, restart for another change of the spec.
                         type: string
                       description:
                         description: The cause, in words for people.

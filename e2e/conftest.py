@@ -56,6 +56,7 @@ THEMES = (
     "placement",
     "mysql",
     "regions",
+    "major_upgrade",
     "upgrade",
 )
 REPEATS = [str(n + 1) for n in range(5 if FULL else 1)]

@@ -4,12 +4,18 @@ import os
 import re
 import shutil
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+import yaml
+
+from e2e.database import Database
 from e2e.images import MAJOR, Images, publish_image
 from e2e.kind import Kind
-from e2e.process import ROOT, run
+from e2e.process import ROOT, run, wait_until
+from e2e.release import Release
 from tests.releases import LAST, extract, list_packages
 
 BUILD_HOOK = ("tools/fastpath_build.py", "tools/fastpath_header.py")
@@ -36,6 +42,35 @@ def publish(kind: Kind, today: Images) -> Images:
             run("docker", "build", "--quiet", *arguments, *more, file, f"--tag={image}", context, timeout=1800)
             names[name] = publish_image(kind, image)
     return replace(today, mysql="", postgis="", **names)
+
+
+@contextmanager
+def run_quickstart(kind: Kind, today: Images, release: Release, database: Database) -> Iterator[None]:
+    """Have the quickstart as the last release has made it during a block. All else of Borealis is removed first."""
+    images, example = publish(kind, today), extract(LAST) / "examples" / "quickstart.yaml"
+    _remove_all(kind, release)
+    try:
+        replace(release, chart=find_chart()).install(images)
+        kind.kubectl("apply", "-f", str(example))
+        database.wait_until_whole(yaml.safe_load(example.read_text())["spec"]["readers"], timeout=300)
+        assert find_images(database) == {images.engine}
+        yield
+    finally:
+        kind.kubectl("delete", "dbcluster", database.name, "--timeout=120s", timeout=130, check=False)
+
+
+def find_images(database: Database) -> set[str]:
+    """Return the images of all pods of a database."""
+    return {container["image"] for pod in database.pods() for container in pod["spec"]["containers"]}
+
+
+def _remove_all(kind: Kind, release: Release) -> None:
+    """Delete all databases while there is an operator to do it, then the chart, then the definitions."""
+    if release.pods():
+        kind.kubectl("delete", "dbclusters", "--all", "--all-namespaces", "--timeout=120s", timeout=130)
+        release.uninstall()
+        wait_until("no operator is left", lambda: not release.pods(), timeout=60)
+    kind.kubectl("delete", "-f", "crds", "--ignore-not-found")
 
 
 def _fill(context: Path) -> None:

@@ -2,7 +2,6 @@
 
 import time
 from collections.abc import Iterator
-from dataclasses import replace
 
 import pytest
 from borealis_engine.testing.waiting import DeadlinePassed
@@ -12,12 +11,11 @@ from e2e.conftest import READERS
 from e2e.database import Database
 from e2e.images import Images
 from e2e.kind import Kind
-from e2e.process import ROOT, run, wait_until
+from e2e.process import ROOT, run
 from e2e.release import Release
 from e2e.report import Scenario
 from e2e.user import User
 from e2e.workload import ClientPod, Ledger
-from tests.releases import LAST, extract
 from tools.doc_commands import blocks
 
 pytestmark = pytest.mark.core
@@ -29,17 +27,8 @@ DEFINITIONS, PODS = "-f crds/", "maintenance apply"  # words by which the manual
 
 @pytest.fixture
 def old(cluster: Kind, published: Images, release: Release, database: Database) -> Iterator[Database]:
-    """Yield the quickstart as the last release has made it. All else of Borealis is removed first."""
-    images = last_release.publish(cluster, published)
-    _remove_all(cluster, release)
-    try:
-        replace(release, chart=last_release.find_chart()).install(images)
-        cluster.kubectl("apply", "-f", str(extract(LAST) / "examples" / "quickstart.yaml"))
-        database.wait_until_whole(READERS, timeout=300)
-        assert _find_images(database) == {images.engine}
+    with last_release.run_quickstart(cluster, published, release, database):
         yield database
-    finally:
-        cluster.kubectl("delete", "dbcluster", database.name, "--timeout=120s", timeout=130, check=False)
 
 
 def test_from_the_last_release(
@@ -64,7 +53,7 @@ def test_from_the_last_release(
     scenario.figures["gaps_above_3_s"] = gaps = ledger.find_gaps(LONGEST_GAP_S)
     old.wait_for_condition("PodsCompatible", "True", "Compatible", timeout=60)
     status = old.wait_until_whole(READERS, timeout=60)
-    assert _find_images(old) == {published.engine}
+    assert last_release.find_images(old) == {published.engine}
     assert {member["id"] for member in status["members"]} == members, "a storage node has lost its disk"
     if len(gaps) > 1:
         raise DeadlinePassed(f"commits paused more than once: {gaps} s")
@@ -74,16 +63,3 @@ def _follow_manual(user: User, words: str) -> None:
     """Run the block of the manual that has these words."""
     (block,) = (each for each in blocks(ROOT / "docs/guides/upgrade.md") if words in each.text)
     run("bash", "-c", block.text, timeout=400, env=user.variables)
-
-
-def _find_images(database: Database) -> set[str]:
-    return {container["image"] for pod in database.pods() for container in pod["spec"]["containers"]}
-
-
-def _remove_all(cluster: Kind, release: Release) -> None:
-    """Delete all databases while there is an operator to do it, then the chart, then the definitions."""
-    if release.pods():
-        cluster.kubectl("delete", "dbclusters", "--all", "--all-namespaces", "--timeout=120s", timeout=130)
-        release.uninstall()
-        wait_until("no operator is left", lambda: not release.pods(), timeout=60)
-    cluster.kubectl("delete", "-f", "crds", "--ignore-not-found")

@@ -55,6 +55,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends locales \
 
 FROM runtime
 ARG PG_MAJOR=17
+# Debian has one major version. The others come from PostgreSQL's own apt repository, with the same C library and ICU.
 # The packages create no cluster. Three things are removed: the libraries of JIT, without which PostgreSQL runs too; the
 # sources of locales; and Perl's modules, which only Debian's wrappers of the client programs need. The path finds the
 # programs themselves before the wrappers.
@@ -64,6 +65,10 @@ RUN mkdir -p /etc/postgresql-common \
       '/usr/lib/postgresql/*/lib/bitcode/*' '/usr/lib/postgresql/*/lib/llvmjit*' '/usr/share/i18n/*' \
       >> /etc/dpkg/dpkg.cfg.d/slim \
  && apt-get update \
+ && if ! apt-cache show "postgresql-$PG_MAJOR-pgaudit" 2> /dev/null | grep -q ^Version; then \
+      apt-get install -y --no-install-recommends postgresql-common \
+      && /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y; \
+    fi \
  && apt-get install -y --no-install-recommends "postgresql-$PG_MAJOR" "postgresql-$PG_MAJOR-pgaudit" \
     "postgresql-$PG_MAJOR-pgvector" "postgresql-$PG_MAJOR-cron" "postgresql-$PG_MAJOR-partman" \
     "postgresql-$PG_MAJOR-repack" "postgresql-$PG_MAJOR-wal2json" "postgresql-$PG_MAJOR-hypopg" pgbouncer \

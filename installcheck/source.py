@@ -37,6 +37,12 @@ class Suites:
     programs: Path  # pg_regress and similar programs, in folders as in the source
 
 
+def find_suites(place: Path, binaries: Binaries) -> Suites:
+    """Unpack the suites into `place`, from the tarball in PG_SOURCE or else from Debian."""
+    tarball = os.environ.get("PG_SOURCE")
+    return unpack(Path(tarball), place, binaries) if tarball else fetch(place, binaries)
+
+
 def fetch(place: Path, binaries: Binaries) -> Suites:
     """Download and unpack the suites into `place`; Unavailable if this machine cannot."""
     package = f"postgresql-{binaries.major}"

@@ -13,6 +13,7 @@ from installcheck import deviations
 from installcheck.mysql.suites import WHOLE, Outcomes
 from installcheck.mysql.verdicts import sort_failures
 from installcheck.source import Unavailable, fetch, source_lists
+from installcheck.suite import count
 
 PARAGRAPHS = """\
 # Types: deb is said in a comment
@@ -57,7 +58,7 @@ def test_lists_of_an_archive_become_lists_of_its_sources() -> None:
 
 @pytest.mark.parametrize("output", [OLD, TAP], ids=["before 16", "TAP"])
 def test_tests_are_counted_in_both_forms_of_the_report(output: str) -> None:
-    assert installcheck.count(output) == (2, 1)
+    assert count(output) == (2, 1)
 
 
 def test_a_disk_on_which_the_volume_would_run_full_is_told_at_once() -> None:

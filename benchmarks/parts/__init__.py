@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from benchmarks.course import Course, Group
-from benchmarks.parts import failover, features, idle, mysql, production, reading, repair, starting
+from benchmarks.parts import failover, features, idle, mysql, production, reading, repair, starting, upgrade
 from benchmarks.rounds import Results
 from benchmarks.run import Run
 
@@ -27,6 +27,7 @@ _PLAN: Final[Sequence[Entry]] = (
     _alone("features", features.measure, 400),
     _alone("repair", repair.measure, 300),
     _alone("size", starting.measure_size, 500),
+    _alone("upgrade", upgrade.measure, 900),
     _alone("mysql-production", mysql.measure, 1200),
     _alone("mysql-failover", failover.measure_mysql, 120),
 )

@@ -54,7 +54,7 @@ def measure_tables(run: Run) -> Results:
     """Compare a cluster with many tiny tables with one that has few."""
     with run.cluster("many", WITH_BACKTRACK) as many, run.cluster("few", WITH_BACKTRACK) as few:
         for cluster, count in ((many, run.size.tables), (few, FEW_TABLES)):
-            _create_tables(cluster.database, count)
+            create_tables(cluster.database, count)
         return {"tables.count": run.size.tables, **_compare_starts(run, "tables", many, few)}
 
 
@@ -71,7 +71,8 @@ def measure_size(run: Run) -> Results:
         return {"size.gb": round(copies * SMALL_GB, 1), **_compare_starts(run, "size", large, small, fill=False)}
 
 
-def _create_tables(database: Database, count: int) -> None:
+def create_tables(database: Database, count: int) -> None:
+    """Create so many tables of one row each."""
     with database.connect() as connection:
         for schema, first in enumerate(range(0, count, TABLES_OF_A_SCHEMA)):
             tables = (_TABLE.format(schema, n) for n in range(first, min(count, first + TABLES_OF_A_SCHEMA)))

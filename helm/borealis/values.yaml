@@ -39,12 +39,18 @@ operator:
   podLabels: {}
 
 engine:
-  # Image of storage nodes and instances for each engineVersion: "15" to "18" are PostgreSQL, "8.4" is MySQL. The highest of
-  # an engine is its default. A key such as "17-postgis" names the image for spec.imageVariant: postgis.
+  # Image of storage nodes and instances for each engineVersion: "15" to "18" are PostgreSQL, "8.4" is MySQL. A key such as
+  # "17-postgis" names the image for spec.imageVariant: postgis.
   images:
+    "15": borealis/engine:15-0.3.0
+    "16": borealis/engine:16-0.3.0
     "17": borealis/engine:17-0.3.0
     "17-postgis": borealis/engine-postgis:17-0.3.0
+    "18": borealis/engine:18-0.3.0
     "8.4": borealis/engine-mysql:8.4-0.3.0
+  # PostgreSQL version of a new cluster that has no spec.engineVersion. Empty: "17", or a later one whose image you have
+  # changed above.
+  defaultVersion: ""
 
 # Names for sizes of instances (spec.instance.dbInstanceClass), each as db.tiny: {cpu: 250m, memory: 512Mi}.
 # Empty: db.small to db.4xlarge. A table here replaces all of those. MySQL needs 1Gi of memory at least.

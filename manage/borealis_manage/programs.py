@@ -61,5 +61,8 @@ def list_mysql_folders() -> list[Path]:
 
 def list_folders() -> list[Path]:
     """Return the folders to search, in order: PG_BIN, PATH, and the usual places with the newest version first."""
-    named = [Path(folder) for folder in (os.environ.get(ENV_PG_BIN), *os.get_exec_path()) if folder]
+    explicit = os.environ.get(ENV_PG_BIN, "")
+    named = [
+        Path(folder) for folder in dict.fromkeys((explicit, *explicit.split(os.pathsep), *os.get_exec_path())) if folder
+    ]
     return [*named, *(folder for place in PLACES for folder in sorted(Path("/").glob(place), reverse=True))]

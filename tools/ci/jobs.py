@@ -22,6 +22,7 @@ POOL_TARGETS: Final = (
     "soak MINUTES=1 ENGINE=mysql",
     "soak MINUTES=1 ENGINE=mysql TRAVEL=1",
     "installcheck",
+    "installcheck UPGRADE=1",
     *(
         f"installcheck ENGINE=mysql PARTS={part}"
         for part in ("clients", "go", "sqlalchemy", "django", "sqlalchemy-more", "django-more")

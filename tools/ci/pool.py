@@ -28,6 +28,7 @@ AREAS: Final = (  # each pattern matches the paths of an area's source and the n
     r"\.[ch]$|fastpath|preload|lender|sanitize|fuzz",
     "/(core|proto|simulator|client)/|make sim",
     "/stor(e|age)/|healing|damage|gray|growth",
+    "upgrade",
     "/agent/|failover|soak",
     "/postgres/|installcheck$",
     "^docs/|test_docs",

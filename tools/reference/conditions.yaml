@@ -233,6 +233,11 @@ conditions:
       means: Present only while a collation is outdated.
       false:
         VersionMismatch: The engine image sorts text by other libraries than those that built the indexes, so these may miss rows.
+    EngineVersionCurrent:
+      means: Present only while the major version of `spec.engineVersion` will not come without a further request.
+      false:
+        UpgradeFailed: The database is unchanged. The message names the obstacle, and `status.upgrade.obstacles` has all of them.
+        UpgradeDeclined: The upgrade was undone, so it is not repeated.
     TablesHaveKeys:
       means: With MySQL, present only while a table has no primary key.
       false:
@@ -563,6 +568,9 @@ events:
     AuthorityReplaced: The new CA signs all certificates.
     BacktrackStarted: The writer, or an instance whose replay has stopped, was asked for a backtrack.
     BacktrackCompleted: The database is at the Backtrack's point.
+    MajorUpgradeStarted: The rehearsal has passed, and the writer is about to stop. The message has the expected downtime.
+    MajorUpgradeCompleted: The new version serves, and has its statistics.
+    EngineVersionChanged: The volume has another major version, so the instances are replaced.
     SnapshotScheduled: "`spec.backup.snapshotSchedule` made a Snapshot."
     SnapshotExpired: "`spec.backup.snapshotRetention` deleted a Snapshot."
   Warning:
@@ -572,6 +580,8 @@ events:
     ReplacementStarted: A new member joins in place of one that is lost, silent or slow.
     ReplacementGivenUp: The new member does not take the place. The message says why.
     BacktrackFailed: A Backtrack failed. The message says why.
+    MajorUpgradeInterrupted: A cut-over has not reached its record. The old version serves, and the upgrade begins again.
+    MajorUpgradeFailed: The upgrade was given up, and the database is unchanged. The message says why.
     SnapshotGivenUp: A scheduled Snapshot did not reach the object store, and is deleted.
     FinalReplicationSkipped: A region is removed although a secondary may lack the last commits.
     FinalBackupSkipped: The cluster is removed although its backup may lack the last commits.

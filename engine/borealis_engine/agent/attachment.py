@@ -22,6 +22,7 @@ from borealis_engine.agent.replay.standstill import STILL_S
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.role_state import RoleState
 from borealis_engine.agent.tuning import Tuning
+from borealis_engine.agent.upgrade.data_version import describe_version
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.creation import open_image
 from borealis_engine.client.errors import BlobUnavailable, VolumeError
@@ -32,18 +33,20 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.names import PROTOCOL
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import InstanceStatus, Role
+from borealis_engine.contract.upgrade import DataVersion
 from borealis_engine.contract.versions import LOG_VERSIONS
 from borealis_engine.contract.volume import Lsn, format_lsn
 from borealis_engine.core.history import epoch_of
 from borealis_engine.core.messages import History
 from borealis_engine.host.directories import Trash
 from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.host.errors import InstanceError, LimitTooLow
+from borealis_engine.host.errors import InstanceError, LimitTooLow, OtherVersion
 from borealis_engine.host.process import choose_grace
 from borealis_engine.images.data_directory import fits
 from borealis_engine.images.image_choice import ImageChoice
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
+from borealis_engine.proto.engine_tag import explain_mismatch
 from borealis_engine.proto.image import Image
 from borealis_engine.service.grid import sleep_on_grid, until_next
 from borealis_engine.sql_engine.engine import SqlEngine
@@ -54,6 +57,7 @@ from borealis_engine.transport.tls import Tls
 
 log = logging.getLogger(__name__)
 WRITER_MIB: Final = 48  # free on its disk, for the log files that a server begins at its promotion and soon after
+OTHER_VERSION_S: Final = 1.0  # seconds until the history is read again after OtherVersion
 OBSERVE_S: Final = 0.2  # seconds between two looks at the progress of replay
 REST_LOOK_S: Final = 0.25  # seconds between two looks whether log has come, while the server has replayed all
 BRANCH_LOOK_S: Final = 1.0
@@ -100,6 +104,7 @@ class Attachment:
         # Pins an image until the instance is ready and has all pages
         self.choice = ImageChoice(self.images, self._initial_image, lazily=is_available())
         self._stale_plans, self.crashes, self.limits = 0, ReplayCrashes(), LimitWatch(self.images, on_change)
+        self.data_version: DataVersion | None = None  # of the image that was chosen last; never reset
         # `detach` resets these five
         self.replica: Replica | None = None
         self.following = Following()
@@ -148,6 +153,7 @@ class Attachment:
             tls=replica is not None and replica.server.tls,
             certificates=(*self._members.certificates, *filter(None, [shown])),
             logs=self._setup.logs.status if self._setup.logs else None,
+            data_version=self.data_version,
             stale_plans=self._stale_plans,
             login_faults=tuning.logins.faults,
             faults=describe_faults(),
@@ -203,17 +209,23 @@ class Attachment:
         """Start a replica in a new directory, which replays the log from the newest image on.
 
         `launch` is called again for another replica if an image cannot be read, or a parameter prevents the start.
-        `leads` is that of `ServerConfiguration`.
+        `leads` is that of `ServerConfiguration`. After OtherVersion, nothing has begun.
         """
         self.crashes.note_history(history)
         self.state.become(Role.ATTACHING, "choosing an image")
         began, unreadable = time.monotonic(), set[str]()
         too_low: LimitTooLow | None = None
+        image = await self.choice.choose(history, unreadable)
+        if image.engine == self._engine.name:
+            self.data_version = describe_version(image.major, history)
+            if mismatch := explain_mismatch(image, self._engine.name, self._engine.major):
+                self.choice.release()
+                self.state.become(Role.STARTING, mismatch)
+                raise OtherVersion(mismatch)
         if self._has_clients:
             self.following.last_commit = None
             self.accompany(self._find_last_commit(self.following, history, durable))
         while True:
-            image = await self.choice.choose(history, unreadable)
             make, floor = (
                 partial(self._start, image, history, durable, launch),
                 self.limits.choose_floor(image, leads=leads),
@@ -227,6 +239,7 @@ class Attachment:
             except BlobUnavailable as error:
                 log.warning("image %s cannot be read: %s", image.name[:12], error)
                 unreadable.add(image.name)
+            image = await self.choice.choose(history, unreadable)
         if too_low is not None:
             self.limits.refuse(replica, too_low)
         self.state.begin_step()

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from borealis_engine.agent import takeover
-from borealis_engine.agent.attachment import Attachment, InstanceIdentity
+from borealis_engine.agent.attachment import OTHER_VERSION_S, Attachment, InstanceIdentity
 from borealis_engine.agent.keepers import Keepers
 from borealis_engine.agent.libraries import Libraries
 from borealis_engine.agent.password_watch import PasswordWatch
@@ -32,6 +32,7 @@ from borealis_engine.agent.travel.branching import Branching
 from borealis_engine.agent.travel.first_attempts import FirstAttempts
 from borealis_engine.agent.travel.origin import OpenOrigin
 from borealis_engine.agent.travel.resync import Resync, find_obstacle
+from borealis_engine.agent.upgrade.departure import Departure
 from borealis_engine.client.borrowing import Borrower
 from borealis_engine.client.errors import Cause, LeadershipEnded
 from borealis_engine.client.log.leadership import Leadership
@@ -51,7 +52,7 @@ from borealis_engine.core.history import branch_start
 from borealis_engine.core.journal import NOBODY
 from borealis_engine.core.leading.fault_detection import MemberHealth, slow_members
 from borealis_engine.core.messages import History
-from borealis_engine.host.errors import PromotionFailed, StandbyClosed, WritingUnsafe
+from borealis_engine.host.errors import OtherVersion, PromotionFailed, StandbyClosed, WritingUnsafe
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 
@@ -104,6 +105,7 @@ class Instance:
             engine, setup, identity, members, images, branching, self.attachment.trash, on_change
         )
         self._resync = Resync(engine, setup, self.attachment, branching, on_change)
+        self.departure = Departure(lambda: self._writing, on_change)
         self._returns = False  # a resynchronization has ended the last incarnation, so the next one campaigns at once
         self._borrower = Borrower(members, images, setup.data, on_change)
         self._first = FirstAttempts(open_origin, engine, setup, members, self.attachment, zone=identity.zone)
@@ -151,6 +153,8 @@ class Instance:
             fetch_error=status.fetch_error or self._borrower.trouble,
             backtrack=self._backtracker.status,
             resync=self._resync.status,
+            departure=self.departure.status,
+            departing=self.departure.is_under_way,
             turn=self.succession.turn,
             topology=self.attachment.tuning.topology if self._engine.has_topology and status.ready else None,
             reason="" if status.ready else self._first.reason,
@@ -187,7 +191,7 @@ class Instance:
     def want_backtrack(self, request: BacktrackRequest) -> bool:
         """Ask for a backtrack, whose progress the status shows. Return False unless this is the writer, or stranded."""
         if (writing := self._writing) is not None and not writing.leadership.ended.done():
-            self._backtracker.request(request, writing.leadership, writing.writer)
+            self._backtracker.request(request, writing.leadership)
             return True
         if not (isinstance(self._role, Reading) and self.attachment.is_stranded) or self._members.config.is_secondary:
             return False
@@ -246,8 +250,11 @@ class Instance:
                 # Without a history, the volume is to be created here
                 history, durable = await attachment.find_volume(self._wanted)
                 if history:
-                    with suppress(StandbyClosed):  # once elected, the instance can promote it all the same
-                        await self._attach(history, durable)
+                    try:
+                        with suppress(StandbyClosed):  # once elected, the instance can promote it all the same
+                            await self._attach(history, durable)
+                    except OtherVersion:  # an election finds the newest history
+                        await attachment.pause(self._wanted, seconds=OTHER_VERSION_S)
                 elif self._first.has_source and not await self._first.restore_source():
                     self._wanted.clear()
                     await attachment.pause(seconds=RESTORE_S)
@@ -355,7 +362,7 @@ class Instance:
             replica = await self._attach_elected(leadership, elected)
             self._state.become(Role.PROMOTING, f"elected for epoch {elected.epoch}, replaying")
             await takeover.prepare(replica, leadership, elected)
-        except (LeadershipEnded, PromotionFailed) as error:
+        except (LeadershipEnded, PromotionFailed, OtherVersion) as error:
             await self._stand_back(leadership, error)
             return False
         replayed, counters = time.monotonic(), self.attachment.counters
@@ -415,7 +422,7 @@ class Instance:
             await self.attachment.detach()
             raise
 
-    async def _stand_back(self, leadership: Leadership, error: LeadershipEnded | PromotionFailed) -> None:
+    async def _stand_back(self, leadership: Leadership, error: Exception) -> None:
         log.info("not promoted: %s", error)
         self._wanted.clear()
         self._role = Reading()

@@ -42,7 +42,8 @@ class Writing:
         return replace(
             self.keepers.describe(status),
             promoted=self.promoted,
-            departing=self.departing,
+            departing=self.departing or status.departing,
+            analyzing=self.writer.is_analyzing,
             receive_lsn=status.durable_lsn,
             replay_lsn=status.durable_lsn,
             lag_seconds=None,

@@ -350,9 +350,10 @@ class BackupMaker:
         return False
 
     async def _describe(self, contents: Contents, image: StartingImage) -> None:
-        """Write which cluster it is, unless that is there."""
+        """Write which cluster it is, unless that is there. Its version is that of the newest image."""
         with suppress(ObjectMissing):
-            await contents.about()
+            if (about := await contents.about()).major != image.major:
+                await contents.store.put(contents.folder + ABOUT, replace(about, major=image.major).to_json())
             return
         about = About(
             uid=self._members.config.backup_uid,

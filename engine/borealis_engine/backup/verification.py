@@ -16,7 +16,7 @@ from borealis_engine.backup.origin import BackupOrigin
 from borealis_engine.backup.store.errors import ObjectMissing
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.backup.store.survey import check_backups
-from borealis_engine.client.errors import ImageNotMade
+from borealis_engine.client.errors import ImageNotMade, OtherMajor
 from borealis_engine.client.log.log_until import LogUntil
 from borealis_engine.contract.backup import BackupPlace, allow_for_verification, find_owner
 from borealis_engine.contract.formats import JsonValue
@@ -78,7 +78,12 @@ class Verifier:
             return
         begun = replace(self.last, began_at=time.time())
         await store.put(self._name, begun.to_json().encode())
-        fault = await self._find_fault(PATIENCE * allow_for_verification(size))
+        try:
+            fault = await self._find_fault(PATIENCE * allow_for_verification(size))
+        except OtherMajor as error:  # the store has no image of the present version yet
+            log.info("the verification is put off: %s", error)
+            self.last = begun
+            return
         ended = replace(begun, ended_at=time.time(), fault=fault)
         log.info("verified the backup in %.1f s: %s", time.time() - begun.began_at, fault or "all good")
         try:
@@ -106,6 +111,8 @@ class Verifier:
             async with limit, restore_point(origin, self._engine, self._setup, keys=self._keys, tell=tell, check=True):
                 tell("reading the backups from before a rebuild")
                 return await self._check_earlier()
+        except OtherMajor:
+            raise
         except Exception as error:  # whatever it is, a real restore would meet it too
             if limit.expired():
                 return f"it was given up after {seconds / 60:.0f} minutes, while {step}"

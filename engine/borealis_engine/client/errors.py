@@ -4,6 +4,7 @@ VolumeError
 ├── FeedBroken         the log cannot be read from any storage node now
 │   └── LogGone        the volume does not keep the log any more that was asked for
 ├── ImageNotMade       the first image of a new volume could not be made
+│   ├── OtherMajor     because its point needs the programs of another major version
 │   └── RestoreFailed  because its source cannot be read, and a retry is unlikely to help
 ├── BlobUnavailable    no storage node gives a blob now
 │   └── BlobAbsent     because all of them say that they do not have it
@@ -43,6 +44,14 @@ class LogGone(FeedBroken):
 
 class ImageNotMade(VolumeError):
     """The first image of a new volume could not be made."""
+
+
+class OtherMajor(ImageNotMade):
+    """A point lies on the other side of a major upgrade. `major` is the version that can read it."""
+
+    def __init__(self, message: str, major: str) -> None:
+        super().__init__(message)
+        self.major = major
 
 
 class RestoreFailed(ImageNotMade):

@@ -8,6 +8,7 @@ class Operation(StrEnum):
 
     CREATE = "create"
     BACKTRACK = "backtrack"
+    MAJOR_UPGRADE = "major-upgrade"
     REGION_SWITCHOVER = "region-switchover"
     REBUILD = "rebuild"
     SWITCHOVER = "switchover"

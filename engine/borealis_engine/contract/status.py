@@ -11,6 +11,7 @@ from borealis_engine.contract.encryption import KeyStatus, WrappedRing
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.regions import GatewayStatus
 from borealis_engine.contract.topology import Topology
+from borealis_engine.contract.upgrade import DataVersion, DepartureStatus, UpgraderStatus
 
 NO_ROOM: Final = "no room for log: nothing but the reserve is left"  # in the message of a node that refuses plain log
 
@@ -28,6 +29,7 @@ class Role(StrEnum):
     WRITER = "writer"
     MATERIALIZER = "materializer"  # makes images; serves no clients and is never promoted
     GATEWAY = "gateway"  # talks with other regions, and leads the volume of a secondary; has no server
+    UPGRADER = "upgrader"  # changes the major version of the volume; serves no clients and is never promoted
     STOPPED = "stopped"  # PostgreSQL is down; the instance begins anew, or the process is about to exit
 
 
@@ -190,6 +192,7 @@ class BacktrackStatus(JsonValue):
     message: str = ""
     left_lsn: int = 0  # once done: the end of the branch that was left; a backtrack to there undoes this one
     at: float = 0.0  # once done: when, in seconds since 1970
+    major: str = ""  # once failed: the point is of this other major version, so an upgrader has to restore it
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -257,6 +260,10 @@ class InstanceStatus(JsonValue):
     missing_libraries: tuple[str, ...] = ()  # native ones that the agent or its server has not loaded
     key: KeyStatus | None = None  # of an agent of an encrypted volume
     backtrack: BacktrackStatus | None = None  # the last one that this instance was asked for as the writer
+    data_version: DataVersion | None = None  # of the image that it chose last; None: it has chosen none
+    departure: DepartureStatus | None = None  # the last one that this instance was asked for as the writer
+    upgrader: UpgraderStatus | None = None  # of an upgrader
+    analyzing: bool = False  # this writer may still have to collect statistics after a major upgrade
     certificates: tuple[str, ...] = ()  # `digest_certificates` of each Secret in force; empty: it cannot reload them
     faults: Mapping[str, str] = field(default_factory=dict)  # background work that has ended, hangs or keeps failing
     protocol: int = 0  # `names.PROTOCOL` of its release

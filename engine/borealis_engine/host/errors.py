@@ -17,6 +17,8 @@ InstanceError
 │   └── SessionLost    a session of the agent was ended or cancelled; the server may still run
 ├── PromotionFailed    the instance cannot become the writer
 │   └── WritingUnsafe  nor ever with these programs, which would break a rule of safety; it may be a reader
+├── UpgradeBlocked     the database cannot be upgraded until its user has removed some obstacles
+├── ConsumersBehind    replication slots have changes that a major upgrade would take from their consumers
 └── SpecInvalid        the server cannot have roles and databases as specified
 """
 
@@ -39,6 +41,13 @@ class CommandFailed(InstanceError):
 
 class AttachFailed(InstanceError):
     """A data directory cannot be made from the image and the log, or its server does not follow the volume."""
+
+
+class OtherVersion(AttachFailed):
+    """The image is of another major version. Either the pod is about to be replaced, or its history is outdated.
+
+    Storage nodes report a new branch only after a leader has told them that it is durable.
+    """
 
 
 class DiskTooSmall(AttachFailed):
@@ -99,3 +108,15 @@ class WritingUnsafe(PromotionFailed):
 
 class SpecInvalid(InstanceError):
     """The server cannot have the roles and databases that the specification asks for."""
+
+
+class UpgradeBlocked(InstanceError):
+    """The database cannot be upgraded as it is. Each of the `obstacles` names its remedy."""
+
+    def __init__(self, *obstacles: str) -> None:
+        super().__init__("; ".join(obstacles))
+        self.obstacles = obstacles
+
+
+class ConsumersBehind(InstanceError):
+    """The consumers of replication slots have not confirmed all commits. The message names them, and the remedy."""

@@ -22,7 +22,7 @@ from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.blob_cipher import BlobEncryptor, seal_manifest
 from borealis_engine.images.blob_usage import BlobUsage, find_used, find_whole
 from borealis_engine.images.blob_writer import BlobWriter
-from borealis_engine.images.changes import ChangedPages, find_changes, settle
+from borealis_engine.images.changes import ALL, ChangedPages, find_changes, settle
 from borealis_engine.images.file_listing import FileTimes, ImageFiles, find_files
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Read, Stretch, find_placements, read_tree, visit_pages
@@ -137,6 +137,22 @@ class Capture:
         """
         self._lazy.fetch_moved()
         self._frozen = find_files(self._data, self._rules)
+
+    def follow_links(self, data: Path) -> None:
+        """Make further images of another directory, in which unchanged files are hard links at the same paths.
+
+        Any other file there is new, whatever its path. The old directory has to stay, since missing pages are fetched
+        into it. No server may run in either. This blocks.
+        """
+        lazy, linked = self._lazy, set[str]()
+        for path in lazy.paths:
+            old, new = _find_status(self._data / path), _find_status(data / path)
+            if old and new and old.st_ino == new.st_ino:
+                linked.add(path)
+            elif old and old.st_nlink > 1:  # it is linked at another path, where its holes would count as zeros
+                for extent in range(count_extents(old.st_size)):
+                    lazy.fetch(path, extent, ALL)
+        self._data, self._lazy = data, replace(lazy, paths=frozenset(linked), fetch_moved=COMPLETE.fetch_moved)
 
     def keep_only(self, blobs: frozenset[str]) -> None:
         """Have images name no other blobs of the base than these. No page may be missing in the directory."""
@@ -268,6 +284,13 @@ class Capture:
             usage.put(path, (*find_used(tree.extents(path), file.size), *find_whole(lists)))
         usage.put(None, find_whole(tree.buckets))
         usage.forget_unused()
+
+
+def _find_status(path: Path) -> os.stat_result | None:
+    try:
+        return os.stat(path)
+    except FileNotFoundError:
+        return None
 
 
 def _require_same(before: ImageFiles, after: ImageFiles) -> None:

@@ -10,6 +10,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.engines import DEFAULT_ENGINE
 from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, PromotionRequest, ResyncRequest, Turn
 from borealis_engine.contract.topology import Topology
+from borealis_engine.contract.upgrade import DepartureRequest
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.control.server import Reply
 from borealis_engine.host.errors import InstanceError, SpecInvalid
@@ -46,6 +47,14 @@ async def resign(instance: Instance, body: bytes) -> Reply:
     """Carry out the command that ends a leadership or a candidacy."""
     instance.want_resignation()
     return Reply(status=202)
+
+
+async def depart(instance: Instance, body: bytes) -> Reply:
+    """Carry out the command that makes the writer make way for an upgrader."""
+    try:
+        return Reply(status=202 if instance.departure.request(DepartureRequest.from_json(body)) else 409)
+    except (TypeError, ValueError) as error:
+        return Reply(status=400, body={"error": str(error)})
 
 
 async def set_turn(instance: Instance, body: bytes) -> Reply:
@@ -112,6 +121,7 @@ def commands(instance: Instance) -> Commands:
         ("POST", names.RESIGN): partial(resign, instance),
         ("POST", names.BACKTRACK): backtrack,
         ("POST", names.RESYNC): resync,
+        ("POST", names.DEPART): partial(depart, instance),
         ("PUT", names.DATABASE): database,
         ("PUT", names.SETTINGS): partial(tune, instance),
         ("PUT", names.TOPOLOGY): partial(set_topology, instance),

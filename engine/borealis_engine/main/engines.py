@@ -6,10 +6,13 @@ An engine is imported when it is asked for, so a program loads no database drive
 from collections.abc import Mapping
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, MYSQL, POSTGRESQL, EngineProfile
-from borealis_engine.contract.names import ENV_ENGINE
+from borealis_engine.contract.names import ENV_ENGINE, ENV_ENGINE_VERSION, ENV_OLD_PG_BIN, ENV_PG_BIN
+from borealis_engine.contract.upgrade import UpgraderTask
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.main.environment import ConfigInvalid
 from borealis_engine.sql_engine.engine import SqlEngine
+from borealis_engine.sql_engine.major_upgrade import MajorUpgrade
+from borealis_engine.sql_engine.setup import InstanceSetup
 
 
 def choose_engine(environment: Mapping[str, str]) -> EngineProfile:
@@ -36,6 +39,16 @@ def open_engine(profile: EngineProfile, environment: Mapping[str, str]) -> SqlEn
 
         return MysqlEngine(find_mysql(environment))
     raise NotImplementedError(f"{profile.title} has a profile, and no SqlEngine")
+
+
+def open_upgrade(task: UpgraderTask, setup: InstanceSetup, environment: Mapping[str, str]) -> MajorUpgrade:
+    """Return the programs of both versions. Raise BinariesMissing if one is missing. Only PostgreSQL has several."""
+    from borealis_engine.postgres.binaries import find_binaries
+    from borealis_engine.postgres.upgrade.conversion import PostgresUpgrade
+
+    copied = {ENV_PG_BIN: folder} if (folder := environment.get(ENV_OLD_PG_BIN)) else {}
+    old = find_binaries({**environment, **copied, ENV_ENGINE_VERSION: task.source})
+    return PostgresUpgrade(old, find_binaries(environment), setup, task)
 
 
 def load_file_rules(profile: EngineProfile) -> FileRules:

@@ -81,7 +81,7 @@ environment:
   {names.ENV_LEASE_SECONDS}   default {names.DEFAULT_LEASE_S:g}
   {names.ENV_ENGINE}      the SQL engine; default {DEFAULT_ENGINE.name}
   {names.ENV_ENGINE_VERSION}  its major version; default: the newest found
-  {names.ENV_PG_BIN}      directory of PostgreSQL's server programs; default: searched for
+  {names.ENV_PG_BIN}      directory of PostgreSQL's server programs, or several with colons; default: searched for
   {names.ENV_MYSQL_BIN}   directory of mysqld; default: searched for
   {names.ENV_POD_NAME}, {names.ENV_POD_IP}   who and where it is; it binds to that address
 """

@@ -36,3 +36,10 @@ def run_storage() -> None:
     with program_imports():
         from borealis_engine.main import storage
     storage.main()
+
+
+def run_upgrader() -> None:
+    """Import and run `borealis-upgrader`."""
+    with program_imports():
+        from borealis_engine.main import upgrader
+    upgrader.main()

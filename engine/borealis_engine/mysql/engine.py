@@ -87,7 +87,9 @@ class MysqlEngine:
         """Return a replica whose source is the agent's feed."""
         return MysqlServer(self._binaries, setup, configuration, data=data, image=image, records=records)
 
-    def relocate(self, data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, log: LogFormat) -> Relocation:
+    def relocate(
+        self, data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, log: LogFormat, lowest: Lsn
+    ) -> Relocation:
         """Change no file: none knows a position of the volume."""
         origin = render_origin(start, epoch, system_identifier)
         return Relocation(log=origin, redo=start, end=Lsn(start + len(origin)), changed=())

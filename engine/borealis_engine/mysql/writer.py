@@ -9,9 +9,8 @@ from typing import Any, Final
 from borealis_engine.client.members import Members
 from borealis_engine.contract.volume import Epoch, Lsn, Pin
 from borealis_engine.core.messages import HeldImage
-from borealis_engine.host.errors import PromotionFailed, StatementFailed, WritingUnsafe
+from borealis_engine.host.errors import ConsumersBehind, PromotionFailed, StatementFailed, WritingUnsafe
 from borealis_engine.images.lazy.hot_pages import renew_hot_pages
-from borealis_engine.mysql.formats.records import Kind
 from borealis_engine.mysql.log.comparison import compare_rounds
 from borealis_engine.mysql.log.gate import Gate
 from borealis_engine.mysql.log.throttle import heed_backlog
@@ -26,13 +25,13 @@ from borealis_engine.mysql.sql.variables import Variables
 from borealis_engine.sql_engine.writer import RunningWrites
 
 IN_THE_WAY: Final = "it is in the way of the promotion"
-POLL_S: Final = 0.01
 
 
 class MysqlWriter:
     """mysqld during one leadership."""
 
     pin: Pin | None = None  # the operator has the volume keep the binlog
+    is_analyzing = False
 
     def __init__(
         self, sessions: Sessions, gate: Gate, variables: Variables, *, epoch: Epoch, data: Path, pid: int
@@ -78,12 +77,12 @@ class MysqlWriter:
         gate = self._gate
         await watch_writes(self._sessions, self._pid, lambda: Lsn(gate.end + gate.tail.unread), look, every_s)
 
-    async def pad_log(self, size: int) -> None:
-        """Add a record of zeros, which no server sees."""
-        gate, end = self._gate, self._gate.end + size
-        gate.add_note(Kind.PADDING, bytes(size))
-        while gate.durable < end:  # noqa: ASYNC110 (D has no event to wait for)
-            await asyncio.sleep(POLL_S)
+    async def await_transactions(self, seconds: float) -> None:
+        """Return at once: MySQL has no proxy that would hold further transactions back."""
+
+    async def drain_consumers(self) -> None:
+        """Raise ConsumersBehind, because nothing tells which transactions the readers of a binlog have."""
+        raise ConsumersBehind("MySQL has no major upgrade")
 
     async def _commit_epoch(self) -> None:
         async with self._sessions.open(logged=True) as session:

@@ -49,7 +49,9 @@ def find_binaries(environment: Mapping[str, str], *, root: Path = Path("/")) -> 
     """
     wanted = int(environment.get(ENV_ENGINE_VERSION) or 0)
     if explicit := environment.get(ENV_PG_BIN):
-        found = [inspect(Path(explicit))]
+        found = [
+            inspect(Path(each)) for each in ([explicit] if os.path.isdir(explicit) else explicit.split(os.pathsep))
+        ]
     else:
         found = [inspect(place) for place in _candidates(environment, root)]
     fit = [each for each in found if each and each.major >= OLDEST and wanted in (0, each.major)]

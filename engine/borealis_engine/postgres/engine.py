@@ -86,6 +86,9 @@ class PostgresEngine:
         """Return a hot standby whose primary is the agent's feed."""
         return PostgresServer(self._binaries, setup, configuration, data=data, image=image, records=records)
 
-    def relocate(self, data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, log: LogFormat) -> Relocation:
+    def relocate(
+        self, data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, log: LogFormat, lowest: Lsn
+    ) -> Relocation:
         """Move the shutdown checkpoint to `start`, on the timeline `epoch`."""
-        return relocate(data, start, epoch, system_identifier=system_identifier, major=self._binaries.major, log=log)
+        major = self._binaries.major
+        return relocate(data, start, epoch, system_identifier=system_identifier, major=major, log=log, lowest=lowest)

@@ -76,7 +76,7 @@ def segment_name(timeline: int, lsn: int, segment_size: int) -> str:
     return f"{timeline:08X}{number // per_id:08X}{number % per_id:08X}"
 
 
-def run_initdb(binaries: Binaries, data: Path, account: Account | None) -> None:
+def run_initdb(binaries: Binaries, data: Path, account: Account | None, *, segment_mib: int = SEGMENT_MIB) -> None:
     """Create a new database cluster.
 
     What initdb writes into postgresql.conf is in `settings.INITDB`, or is Borealis's own.
@@ -95,7 +95,7 @@ def run_initdb(binaries: Binaries, data: Path, account: Account | None) -> None:
         "C.UTF-8",
         "--data-checksums",
         "--wal-segsize",
-        str(SEGMENT_MIB),
+        str(segment_mib),
         "--no-sync",
         "--no-instructions",
     ]

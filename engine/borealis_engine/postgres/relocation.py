@@ -9,10 +9,17 @@ from borealis_engine.host.errors import CommandFailed
 from borealis_engine.postgres.formats.checkpoint import ControlMalformed, move_checkpoint
 
 CONTROL: Final = "global/pg_control"
+LONGEST_GAP: Final = 3 << 30  # bytes; the length of a WAL record has 32 bits
 
 
-def relocate(data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, major: int, log: LogFormat) -> Relocation:
+def relocate(
+    data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, major: int, log: LogFormat, lowest: Lsn
+) -> Relocation:
     """Move the shutdown checkpoint to `start` on timeline `epoch`. Raise CommandFailed if pg_control is damaged."""
+    if lowest - start > LONGEST_GAP:
+        raise CommandFailed(
+            f"the changed pages have written {(lowest - start) >> 20} MiB of WAL, too much for a branch"
+        )
     control = data / CONTROL
     try:
         moved = move_checkpoint(
@@ -22,6 +29,7 @@ def relocate(data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, ma
             system_identifier=system_identifier,
             major=major,
             segment_size=log.alignment,
+            lowest=lowest,
         )
     except ControlMalformed as error:
         raise CommandFailed(str(error)) from error

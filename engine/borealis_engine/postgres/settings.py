@@ -102,6 +102,7 @@ class PostgresConfiguration(ServerConfiguration):
     tls: bool = False  # certificate and key are in the data directory
     library: str = ""  # a list; these are preloaded before those of the user's shared_preload_libraries
     urgent: bool = False  # a promotion is near, and replay cancels queries at once
+    draining: bool = False  # as `read_only`, while consumers of slots confirm the last commits before an upgrade
     log_limit: int = DEFAULT_LOG_LIMIT  # bytes of log since the last checkpoint, at most; see `checkpoints`
     limits: Mapping[str, int] | None = None  # with which the server was started; None: the wanted ones
     is_hot: bool = True  # False: it admits no session before its promotion, so its limits may be below the log's
@@ -175,7 +176,7 @@ def render_configuration(configuration: PostgresConfiguration) -> str:
         own[PRELOAD] = f"{configuration.library},{theirs}" if theirs else configuration.library
     if (known := configuration.topology).instance:
         own |= zip(TOPOLOGY, (known.instance, known.writer, ",".join(known.readers)), strict=True)
-    if configuration.read_only:
+    if configuration.read_only or configuration.draining:
         own |= {"default_transaction_read_only": "on", "autovacuum": "off"}
     if configuration.purpose is Purpose.RECOVERY:
         # Without the last one, a promotion would delete the times of commits that the source has kept

@@ -23,6 +23,8 @@ from borealis_engine.postgres.sql.hot_pages import keep_hot_pages
 from borealis_engine.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.postgres.sql.running_writes import watch_writes
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
+from borealis_engine.postgres.upgrade.draining import await_transactions, drain_slots
+from borealis_engine.postgres.upgrade.statistics import complete_statistics
 from borealis_engine.postgres.writer_rules import WriterRules
 from borealis_engine.sql_engine.writer import RunningWrites
 
@@ -49,7 +51,7 @@ class PostgresWriter:
         self.provisioner = provisioner
         self._sql_address, self._file, self._epoch, self._rules = sql_address, file, epoch, rules
         self._leadership, self._log_writer, self._given_up = leadership, log_writer, given_up
-        self._slots = slots
+        self._slots, self.is_analyzing = slots, True
 
     @property
     def pin(self) -> Pin | None:
@@ -74,8 +76,17 @@ class PostgresWriter:
             await commit_epoch(self._sql_address, self._epoch, self._rules)
 
     def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the tasks that list the hot pages, and that heed the readers' feedback."""
-        return keep_hot_pages(self._sql_address, members), heed_feedback(self._log_writer, self._file, members)
+        """Return the tasks that list the hot pages, heed the readers' feedback, and complete the statistics."""
+
+        async def analyze() -> None:
+            await complete_statistics(self._sql_address)
+            self.is_analyzing = False
+
+        return (
+            keep_hot_pages(self._sql_address, members),
+            heed_feedback(self._log_writer, self._file, members),
+            analyze(),
+        )
 
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:
         """Adapt `max_wal_size` to the rate of replay, and make a checkpoint when the log rests."""
@@ -92,10 +103,15 @@ class PostgresWriter:
         """Look in one session, which stays open."""
         await watch_writes(self._sql_address, look, every_s)
 
-    async def pad_log(self, size: int) -> None:
-        """Commit a message of blanks."""
+    async def await_transactions(self, seconds: float) -> None:
+        """Watch pg_stat_activity."""
         with sql_errors():
-            await commit_message(self._sql_address, " " * size)
+            await await_transactions(self._sql_address, seconds)
+
+    async def drain_consumers(self) -> None:
+        """Make new transactions read-only until each logical slot has confirmed the end of the WAL."""
+        with sql_errors():
+            await drain_slots(self._sql_address, self._file, self._slots, self._leadership)
 
 
 async def commit_epoch(sql_address: SqlAddress, epoch: Epoch, rules: WriterRules | None) -> None:
@@ -104,9 +120,3 @@ async def commit_epoch(sql_address: SqlAddress, epoch: Epoch, rules: WriterRules
         await connection.execute(_MESSAGE, (f"epoch {epoch}",))
         if rules:
             await rules.prove_confirmation(connection)
-
-
-async def commit_message(sql_address: SqlAddress, text: str) -> None:
-    """Commit a record that changes no data, and return when a quorum of the volume holds it."""
-    async with session(sql_address) as connection:
-        await connection.execute(_MESSAGE, (text,))

@@ -216,9 +216,13 @@ int unlink(const char *path) {
 WRITE_HERE(write, (int fd, const void *data, size_t size), (fd, data, size), size)
 WRITE_HERE(writev, (int fd, const struct iovec *data, int count), (fd, data, count), total(data, count))
 
+/* `cp` asks for exabytes at once, whose pages could never be looked up. Like any caller, it repeats a short copy. */
+#define LONGEST_COPY ((size_t)1 << 30)
+
 /* What is read has to be there while the copy is claimed, which may take a while. */
 ssize_t copy_file_range(int from, off64_t *from_offset, int to, off64_t *to_offset, size_t size, unsigned flags) {
   NEXT(copy_file_range);
+  if (size > LONGEST_COPY) size = LONGEST_COPY;
   struct call source = begin(from, NULL);
   uint64_t start = source.lazy ? find_place(from, from_offset ? *from_offset : HERE) : 0;
   ssize_t done = fetch(&source, start, size);

@@ -30,9 +30,9 @@ def find_mismatch(own: RegionReport, peer: PeerRegion, theirs: RegionReport) -> 
     """Say why a report is not of this global database, and the remedy; empty if it is."""
     if theirs.region != peer.name:
         return f"the cluster at {peer.address} is region {theirs.region}, not {peer.name}: correct {FIELD}"
-    if (theirs.engine, theirs.major) != (own.engine, own.major):
+    if theirs.engine != own.engine:  # a secondary takes the major version from the data that it copies
         runs, here = describe_engine(theirs.engine, theirs.major), describe_engine(own.engine, own.major)
-        fields = "spec.engineVersion" if theirs.engine == own.engine else "spec.engine and spec.engineVersion"
+        fields = "spec.engine and spec.engineVersion"
         return f"region {peer.name} runs {runs}, and this one {here}: make the secondary again with the same {fields}"
     if theirs.architecture != own.architecture:  # pages are only known to be portable between equal processors
         runs = f"region {peer.name} runs on {theirs.architecture}, and this one on {own.architecture}"

@@ -113,8 +113,11 @@ class SqlEngine(Protocol):
         This creates no file and starts no process.
         """
 
-    def relocate(self, data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, log: LogFormat) -> Relocation:
+    def relocate(
+        self, data: Path, start: Lsn, epoch: Epoch, *, system_identifier: int, log: LogFormat, lowest: Lsn
+    ) -> Relocation:
         """Change the files that `Server.shut_down` has left, so that their log goes on at `start` in `epoch`.
 
-        A clone and a backtrack begin so. It may be called again for another position.
+        A clone and a backtrack begin so. It may be called again for another position. The log is one record, which
+        ends above `lowest`, the result of that shutdown.
         """

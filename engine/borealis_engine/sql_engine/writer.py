@@ -64,6 +64,10 @@ class Writer(Protocol):
     def pin(self) -> Pin | None:
         """The log that the volume has to keep for outside consumers, without a page image; None if there is none."""
 
+    @property
+    def is_analyzing(self) -> bool:
+        """Whether it may still have to collect the statistics that a major upgrade has not carried over."""
+
     def stream_log(self, *, lease: float, preloaded: bool) -> None:
         """Send the log to the leadership from now on, and release commits as they become durable.
 
@@ -86,5 +90,11 @@ class Writer(Protocol):
     async def watch_writes(self, look: Callable[[RunningWrites], Awaitable[None]], every_s: float) -> None:
         """Call `look` every so many seconds until cancelled. After ServerDied or an SQL error, go on with the next."""
 
-    async def pad_log(self, size: int) -> None:
-        """Commit at least `size` bytes of log that change no data. A backtrack moves the log's end forward by it."""
+    async def await_transactions(self, seconds: float) -> None:
+        """Wait until the transactions that are open now have ended, for at most so long."""
+
+    async def drain_consumers(self) -> None:
+        """Return once outside consumers have confirmed every commit, with the log held so that no other one follows.
+
+        Raise ConsumersBehind if they do not in time. The writer then serves as before.
+        """

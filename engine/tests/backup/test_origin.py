@@ -258,7 +258,7 @@ async def test_a_long_backup_is_read_quickly(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "major", "free", "words"),
     [
-        ("postgresql", 15, 1 << 40, "of PostgreSQL 17: make a DBCluster with that spec.engineVersion"),
+        ("postgresql", 18, 1 << 40, ""),
         ("other", 17, 1 << 40, "of PostgreSQL 17: make a DBCluster with that spec.engine and spec.engineVersion"),
         ("postgresql", 17, 1, "raise spec.instance.scratch.size"),
     ],
@@ -276,6 +276,7 @@ async def test_a_restore_that_cannot_work_does_not_begin(
     verifier = Verifier(place, None, engine, setup)
     await verifier.verify_if_due()
     assert words in verifier.last.fault
+    assert bool(verifier.last.ended_at) == bool(words), "after an upgrade, it waits for an image of the new version"
 
 
 @pytest.mark.parametrize("writable", [True, False])

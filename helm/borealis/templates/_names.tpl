@@ -35,3 +35,16 @@ app.kubernetes.io/part-of: borealis
 {{- end }}
 {{- $images | toJson }}
 {{- end }}
+
+{{- define "borealis.defaultEngineVersion" -}}
+{{- $version := "17" }}
+{{- range $major, $image := .Values.engine.images }}
+{{- $isOwn := ne $image (printf "borealis/engine:%s-%s" $major $.Chart.AppVersion) }}
+{{- if and $isOwn (gt (atoi $major) (atoi $version)) }}{{ $version = $major }}{{ end }}
+{{- end }}
+{{- $asked := .Values.engine.defaultVersion | default "" | toString }}
+{{- if and $asked (not (hasKey .Values.engine.images $asked)) }}
+{{- fail (printf "engine.defaultVersion: engine.images has no image for %q; add one, or choose another version" $asked) }}
+{{- end }}
+{{- $asked | default $version }}
+{{- end }}

@@ -64,6 +64,8 @@ spec:
           env:
             - name: BOREALIS_ENGINE_IMAGES
               value: {{ include "borealis.engineImages" . | quote }}
+            - name: BOREALIS_DEFAULT_ENGINE_VERSION
+              value: {{ include "borealis.defaultEngineVersion" . | quote }}
             {{- if .Values.networkPolicies.enabled }}
             # The operator's namespace and labels, for the NetworkPolicies of clusters; without them clusters get none.
             - name: BOREALIS_OPERATOR_PEER

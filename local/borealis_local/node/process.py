@@ -29,6 +29,7 @@ FORKED: Final = {
     SCRIPTS / "borealis-storage": "borealis_engine.main.storage",
     SCRIPTS / "borealis-agent": "borealis_engine.main.agent {engine}",
     SCRIPTS / "borealis-gateway": "borealis_engine.main.gateway {engine}",
+    SCRIPTS / "borealis-upgrader": "borealis_engine.main.upgrader {engine}",
     SCRIPTS / "borealis-materializer": "borealis_engine.main.materializer {engine}",
 }
 ENGINE_MODULES: Final = {POSTGRESQL.name: "borealis_engine.postgres.engine", MYSQL.name: "borealis_engine.mysql.engine"}

@@ -17,9 +17,11 @@ from borealis_manage.cli.options import (
     with_options,
 )
 from borealis_manage.cli.spec_options import SpecOptions
+from borealis_manage.cli.upgrade import follow_upgrade
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, creation
 from borealis_manage.operations.creation import ClusterPlan
+from borealis_manage.operations.maintenance import upgrades
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,7 +94,13 @@ def carry_out(
     if seconds is None:
         return made
     with output.awaiting(doing, aside=aside) as progress:
-        return creation.await_cluster(client, plan.name, progress, seconds, readers=readers)
+        made = creation.await_cluster(client, plan.name, progress, seconds, readers=readers)
+    state = made["status"].get(upgrades.UPGRADE)  # a copy begins with the version of its source
+    return (
+        follow_upgrade(client, plan.name, state["request"], seconds)
+        if state and state["step"] not in ("declined", "completed")
+        else made
+    )
 
 
 def _say_how_to_connect(target: Target, name: str, cluster: Object) -> None:

@@ -27,6 +27,7 @@ class Borealis(RootCommand):
         "logs": LateCommand("borealis_manage.cli.logs:logs"),
         "scale": LateCommand("borealis_manage.cli.clusters:scale"),
         "failover": LateCommand("borealis_manage.cli.failover:failover"),
+        "upgrade": LateCommand("borealis_manage.cli.upgrade:upgrade"),
         "stop": LateCommand("borealis_manage.cli.maintenance:stop"),
         "start": LateCommand("borealis_manage.cli.maintenance:start"),
         "delete": LateCommand("borealis_manage.cli.clusters:delete"),

@@ -18,7 +18,7 @@ class SpecOptions:
 
     readers: Annotated[int | None, Option(metavar="N", help="Readers beside the writer, 0 to 15. Default: 1.")] = None
     engine: Annotated[str | None, Option(metavar="NAME", help="postgresql or mysql. Default: postgresql.")] = None
-    engine_version: Annotated[str | None, Option(metavar="MAJOR", help="Such as 17 or 8.4. Default: the newest.")] = (
+    engine_version: Annotated[str | None, Option(metavar="MAJOR", help="Such as 17 or 8.4. Default: the chart's.")] = (
         None
     )
     database: Annotated[

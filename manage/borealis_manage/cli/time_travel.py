@@ -88,6 +88,9 @@ def clone(
     to: ToOption = "",
     snapshot: SnapshotOption = "",
     copy_on_write: CopyOnWriteOption = False,
+    engine_version: Annotated[
+        str, typer.Option(metavar="MAJOR", help="Upgrade the clone to this version. Default: that of the point.")
+    ] = "",
     kms_key_id: KmsKeyOption = "",
     kms_secret: KmsSecretOption = "",
     timeout: TimeoutOption = 900.0,
@@ -102,6 +105,7 @@ def clone(
     Examples:
       borealis clone shop test --copy-on-write
       borealis clone shop before-lunch --to 2026-03-01T11:55:00Z
+      borealis clone shop try18 --engine-version 18
       borealis clone shop encrypted --kms-key-id secret://shop-key
     """
     if to and snapshot:
@@ -111,7 +115,7 @@ def clone(
     source, point = live["metadata"]["name"], _parse_point(to, snapshot)
     output.note(client.locate(f"cloning DBCluster {source} as {name}"))
     key = AskedKey(key_id=kms_key_id, secret=kms_secret)
-    plan = creation.plan_clone(client, live, name, point, copy_on_write=copy_on_write, key=key)
+    plan = creation.plan_clone(client, live, name, point, copy_on_write=copy_on_write, key=key, version=engine_version)
     made = carry_out(client, plan, f"cloning {source}", timeout, aside=bool(form))
     if form:
         output.show(made, form)

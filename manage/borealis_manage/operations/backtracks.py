@@ -48,7 +48,7 @@ def require_none_running(client: ApiClient, cluster: Object) -> dict[str, Object
     return earlier
 
 
-def begin_backtrack(client: ApiClient, namespace: str, cluster: str, target: Mapping[str, str]) -> str:
+def begin_backtrack(client: ApiClient, namespace: str, cluster: str, target: Mapping[str, object]) -> str:
     """Make a Backtrack, and return its path."""
     name = snapshots.invent_name(cluster)
     manifest = clusters.render_object("Backtrack", name, {"clusterName": cluster, **target})

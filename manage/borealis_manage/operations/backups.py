@@ -5,6 +5,7 @@ These functions run an event loop of their own, so a server calls them in a thre
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import datetime
 from functools import cache
 from typing import Final
@@ -97,8 +98,9 @@ def find_restored_spec(
         with _mapping_errors(cluster):
             contents = await _choose(opened, cluster, Point(time=moment), asked=uid, live=store.uid)
         with _mapping_errors(f"{cluster} with uid {contents.uid}"):
-            await choice.choose_restorable(contents, Point(time=moment))
-        return await contents.about(), await read_key_ring(contents), await contents.read_text(IMAGE_VARIANT)
+            restorable = await choice.choose_restorable(contents, Point(time=moment))
+        about = replace(await contents.about(), major=await contents.read_major(restorable.image))
+        return about, await read_key_ring(contents), await contents.read_text(IMAGE_VARIANT)
 
     about, ring, variant = read_store(store, describe)
     secret = {"secret": {"name": store.secret}} if store.secret else {}

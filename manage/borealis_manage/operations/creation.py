@@ -77,13 +77,17 @@ def plan_clone(
     *,
     copy_on_write: bool,
     key: AskedKey = SAME_KEY,
+    version: str = "",
 ) -> ClusterPlan:
     """Plan a clone of a DBCluster. `point` has `time`, `lsn` or `snapshot`, or is empty for the present."""
     origin = {} if "snapshot" in point else {"cluster": source["metadata"]["name"]}
     origin |= {**point, "mode": "copyOnWrite" if copy_on_write else "copy"}
     spec = inheritance.inherit(change_key(source["spec"], key)) | {"readers": 0, "source": origin}
+    spec |= {"engineVersion": version} if version else {}
     if (live := find_earlier(client, name)) is not None:
-        if any(live["spec"].get(field) != spec.get(field) for field in ("source", "kmsKeyId")):
+        if version not in ("", live["spec"].get("engineVersion")) or any(
+            live["spec"].get(field) != spec.get(field) for field in ("source", "kmsKeyId")
+        ):
             raise AlreadyExists(f'there is another DBCluster "{name}"', remedy="choose another name")
         return ClusterPlan(name=name, spec=spec, exists=True)
     if "snapshot" in point:

@@ -4,14 +4,21 @@ import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
-from borealis_engine.backup.store.contents import ABOUT
+from borealis_engine.backup.store.contents import ABOUT, Contents
 from borealis_engine.testing.backups import FakeBackup, make_ring
 from borealis_manage.errors import CommandError
 from borealis_manage.operations.backups import find_restored_spec
 from borealis_manage.operations.copy_keys import AskedKey, change_key
 from borealis_manage.operations.object_stores import StoreAccess
+
+
+@pytest.fixture(autouse=True)
+def images_before_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The images of a FakeBackup have no manifests to read."""
+    monkeypatch.setattr(Contents, "read_major", AsyncMock(return_value="16"))
 
 
 async def test_the_spec_is_that_of_the_backup_with_the_uid(tmp_path: Path) -> None:
@@ -26,7 +33,7 @@ async def test_the_spec_is_that_of_the_backup_with_the_uid(tmp_path: Path) -> No
     with pytest.raises(CommandError, match=r"uid newer .*; uid uid .*choose one with uid"):
         await asyncio.to_thread(find_restored_spec, store, "shop", now - timedelta(days=2))
     spec = await asyncio.to_thread(find_restored_spec, store, "shop", now - timedelta(days=2), "uid")
-    assert (spec["engineVersion"], spec["masterUsername"], spec["source"]["backup"]["uid"]) == ("17", "app", "uid")
+    assert (spec["engineVersion"], spec["masterUsername"], spec["source"]["backup"]["uid"]) == ("16", "app", "uid")
     with pytest.raises(CommandError, match=r"the backup does not reach the point\. It has .*to sets spec.source.time"):
         await asyncio.to_thread(find_restored_spec, store, "shop", now - timedelta(days=4), "uid")
 

@@ -8,7 +8,7 @@ from typing import Final
 from borealis_operator.api.fields import Raw, section, timestamp
 
 PENDING, APPLYING, COMPLETED, FAILED = "pending", "applying", "completed", "failed"  # as RDS calls them
-TARGETS: Final = ("time", "lsn", "snapshot", "undo", "recover")
+TARGETS: Final = ("time", "lsn", "snapshot", "undo", "undoUpgrade", "recover")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,6 +34,11 @@ class Backtrack:
     def phase(self) -> str:
         """`status.status`, which is pending before the first pass."""
         return str(self.status.get("status") or PENDING)
+
+    @property
+    def major(self) -> str:
+        """The major version of its point, if that lies across an upgrade; else empty."""
+        return str(self.status.get("engineVersion") or "")
 
     @property
     def is_open(self) -> bool:

@@ -18,6 +18,7 @@ from borealis_operator.api.pods.classes import DEFAULT_CLASSES
 from borealis_operator.api.pods.resources import Resources
 
 ENV_ENGINE_IMAGES: Final = "BOREALIS_ENGINE_IMAGES"  # JSON: {"17": "image:tag", "8.4": "image:tag", ...}
+ENV_DEFAULT_MAJOR: Final = "BOREALIS_DEFAULT_ENGINE_VERSION"
 ENV_OPERATOR_PEER: Final = "BOREALIS_OPERATOR_PEER"  # JSON: the operator's pods as a peer of a NetworkPolicy
 ENV_OPENSHIFT: Final = "BOREALIS_OPENSHIFT"  # `true` where admission assigns the user of each pod
 VARIANT_FIELD: Final = "spec.imageVariant"
@@ -33,6 +34,7 @@ class Catalogue:
     classes: Mapping[str, Resources] = field(default_factory=lambda: DEFAULT_CLASSES)
     operator_peer: Peer | None = None  # the operator's own pods; None: clusters get no NetworkPolicy
     openshift: bool = False
+    default_major: str = ""  # of a new cluster that names none, if it has an image
 
     def list_majors(self, engine: EngineProfile) -> list[str]:
         """Return the engine's majors that have an image, oldest first; ConfigInvalid if there is none."""
@@ -40,6 +42,11 @@ class Catalogue:
             return majors
         remedy = f'add one for "{engine.versions[-1]}" to engine.images of the chart'
         raise ConfigInvalid("spec.engine", f"{engine.title} has no engine image in this operator", remedy)
+
+    def choose_default(self, engine: EngineProfile) -> str:
+        """Return the major of a new cluster that names none: the installation's default, or else the newest."""
+        majors = self.list_majors(engine)
+        return self.default_major if self.default_major in majors else majors[-1]
 
     def image(self, engine: EngineProfile, major: str, variant: str = "") -> str:
         """Return the engine image of `major`; ConfigInvalid names the majors or variants that have one."""

@@ -14,7 +14,13 @@ from borealis_operator.api.backup import Backup, SnapshotSchedule, parse_backup,
 from borealis_operator.api.catalogue import VARIANT, VARIANT_FIELD, Catalogue
 from borealis_operator.api.clients import Peer, parse_clients
 from borealis_operator.api.encryption import KeyReference, parse_encryption
-from borealis_operator.api.engine import parse_database_name, parse_engine, parse_master_username, parse_version
+from borealis_operator.api.engine import (
+    parse_asked_version,
+    parse_database_name,
+    parse_engine,
+    parse_master_username,
+    require_reachable,
+)
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.extensions import Extensions, parse_extensions
 from borealis_operator.api.failover import FailoverRequest, parse_failover
@@ -56,6 +62,7 @@ from borealis_operator.api.services import (
 )
 from borealis_operator.api.source import Origin, Source, parse_source
 from borealis_operator.api.tls.spec import TlsSpec, parse_tls
+from borealis_operator.api.upgrade import ANNOTATION_CHECK, ANNOTATION_RETRY
 
 DEFAULT_READERS: Final = 1
 DEFAULT_SIZE: Final = "10Gi"
@@ -67,6 +74,7 @@ WINDOW: Final = "spec.backtrackWindow"
 MAX_WINDOW: Final = 72  # hours
 MAX_BINLOG_RETENTION: Final = 2160  # hours, as in Aurora
 MAX_NAME: Final = 45  # leaves room for "-instance-<n>-<5 characters>" in a label of 63
+MAX_REQUEST: Final = 100  # characters of an annotation that the status repeats
 SERVICE_NAME: Final = r"[a-z]([-a-z0-9]*[a-z0-9])?"
 
 
@@ -109,7 +117,7 @@ class ClusterSpec:
     """What the user asked for, with defaults filled in."""
 
     engine: EngineProfile
-    engine_version: str
+    engine_version: str  # that of the data, which the pods run
     image: str
     readers: int
     storage: StorageSpec
@@ -118,6 +126,7 @@ class ClusterSpec:
     master_secret: str  # name of the user's own Secret; empty: the operator generates a password
     resources: Resources  # of instances; empty if `instance_class` is set
     scratch: Scratch  # of instances
+    asked_version: str = ""  # as written
     image_variant: str = ""
     instance_class: str = ""
     instance_placement: Placement = field(default_factory=Placement)  # also of the materializer
@@ -203,6 +212,8 @@ class Cluster:
     version: str = ""  # resourceVersion
     applies_maintenance: bool = False  # a user has asked for all pending restarts now
     gives_up_commits: bool = False  # a user has said that a deletion need not wait for the last commits
+    upgrade_check: str = ""  # the value of `ANNOTATION_CHECK`
+    upgrade_retry: str = ""  # and of `ANNOTATION_RETRY`
 
     @property
     def name(self) -> str:
@@ -244,6 +255,8 @@ def parse_cluster(raw: Raw, catalogue: Catalogue) -> Cluster:
         version=meta.get("resourceVersion", ""),
         applies_maintenance=section(meta, "annotations").get(ANNOTATION_APPLY) == "true",
         gives_up_commits=section(meta, "annotations").get(SKIP_BACKUP) == "true",
+        upgrade_check=str(section(meta, "annotations").get(ANNOTATION_CHECK, ""))[:MAX_REQUEST],
+        upgrade_retry=str(section(meta, "annotations").get(ANNOTATION_RETRY, ""))[:MAX_REQUEST],
     )
 
 
@@ -262,12 +275,16 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
     """Parse the spec with its defaults; ConfigInvalid names the first field that is wrong."""
     running, autoscaling = str(status.raw.get("engineVersion", "")), subsection(spec, "readerAutoscaling")
     engine = parse_engine(spec, running)
-    version = parse_version(spec, engine, running, catalogue)
+    asked = parse_asked_version(spec, engine)
+    if not status.is_secondary:  # a secondary takes the version of its primary, whatever its own spec says
+        require_reachable(asked, running, is_new=not status.epoch)
+    version = running or asked or catalogue.choose_default(engine)
     parameters, tls = parse_parameters(spec), parse_tls(spec)
     variant = text(spec, "imageVariant", VARIANT_FIELD, pattern=VARIANT, remedy="use a name such as postgis")
     return ClusterSpec(
         engine=engine,
         engine_version=version,
+        asked_version=asked,
         image=catalogue.image(engine, version, variant),
         image_variant=variant,
         readers=number(spec, "readers", "spec.readers", default=DEFAULT_READERS, low=0, high=MAX_READERS),

@@ -1,6 +1,7 @@
 """Parse the fields of a DBCluster whose rules depend on its SQL engine: the engine, its version, and names in SQL.
 
-The version is decided once: a cluster that did not ask for one keeps the default of the day on which it was made.
+A cluster that did not ask for a version keeps the default of the day on which it was made. After that, the version
+that it runs is that of its data, and a later one in the spec asks for an upgrade.
 """
 
 from typing import Final
@@ -8,10 +9,11 @@ from typing import Final
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, MYSQL, EngineProfile
 from borealis_engine.contract.names import REPLICATION, SUPERUSER
 
-from borealis_operator.api.catalogue import ENGINE_OF, Catalogue
+from borealis_operator.api.catalogue import ENGINE_OF
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw, text
 
+VERSION_FIELD: Final = "spec.engineVersion"
 DEFAULT_MASTER: Final = "borealis"
 AGENTS: Final = frozenset({SUPERUSER, REPLICATION})
 IDENTIFIER: Final = r"[a-z_][a-z0-9_]{0,62}"
@@ -30,16 +32,33 @@ def parse_engine(spec: Raw, running: str) -> EngineProfile:
     return ENGINES[name]
 
 
-def parse_version(spec: Raw, engine: EngineProfile, running: str, catalogue: Catalogue) -> str:
-    """Return the major version: the running one, or the one that is asked for, or the newest with an image."""
-    field = "spec.engineVersion"
-    asked = text(spec, "engineVersion", field, remedy='quote the major, as in "17" or "8.4"')
-    if asked and running and asked != running:
-        raise ConfigInvalid(field, f"the cluster runs {running} and cannot change to {asked}", f"set it to {running}")
+def parse_asked_version(spec: Raw, engine: EngineProfile) -> str:
+    """Return the major version that the spec names; empty if it names none."""
+    asked = text(spec, "engineVersion", VERSION_FIELD, remedy='quote the major, as in "17" or "8.4"')
     if (other := ENGINE_OF.get(asked, engine)) is not engine:
         remedy = f"make the DBCluster anew with engine: {other.name}, or without this field"
-        raise ConfigInvalid(field, f"{asked} is a version of {other.title}, not of {engine.title}", remedy)
-    return running or asked or catalogue.list_majors(engine)[-1]
+        raise ConfigInvalid(VERSION_FIELD, f"{asked} is a version of {other.title}, not of {engine.title}", remedy)
+    return asked
+
+
+def is_later(version: str, other: str) -> bool:
+    """Return whether both are versions of one engine, and the first is the later one."""
+    versions = ENGINE_OF[other].versions if other in ENGINE_OF else ()
+    return version in versions and versions.index(version) > versions.index(other)
+
+
+def require_reachable(asked: str, running: str, *, is_new: bool) -> None:
+    """Raise ConfigInvalid unless the version of the spec is the running one, or an upgrade leads to it."""
+    if not asked or not running or asked == running or is_later(asked, running):
+        return
+    if is_new:
+        raise ConfigInvalid(
+            VERSION_FIELD, f"the cluster's data is of {running}, not of {asked}", f"set it to {running}"
+        )
+    undo = "; `borealis upgrade --undo` goes back to before an upgrade" if is_later(running, asked) else ""
+    raise ConfigInvalid(
+        VERSION_FIELD, f"the cluster runs {running} and cannot change to {asked}", f"set it to {running}{undo}"
+    )
 
 
 def parse_database_name(spec: Raw, engine: EngineProfile) -> str:

@@ -21,6 +21,7 @@ from borealis_operator.api.names import (
     MATERIALIZER,
     PROXY,
     STORAGE,
+    UPGRADER,
     has_own_slice,
 )
 
@@ -68,6 +69,8 @@ def _labels(live: Mapping[str, Any], cluster: str) -> Iterator[tuple[str, str]]:
             yield LABEL_INSTANCE, name[:-SUFFIX]
         elif MATERIALIZER in containers:
             yield LABEL_COMPONENT, MATERIALIZER
+        elif UPGRADER in containers:
+            yield LABEL_COMPONENT, UPGRADER
         elif GATEWAY in containers:
             yield LABEL_COMPONENT, GATEWAY
         elif PROXY in containers:

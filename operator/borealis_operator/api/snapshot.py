@@ -11,6 +11,7 @@ from borealis_operator.api.backup import Backup
 from borealis_operator.api.encryption import KeyReference, parse_kms_key
 from borealis_operator.api.fields import Raw, section, text, timestamp
 from borealis_operator.api.names import LABEL_SCHEDULED
+from borealis_operator.api.upgrade import ANNOTATION_LEFT
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,6 +29,7 @@ class Snapshot:
     deleting: bool = False
     retained: bool = True  # False: it is deleted with its cluster
     last_replayed: bool = False  # without a writer, it is taken where replay has stopped
+    left_behind: str = ""  # the value of `ANNOTATION_LEFT`
     shared_with: tuple[str, ...] = ()  # namespaces
     scheduled: float = 0.0  # when a schedule made it, in seconds since 1970; 0 if it belongs to none
 
@@ -111,6 +113,7 @@ def parse_snapshot(raw: Raw) -> Snapshot:
         deleting=bool(meta.get("deletionTimestamp")),
         retained=spec.get("deletionPolicy") != "Delete",
         last_replayed=spec.get("lastReplayed") is True,
+        left_behind=str(section(meta, "annotations").get(ANNOTATION_LEFT, "")),
         shared_with=tuple(shared) if isinstance(shared, list) else (),
         scheduled=_parse_scheduled(meta, cluster),
     )

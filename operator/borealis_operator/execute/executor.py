@@ -45,7 +45,15 @@ from borealis_operator.render.policies import POLICY
 from borealis_operator.render.secrets import render_master
 
 log = logging.getLogger(__name__)
-Ask: TypeAlias = do.AskPromotion | do.AskResignation | do.AskBacktrack | do.AskResync | do.AskFinalBackup
+Ask: TypeAlias = (
+    do.AskPromotion
+    | do.AskResignation
+    | do.AskBacktrack
+    | do.AskResync
+    | do.AskFinalBackup
+    | do.AskDeparture
+    | do.AskCutover
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +103,15 @@ class Executor:
                 await self._announce(cluster, action, now)
             case do.PushVolume() | do.SetClaim() | do.SetDatabase() | do.SetProxySettings():
                 await self._ask(action)
-            case do.AskPromotion() | do.AskResignation() | do.AskBacktrack() | do.AskResync() | do.AskFinalBackup():
+            case (
+                do.AskPromotion()
+                | do.AskResignation()
+                | do.AskBacktrack()
+                | do.AskResync()
+                | do.AskFinalBackup()
+                | do.AskDeparture()
+                | do.AskCutover()
+            ):
                 await self._ask(action)
             case do.InOrder():
                 for part in action.parts:
@@ -166,6 +182,8 @@ class Executor:
                     await self.agents.backtrack(action.pod.uid, action.request)
                 case do.AskResync():
                     await self.agents.resync(action.pod.uid, action.request)
+                case do.AskDeparture() | do.AskCutover():
+                    await self.agents.change_version(action.pod.uid, action.request)
                 case do.AskFinalBackup():
                     await self.agents.finish_backup(action.pod.uid)
                 case do.SetDatabase():
@@ -262,6 +280,8 @@ def log_action(cluster: ClusterReference, action: do.Action) -> None:
             | do.AskResignation()
             | do.AskBacktrack()
             | do.AskResync()
+            | do.AskDeparture()
+            | do.AskCutover()
             | do.AskFinalBackup()
             | do.SetDatabase()
         ):

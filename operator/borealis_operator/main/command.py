@@ -18,6 +18,7 @@ import kopf
 from borealis_engine.service.accept_limiter import raise_descriptor_limit
 
 from borealis_operator.api.catalogue import (
+    ENV_DEFAULT_MAJOR,
     ENV_ENGINE_IMAGES,
     ENV_OPENSHIFT,
     ENV_OPERATOR_PEER,
@@ -71,7 +72,8 @@ def main(argv: Sequence[str] | None = None) -> None:
         peer = parse_operator_peer(os.environ.get(ENV_OPERATOR_PEER, ""))
         catalogue = parse_catalogue(os.environ.get(ENV_ENGINE_IMAGES, ""))
         openshift = os.environ.get(ENV_OPENSHIFT) == "true"
-        catalogue = replace(catalogue, classes=classes, operator_peer=peer, openshift=openshift)
+        default = os.environ.get(ENV_DEFAULT_MAJOR, "")
+        catalogue = replace(catalogue, classes=classes, operator_peer=peer, openshift=openshift, default_major=default)
     except OperatorError as error:
         sys.exit(f"borealis-operator: {error}")
     try:

@@ -87,6 +87,7 @@ async def observe_cluster(
         nodes_error=surroundings.error,
         storage_classes=surroundings.storage_classes,
         classes=catalogue.classes,
+        images=catalogue.images,
         operator_peer=catalogue.operator_peer,
         memory=memory,
         token_issuer=token_issuer,

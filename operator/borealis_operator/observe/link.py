@@ -221,6 +221,8 @@ def _without_step(status: PodStatus | None) -> PodStatus | None:
         return replace(status, message="")
     if status.backtrack and status.backtrack.stage is BacktrackStage.RESTORING:
         return replace(status, backtrack=replace(status.backtrack, message=""))
+    if status.upgrader:
+        return replace(status, upgrader=replace(status.upgrader, message=""))
     return status
 
 
@@ -266,7 +268,24 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
         )
         copy = (status.fetch_error, replay, status.warming, status.consumers and _of_consumers(status.consumers))
         regions = (status.held, WRITING in status.faults, status.gateway and _of_gateway(status.gateway))
-        return (status.role, status.ready, status.backtrack, copy, backup, regions, *known, *parameters, *security)
+        version = (
+            status.data_version and status.data_version.major,
+            status.departure,
+            status.upgrader,
+            status.analyzing,
+        )
+        return (
+            status.role,
+            status.ready,
+            status.backtrack,
+            copy,
+            backup,
+            regions,
+            version,
+            *known,
+            *parameters,
+            *security,
+        )
     if isinstance(status, StorageStatus):
         loan = ({image.borrows for image in status.images} - {""}, status.bytes_borrowed > 0)
         return (

@@ -13,7 +13,9 @@ import aiohttp
 from borealis_engine.contract.names import (
     BACKTRACK,
     CLAIM,
+    CUTOVER,
     DATABASE,
+    DEPART,
     FINISH,
     PROMOTE,
     RESIGN,
@@ -37,6 +39,7 @@ from borealis_engine.contract.status import (
     Turn,
 )
 from borealis_engine.contract.topology import Topology
+from borealis_engine.contract.upgrade import CutoverRequest, DepartureRequest
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -173,6 +176,11 @@ class AgentLinks:
     async def resync(self, uid: str, request: ResyncRequest) -> None:
         """Ask the writer to resynchronize the replicas; its status answers."""
         await self._command("POST", uid, RESYNC, request.to_json(), COMMAND_S)
+
+    async def change_version(self, uid: str, request: DepartureRequest | CutoverRequest) -> None:
+        """Ask the writer to depart, or an upgrader to cut over; its status answers."""
+        path = DEPART if isinstance(request, DepartureRequest) else CUTOVER
+        await self._command("POST", uid, path, request.to_json(), COMMAND_S)
 
     async def set_database(self, uid: str, database: DatabaseSpec) -> None:
         """Have the writer set up roles, password, first database and extensions."""

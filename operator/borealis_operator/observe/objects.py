@@ -22,6 +22,7 @@ from borealis_operator.api.names import (
     LABEL_ZONE,
     MATERIALIZER,
     PROXY,
+    UPGRADER,
     VOLUME_KEY,
 )
 from borealis_operator.api.pods.containers import read_variable
@@ -68,7 +69,7 @@ def read_pod(raw: Object, agent: Agent) -> Pod:
 def read_address(pod: Object, address: str) -> PodAddress:
     """Return which process should answer at the address of a live Pod."""
     component = (pod["metadata"].get("labels") or {}).get(LABEL_COMPONENT, "")
-    named = {MATERIALIZER: ROLE_INSTANCE, GATEWAY: ROLE_INSTANCE, PROXY: ROLE_GUEST}  # by its certificate
+    named = dict.fromkeys((MATERIALIZER, UPGRADER, GATEWAY), ROLE_INSTANCE) | {PROXY: ROLE_GUEST}  # by its certificate
     role = named.get(component, component)
     member = read_variable(pod, ENV_MEMBER_ID)
     return PodAddress(address=address, name=pod["metadata"]["name"], role=role, member=member)

@@ -19,6 +19,7 @@ from borealis_engine.contract.status import (
     Turn,
 )
 from borealis_engine.contract.topology import Topology
+from borealis_engine.contract.upgrade import CutoverRequest, DepartureRequest
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -116,6 +117,10 @@ class Agents(Protocol):
 
     async def resync(self, uid: str, request: ResyncRequest) -> None:
         """Ask the writer to resynchronize the replicas; its status answers."""
+        ...
+
+    async def change_version(self, uid: str, request: DepartureRequest | CutoverRequest) -> None:
+        """Ask the writer to depart, or an upgrader to cut over; its status answers."""
         ...
 
     async def finish_backup(self, uid: str) -> None:

@@ -11,21 +11,22 @@ from borealis_operator.api.catalogue import ENGINE_OF, VARIANT_FIELD, Catalogue
 from borealis_operator.api.clone import is_paused
 from borealis_operator.api.cluster import Cluster
 from borealis_operator.api.encryption import KeyReference
-from borealis_operator.api.engine import DEFAULT_MASTER
+from borealis_operator.api.engine import DEFAULT_MASTER, is_later
 from borealis_operator.api.errors import ConfigInvalid, NotFound, SourceMissing
 from borealis_operator.api.fields import Object, Raw, section, timestamp
 from borealis_operator.api.names import tls_name, volume_name
 from borealis_operator.api.snapshot import Snapshot, parse_snapshot
 from borealis_operator.api.source import Origin, Source, choose_source_key
+from borealis_operator.api.upgrade import CHANGE
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.objects import read_volume
 from borealis_operator.plan.facts import Volume
 
 
-async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catalogue) -> Cluster:
+async def with_origin(kube: Kube, cluster: Cluster, catalogue: Catalogue) -> Cluster:
     """Return a cluster that has no volume yet with its origin, and with the engine version of that if it is a volume.
 
-    `asked` is the spec as its user wrote it. Raise SourceMissing if the source is not there, or cannot be used yet.
+    Raise SourceMissing if the source is not there, or cannot be used yet.
     """
     source = cluster.spec.source
     if source is None:
@@ -37,7 +38,7 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
         snapshot = await _find_snapshot(kube, cluster, source)
         _require_variant(cluster, snapshot.status)
         if not await _reads_volume(kube, cluster, snapshot):
-            return await _with_stored(kube, cluster, source, snapshot, asked, catalogue)
+            return await _with_stored(kube, cluster, source, snapshot, catalogue)
         name, point = snapshot.cluster, IMAGE_POINT + snapshot.image if snapshot.image else str(snapshot.status["lsn"])
     if name == cluster.name:
         raise ConfigInvalid("spec.source.cluster", "is this cluster itself", "name another one")
@@ -50,7 +51,11 @@ async def with_origin(kube: Kube, cluster: Cluster, asked: Raw, catalogue: Catal
         raise SourceMissing(
             f"spec.source: DBCluster {name!r} is stopped; this one begins after `borealis start {name}`"
         )
-    _require_same(cluster, asked, version=version, user=section(live, "spec").get("masterUsername", DEFAULT_MASTER))
+    if source.snapshot:
+        version = str(snapshot.status.get("engineVersion") or version)
+    elif point != "latest" and section(live, "status", CHANGE):  # the first instance finds out on which side it lies
+        version = cluster.spec.asked_version or version
+    _require_same(cluster, version=version, user=section(live, "spec").get("masterUsername", DEFAULT_MASTER))
     _require_variant(cluster, section(live, "spec"))
     created = live["metadata"]["creationTimestamp"]
     if source.time and source.time.timestamp() < timestamp(created):
@@ -92,7 +97,7 @@ async def _with_backup(kube: Kube, cluster: Cluster, source: Source, backup: Bac
 
 
 async def _with_stored(
-    kube: Kube, cluster: Cluster, source: Source, snapshot: Snapshot, asked: Raw, catalogue: Catalogue
+    kube: Kube, cluster: Cluster, source: Source, snapshot: Snapshot, catalogue: Catalogue
 ) -> Cluster:
     """Return the cluster with a Snapshot in an object store as its origin. No Secret leaves its namespace."""
     backup, version = snapshot.backup, str(snapshot.status.get("engineVersion") or "")
@@ -101,7 +106,7 @@ async def _with_stored(
             f"spec.source.snapshot: {snapshot.name!r} can be read only from an object store, and is in none; "
             "wait for its condition Stored, which needs spec.backup in its DBCluster, or name another"
         )
-    _require_same(cluster, asked, version=version, user=str(section(snapshot.status, "backup").get("masterUsername")))
+    _require_same(cluster, version=version, user=str(section(snapshot.status, "backup").get("masterUsername")))
     if backup.secret:
         await _find(kube, "Secret", cluster, backup.secret, f"spec.source.snapshot needs the keys of {backup.url}")
     key = choose_source_key(source, own=cluster.spec.kms_key, theirs=snapshot.kms_key)
@@ -111,6 +116,8 @@ async def _with_stored(
 
 
 def _with_version(cluster: Cluster, origin: Origin, version: str, catalogue: Catalogue) -> Cluster:
+    """Return the cluster with its source's version, unless the status has one: an instance may have corrected it."""
+    version = str(cluster.status.raw.get("engineVersion") or version)
     image = catalogue.image(cluster.spec.engine, version, cluster.spec.image_variant)
     return replace(cluster, spec=replace(cluster.spec, origin=origin, engine_version=version, image=image))
 
@@ -121,13 +128,13 @@ def _require_variant(cluster: Cluster, source: Raw) -> None:
         raise ConfigInvalid(VARIANT_FIELD, f"the source runs the variant {variant}", f"set it to {variant}")
 
 
-def _require_same(cluster: Cluster, asked: Raw, *, version: str, user: str) -> None:
-    """Raise ConfigInvalid unless the cluster can have the engine, its version and the master user of its source."""
+def _require_same(cluster: Cluster, *, version: str, user: str) -> None:
+    """Raise ConfigInvalid unless the cluster has its source's engine and master user, and no earlier version."""
     own = cluster.spec.engine
     if (theirs := ENGINE_OF.get(version, own)) is not own:
         remedy = f"delete this DBCluster, and make it anew with engine: {theirs.name}"
         raise ConfigInvalid("spec.engine", f"the source runs {theirs.title}, not {own.title}", remedy)
-    if asked.get("engineVersion") not in (None, version):
+    if (asked := cluster.spec.asked_version) not in ("", version) and not is_later(asked, version):
         raise ConfigInvalid("spec.engineVersion", f"the source runs {version}", "leave it out")
     if cluster.spec.master_username != user:
         raise ConfigInvalid(

@@ -29,6 +29,7 @@ from borealis_engine.contract.status import (
     Turn,
 )
 from borealis_engine.contract.topology import Topology
+from borealis_engine.contract.upgrade import CutoverRequest, DepartureRequest
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import ClusterKey
@@ -44,6 +45,7 @@ from borealis_operator.api.names import (
     PROXY,
     SERVER,
     STORAGE,
+    UPGRADER,
 )
 from borealis_operator.api.pods.containers import own_container
 from borealis_operator.api.tls.leaf import Leaf, read_leaf
@@ -51,10 +53,11 @@ from borealis_operator.kube.testing import FakeKube
 from borealis_operator.observe.port import Credentials, PodAddress
 from borealis_operator.observe.testing_gateways import FakeGateway
 from borealis_operator.observe.testing_proxies import FakeProxies
+from borealis_operator.observe.testing_upgrades import FakeUpgrades
 from borealis_operator.plan.facts import Agent
 
 PROMOTION = PromotionTimes(election_s=0.1, replay_s=0.02, promotion_s=0.2)
-SERVERLESS = {MATERIALIZER: Role.MATERIALIZER, GATEWAY: Role.GATEWAY}  # roles by component
+SERVERLESS = {MATERIALIZER: Role.MATERIALIZER, GATEWAY: Role.GATEWAY, UPGRADER: Role.UPGRADER}  # roles by component
 
 
 @dataclass(slots=True, kw_only=True)
@@ -66,6 +69,7 @@ class FakeWorld:
     unplugged: dict[str, float] = field(default_factory=dict)  # pod uid to seconds of silence
     proxies: FakeProxies = field(default_factory=FakeProxies)
     gateway: FakeGateway = field(default_factory=FakeGateway)
+    upgrades: FakeUpgrades = field(default_factory=FakeUpgrades)
     role_for: float = 0.0  # seconds for which each pod has had its role
     epoch: int = 1
     lsn: int = 0x1000000
@@ -115,10 +119,11 @@ class FakeWorld:
             if own_container(pod).get("name") == PROXY:
                 _run_proxy(self, pod, _place(self, pod), self._addresses)
             elif not (pod.get("status") or {}).get("podIP"):
-                self._start(pod)
+                _start(self, pod)
             _load_certificates(self, pod)
         for uid in set(self.statuses) - {p["metadata"]["uid"] for p in pods}:
             self.statuses.pop(uid)
+        self.epoch = self.upgrades.run(pods, self.statuses, epoch=self.epoch, lsn=self.lsn)
         _provision(self)
         _compare_passwords(self, self._compared)
         self._step()
@@ -223,6 +228,12 @@ class FakeWorld:
         assert isinstance(status, InstanceStatus)
         self.statuses[uid] = replace(status, resync=ResyncStatus(running=False, message="it is about to begin"))
 
+    async def change_version(self, uid: str, request: DepartureRequest | CutoverRequest) -> None:
+        """Ask the writer to depart, or an upgrader to cut over; its status answers."""
+        status = self._hear(uid)
+        assert isinstance(status, InstanceStatus)
+        self.statuses[uid] = self.upgrades.take_request(status, request)
+
     async def finish_backup(self, uid: str) -> None:
         """Ask a materializer to complete the backup; a test says when it has."""
         status = self._hear(uid)
@@ -287,49 +298,6 @@ class FakeWorld:
             raise AgentDown(uid)
         return self.statuses[uid]
 
-    def _start(self, pod: Object) -> None:
-        uid, name = pod["metadata"]["uid"], pod["metadata"]["name"]
-        env = {e["name"]: e.get("value", "") for e in pod["spec"]["containers"][0]["env"]}
-        config = self.configs[uid] = VolumeConfig.from_json(env[names.ENV_VOLUME])
-        generation, revision = int(config.generation), config.revision
-        storage = pod["metadata"]["labels"][LABEL_COMPONENT] == STORAGE
-        place = _place(self, pod)
-        if (storage and _claim(self, pod) is None) or not place:
-            pod["status"] = {"phase": "Pending"}
-            return
-        pod["status"] = {"phase": "Running", "podIP": f"10.0.0.{next(self._addresses)}"}
-        pod["spec"]["nodeName"] = place
-        if not storage:
-            role = SERVERLESS.get(pod["metadata"]["labels"][LABEL_COMPONENT])
-            fresh = InstanceStatus(
-                name=name,
-                role=role or Role.STARTING,
-                ready=role is not None,
-                turn=None if role else Turn(),
-                topology=None if role else Topology(),
-                password=None if role else PasswordCheck(),
-                generation=generation,
-                revision=revision,
-                protocol=names.PROTOCOL,
-            )
-            settings = Settings.from_json(env.get(names.ENV_SETTINGS, "{}"))
-            self._started[uid] = settings
-            self.statuses[uid] = _configured(self, fresh, settings, settings)
-            return
-        member = env[names.ENV_MEMBER_ID]
-        state = _mount(self, pod, member, may_format=env[names.ENV_FORMAT] == "true")
-        disk_id = f"disk-of-{member}"
-        self.statuses[uid] = StorageStatus(
-            name=name,
-            member=member,
-            state=state,
-            disk_id=disk_id,
-            generation=generation,
-            revision=revision,
-            pages_revision=revision,
-            protocol=names.PROTOCOL,
-        )
-
     def _step(self) -> None:
         """Let the pod with the highest epoch become the writer, and all others follow it."""
         _end_campaigns(self, self._successors)
@@ -358,6 +326,50 @@ class FakeWorld:
             elif status.role is Role.ATTACHING or (status.role is Role.STARTING and epoch):
                 followed = replace(status, epoch=epoch, replay_lsn=self.lsn, lag_seconds=0.0)
                 self.statuses[uid] = replace(followed, role=Role.READER, ready=True)
+
+
+def _start(world: FakeWorld, pod: Object) -> None:
+    uid, name = pod["metadata"]["uid"], pod["metadata"]["name"]
+    env = {e["name"]: e.get("value", "") for e in pod["spec"]["containers"][0]["env"]}
+    config = world.configs[uid] = VolumeConfig.from_json(env[names.ENV_VOLUME])
+    generation, revision = int(config.generation), config.revision
+    storage = pod["metadata"]["labels"][LABEL_COMPONENT] == STORAGE
+    place = _place(world, pod)
+    if (storage and _claim(world, pod) is None) or not place:
+        pod["status"] = {"phase": "Pending"}
+        return
+    pod["status"] = {"phase": "Running", "podIP": f"10.0.0.{next(world._addresses)}"}
+    pod["spec"]["nodeName"] = place
+    if not storage:
+        role = SERVERLESS.get(pod["metadata"]["labels"][LABEL_COMPONENT])
+        fresh = InstanceStatus(
+            name=name,
+            role=role or Role.STARTING,
+            ready=role is not None,
+            turn=None if role else Turn(),
+            topology=None if role else Topology(),
+            password=None if role else PasswordCheck(),
+            generation=generation,
+            revision=revision,
+            protocol=names.PROTOCOL,
+        )
+        settings = Settings.from_json(env.get(names.ENV_SETTINGS, "{}"))
+        world._started[uid] = settings
+        world.statuses[uid] = _configured(world, fresh, settings, settings)
+        return
+    member = env[names.ENV_MEMBER_ID]
+    state = _mount(world, pod, member, may_format=env[names.ENV_FORMAT] == "true")
+    disk_id = f"disk-of-{member}"
+    world.statuses[uid] = StorageStatus(
+        name=name,
+        member=member,
+        state=state,
+        disk_id=disk_id,
+        generation=generation,
+        revision=revision,
+        pages_revision=revision,
+        protocol=names.PROTOCOL,
+    )
 
 
 def _place(world: FakeWorld, pod: Object) -> str:

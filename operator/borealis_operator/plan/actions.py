@@ -11,6 +11,7 @@ from borealis_engine.contract.proxy import ProxySettings
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import BacktrackRequest, DatabaseSpec, ResyncRequest, Turn
 from borealis_engine.contract.topology import Topology
+from borealis_engine.contract.upgrade import CutoverRequest, DepartureRequest
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.cluster import Cluster
@@ -155,6 +156,22 @@ class AskResync:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AskDeparture:
+    """Ask the writer to make way for an upgrader."""
+
+    pod: Pod
+    request: DepartureRequest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AskCutover:
+    """Ask an upgrader to lead the volume, and to change its version."""
+
+    pod: Pod
+    request: CutoverRequest
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class AskFinalBackup:
     """Ask a materializer to fence every writer, and to copy the log up to its end into the backup."""
 
@@ -226,6 +243,8 @@ Action: TypeAlias = (
     | AskResignation
     | AskBacktrack
     | AskResync
+    | AskDeparture
+    | AskCutover
     | AskFinalBackup
     | SetDatabase
     | SetSettings

@@ -251,6 +251,7 @@ class Facts:
     remembered: Mapping[str, VolumeConfig] = field(default_factory=dict)  # by member, while there is no `volume`
     faults: tuple[ConfigInvalid, ...] = ()  # fields that are wrong
     classes: Mapping[str, Resources] = field(default_factory=lambda: DEFAULT_CLASSES)
+    images: Mapping[str, str] = field(default_factory=dict)  # the installation's, as in `Catalogue`
     storage_classes: tuple[StorageClass, ...] | None = None  # newest first; None: they cannot be read
     other_budgets: tuple[Manifest, ...] = ()  # the namespace's PodDisruptionBudgets that the cluster does not own
     budgets_error: str = ""  # why PodDisruptionBudgets cannot be read; empty if they can

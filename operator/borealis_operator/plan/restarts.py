@@ -6,7 +6,11 @@ Only rollouts ask this module. Repairs and failovers never wait for a window.
 from collections.abc import Iterable
 from typing import Final
 
+from borealis_engine.contract.versions import Level
+
+from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.maintenance import read_image
+from borealis_operator.api.upgrade import UPGRADE, UpgradeStep, read_upgrade_state
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.render.objects import rfc3339
 
@@ -32,8 +36,18 @@ def describe_hold(facts: Facts) -> str:
 
 
 def is_upgrade_wanted(facts: Facts) -> bool:
-    """Return whether the user has asked that running pods take the operator's engine image."""
-    return facts.cluster.spec.auto_upgrade or facts.cluster.applies_maintenance
+    """Return whether the user has asked that running pods take the operator's engine image.
+
+    A major upgrade asks for that while its writer is of a release that cannot make way for it.
+    """
+    cluster, major = facts.cluster, read_upgrade_state(facts.cluster.status.raw, UPGRADE)
+    writer = facts.writer.instance_status if facts.writer else None
+    is_needed = (
+        major is not None
+        and major.step is UpgradeStep.WAITING
+        and (writer is None or writer.protocol < Level.MAJOR_UPGRADE)
+    )
+    return cluster.spec.auto_upgrade or cluster.applies_maintenance or is_needed
 
 
 def image_of(facts: Facts, pod: Pod) -> str:
@@ -43,8 +57,8 @@ def image_of(facts: Facts, pod: Pod) -> str:
 
 def find_outdated(facts: Facts, pods: Iterable[Pod]) -> list[Pod]:
     """Return the lasting pods that have another engine image than a new pod would get."""
-    image = facts.cluster.spec.image
-    return [pod for pod in pods if image and not pod.terminating and not pod.over and image_of(facts, pod) != image]
+    image, lasting = facts.cluster.spec.image, (pod for pod in pods if pod.component != UPGRADER)
+    return [pod for pod in lasting if image and not pod.terminating and not pod.over and image_of(facts, pod) != image]
 
 
 def describe_upgrade(facts: Facts, *pods: Pod) -> str:

@@ -34,8 +34,10 @@ from borealis_operator.plan.cluster.failure import failure_steps
 from borealis_operator.plan.cluster.measures import measure_cluster
 from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
 from borealis_operator.plan.cluster.shutdown import plan_shutdown, report_shutdown
+from borealis_operator.plan.cluster.version_change import version_steps
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.switchover import Switchover
+from borealis_operator.plan.instances.upgrader import decide_departure
 from borealis_operator.plan.lifecycle.deletion import (
     awaits_last_commits,
     removal_begun,
@@ -45,9 +47,10 @@ from borealis_operator.reconcile import metrics
 from borealis_operator.reconcile.context import CLUSTER
 from borealis_operator.reconcile.haste import WriterWatch
 from borealis_operator.reconcile.memory import Memories
+from borealis_operator.reconcile.proxy_pause import ProxyPause
 from borealis_operator.reconcile.snapshots import take_snapshots
 from borealis_operator.reconcile.succession import replace_stopped_writer
-from borealis_operator.reconcile.switchover import switch_over
+from borealis_operator.reconcile.switchover import QUIET_S, switch_over
 
 log = logging.getLogger(__name__)
 
@@ -145,12 +148,14 @@ class Reconciler:
         gone: OperatorError | None = None
         if not cluster.status.epoch:
             try:
-                cluster = await with_origin(self.kube, cluster, section(raw, "spec"), self.catalogue)
+                cluster = await with_origin(self.kube, cluster, self.catalogue)
             except SourceMissing as error:
                 if not cluster.status.raw.get("engineVersion"):
                     raise
                 gone = error  # an instance has begun to copy it, and may still succeed; none could begin anew
         facts = await self._observe(cluster, faults)
+        if (following := list(version_steps(facts))) and not await self._execute(cluster, following, facts.now):
+            return 0.0
         assessment = assess(facts)
         shutdown = assessment.storage.agenda.find_running(Operation.DELETE, Operation.STOP)
         if shutdown and shutdown.kind is Operation.DELETE and not (shutdown.step or awaits_last_commits(raw)):
@@ -185,6 +190,10 @@ class Reconciler:
         """Carry out a change of the writer that needs a pass of its own. Return whether there was one."""
         cluster, switchover = a.facts.cluster, a.instances.switchover
         execute = partial(self._execute, cluster, now=a.facts.now)
+        if (departure := decide_departure(a.instances)) is not None:
+            await ProxyPause(a.facts, self.agents.proxies, epoch=cluster.status.epoch).hold(QUIET_S)
+            await execute([departure])  # the writer's status holds the proxy's clients from here on
+            return False
         if not isinstance(switchover, Switchover):
             return await replace_stopped_writer(a, self.agents, execute)
         # Remembered before any write: if one fails, the next passes do their other work

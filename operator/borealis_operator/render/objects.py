@@ -8,6 +8,7 @@ from borealis_operator.api.cluster import Cluster, ClusterReference
 from borealis_operator.api.fields import Object
 from borealis_operator.api.instance import DEFAULT_TIER
 from borealis_operator.api.names import API_VERSION, FIELD_MANAGER, VOLUME_KEY, volume_name
+from borealis_operator.api.upgrade import ANNOTATION_LEFT
 from borealis_operator.render.metadata import render_metadata
 
 
@@ -63,3 +64,10 @@ def render_diverged_snapshot(cluster: Cluster, name: str) -> Object:
     """Return the Snapshot of what only this region has. It has no owner: only a user deletes it."""
     metadata = {"name": name, "namespace": cluster.key.namespace}
     return {"apiVersion": API_VERSION, "kind": "Snapshot", "metadata": metadata, "spec": {"clusterName": cluster.name}}
+
+
+def render_left_snapshot(cluster: Cluster, name: str, lsn: str) -> Object:
+    """Return the Snapshot of the commits that the last change of version has left behind at `lsn`."""
+    snapshot = render_diverged_snapshot(cluster, name)
+    snapshot["metadata"]["annotations"] = {ANNOTATION_LEFT: lsn}
+    return snapshot

@@ -28,6 +28,7 @@ from borealis_operator.api.names import (
     MATERIALIZER,
     PROXY,
     STORAGE,
+    UPGRADER,
     origin_label,
     tls_name,
 )
@@ -53,7 +54,7 @@ DATA_PATH: Final = "/var/lib/borealis"
 RUN_PATH: Final = "/run/borealis"
 TMP_PATH: Final = "/tmp"
 SHM_PATH: Final = "/dev/shm"  # PostgreSQL's dynamic shared memory; a container's own is 64 MiB
-GRACE_S: Final = {STORAGE: 15, INSTANCE: 30, MATERIALIZER: 10, GATEWAY: 10, PROXY: proxy.GRACE_S}
+GRACE_S: Final = {STORAGE: 15, INSTANCE: 30, MATERIALIZER: 10, UPGRADER: 10, GATEWAY: 10, PROXY: proxy.GRACE_S}
 STORAGE_MEMORY: Final = "128Mi"  # requested if the spec names none, and no limit; also for a proxy
 HINTS: Final = {  # annotations for other tools; the user's come before them
     "prometheus.io/scrape": "true",

@@ -13,6 +13,7 @@ from borealis_operator.observe.testing import FakeWorld
 from borealis_operator.reconcile.reconciler import Reconciler
 
 KEY = ClusterKey(namespace="shop", name="orders")
+IMAGES = {"15": "engine:15", "17": "engine:17", "17-postgis": "gis:17", "18": "engine:18", "8.4": "engine:8.4"}
 LABELS = {"dbcluster_namespace": KEY.namespace, "dbcluster": KEY.name}  # of its metrics
 
 
@@ -78,7 +79,7 @@ def make_reconciler(stage: Stage) -> Reconciler:
     return Reconciler(
         kube=stage.kube,
         agents=stage.world,
-        catalogue=Catalogue(images={"15": "engine:15", "17": "engine:17", "17-postgis": "gis:17", "8.4": "engine:8.4"}),
+        catalogue=Catalogue(images=IMAGES, default_major="17"),
         wall=lambda: stage.now,
         clock=lambda: stage.now,
     )

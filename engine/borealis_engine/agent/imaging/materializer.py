@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
 
-from borealis_engine.agent.attachment import OBSERVE_S, Attachment, InstanceIdentity
+from borealis_engine.agent.attachment import OBSERVE_S, OTHER_VERSION_S, Attachment, InstanceIdentity
 from borealis_engine.agent.imaging.image_comparison import IN_PARTS, ComparisonPolicy
 from borealis_engine.agent.imaging.imaging import Imaging
 from borealis_engine.agent.imaging.materializer_disk import DiskUse, Remedy, decide_remedy, is_full
@@ -29,7 +29,7 @@ from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.core.leading.fault_detection import MemberHealth
 from borealis_engine.host.account import make_private
 from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.host.errors import DirectorySpent, DiskTooSmall, InstanceError
+from borealis_engine.host.errors import DirectorySpent, DiskTooSmall, InstanceError, OtherVersion
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.lazy.page_filling import fill_pages, stays_sparse
@@ -132,7 +132,11 @@ class Materializer:
     async def serve(self) -> None:
         """Attach, follow the log, and make images."""
         attachment = self.attachment
-        replica = await attachment.attach(*await attachment.find_volume(), self._launch)
+        while (replica := attachment.replica) is None:
+            try:
+                await attachment.attach(*await attachment.find_volume(), self._launch)
+            except OtherVersion:
+                await attachment.pause(seconds=OTHER_VERSION_S)
         self._sparse = replica.faults is not None and stays_sparse(replica.faults, self._members.config)
         async with aclosing(attachment.observe_replay(replica)) as reports:
             async for progress in reports:

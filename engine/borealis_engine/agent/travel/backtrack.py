@@ -9,19 +9,19 @@ Invariant: the history keeps the backtrack's name, so a backtrack happens once a
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from borealis_engine.agent.attachment import InstanceIdentity
 from borealis_engine.agent.takeover import campaign, unless_ended
-from borealis_engine.agent.travel.branching import Branching, append_durably
+from borealis_engine.agent.travel.branching import Branching
 from borealis_engine.agent.travel.origin import VolumeOrigin
 from borealis_engine.agent.travel.restoration import FAILURES, INTERRUPTIONS, Restored, Tell, restore_point
-from borealis_engine.client.errors import Cause, ImageNotMade, LeadershipEnded
+from borealis_engine.client.errors import Cause, ImageNotMade, LeadershipEnded, OtherMajor
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.members import Members
@@ -34,15 +34,12 @@ from borealis_engine.host.directories import Trash
 from borealis_engine.host.disk_space import LEAST, DiskSpace
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
-from borealis_engine.sql_engine.writer import Writer
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
 ATTEMPTS: Final = 3  # writers that may try one backtrack: each attempt can cost clients a failover
 SWITCH_S: Final = 30.0  # seconds without a writer, after which the attempt is given up
 LOOK_S: Final = 0.1  # seconds between two looks at the disk
-UPLOAD_S: Final = 600.0  # seconds for the storage nodes to take the restored pages
-Pad: TypeAlias = Callable[[Restored], Awaitable[None]]  # extends the log up to `Restored.lowest`
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,7 +85,7 @@ class Backtracker:
         """Return whether a backtrack is under way."""
         return self.is_prepared or self._alone is not None or bool(self._preparing and not self._preparing.done())
 
-    def request(self, request: BacktrackRequest, leadership: Leadership, writer: Writer) -> None:
+    def request(self, request: BacktrackRequest, leadership: Leadership) -> None:
         """Begin a backtrack on the writer, unless one is under way, or this one has ended.
 
         Raise ValueError if the request's point cannot be parsed.
@@ -100,11 +97,8 @@ class Backtracker:
             self._tell(request.uid, BacktrackStage.FAILED, "the cluster has a writer again, so nothing needs recovery")
             return
 
-        async def pad(restored: Restored) -> None:
-            await writer.pad_log(restored.lowest - leadership.durable)
-
         async def prepare() -> None:
-            if await self._prepare(request, point, request.name, leadership, pad):
+            if await self._prepare(request, point, request.name, leadership):
                 leadership.end(f"backtrack {request.name} to {request.point}", Cause.BACKTRACK)
 
         self._tell(request.uid, BacktrackStage.RESTORING, "choosing an image")
@@ -126,12 +120,8 @@ class Backtracker:
         (request, point), leadership = self._alone, self._branching.new_leadership(self._engine.log)
         try:
             elected = await campaign(leadership, lease=self._identity.lease)
-
-            async def pad(restored: Restored) -> None:
-                await append_durably(leadership, elected.end, restored.render_padding(elected.end, elected.epoch))
-
             if self._admit(request, elected.history):
-                await unless_ended(leadership, self._prepare(request, point, STRANDED + request.name, leadership, pad))
+                await unless_ended(leadership, self._prepare(request, point, STRANDED + request.name, leadership))
             self._is_final = not self.is_prepared
         except LeadershipEnded as error:
             log.warning("backtrack %s is interrupted: %s", request.name, error)
@@ -182,9 +172,7 @@ class Backtracker:
             return True
         return False
 
-    async def _prepare(
-        self, request: BacktrackRequest, point: Point, name: str, leadership: Leadership, pad: Pad
-    ) -> bool:
+    async def _prepare(self, request: BacktrackRequest, point: Point, name: str, leadership: Leadership) -> bool:
         """Restore the point and upload its pages. Return whether `switch` is due. Clients notice no failure."""
 
         def tell(step: str) -> None:
@@ -196,11 +184,12 @@ class Backtracker:
             async with sparing_disk(self._setup.data):
                 restored = await self._restore(origin, tell, request.leniency)
                 tell("bringing the restored pages to the storage nodes")
-                await self._upload(restored, leadership, pad)
+                await self._branching.upload(restored)
         except Exception as error:
             log.warning("backtrack %s has failed: %s", name, error, exc_info=not isinstance(error, FAILURES))
             await self._stack.pop_all().aclose()
-            self._tell(request.uid, BacktrackStage.FAILED, str(error) or type(error).__name__)
+            message, major = str(error) or type(error).__name__, error.major if isinstance(error, OtherMajor) else ""
+            self._report(BacktrackStatus(uid=request.uid, stage=BacktrackStage.FAILED, message=message, major=major))
             return False
         log.info("backtrack %s has restored the database as of %s", name, format_lsn(restored.reached))
         self._prepared = _Prepared(name=name, restored=restored, epoch=leadership.epoch)
@@ -215,16 +204,6 @@ class Backtracker:
         except INTERRUPTIONS as error:
             log.warning("the restoration was interrupted, and begins again: %s", error)
         return await self._stack.enter_async_context(restore())
-
-    async def _upload(self, restored: Restored, leadership: Leadership, pad: Pad) -> None:
-        """Upload the restored pages while clients are still served, so that the switch is short."""
-        try:
-            async with asyncio.timeout(UPLOAD_S):
-                await self._branching.upload(restored)
-                if restored.lowest > leadership.durable:  # the restoration has written some log of its own
-                    await pad(restored)
-        except TimeoutError as error:
-            raise ImageNotMade("the storage nodes do not take the restored pages: see spec.storage.size") from error
 
     def _tell(self, uid: str, stage: BacktrackStage, message: str) -> None:
         self._report(BacktrackStatus(uid=uid, stage=stage, message=message))

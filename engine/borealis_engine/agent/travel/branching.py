@@ -12,7 +12,8 @@ Invariants:
 import asyncio
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from borealis_engine.agent.attachment import InstanceIdentity
@@ -34,6 +35,8 @@ from borealis_engine.proto.image import Image
 log = logging.getLogger(__name__)
 DRAFT: Final = Lsn(1 << 62)  # position of the unfinished image that keeps the uploaded blobs: above all other images
 ANSWER_S: Final = 15.0  # seconds for one of the storage nodes to report the history
+UPLOAD_S: Final = 600.0  # seconds for the storage nodes to take the restored pages
+ROOM_S: Final = 0.05  # seconds until the volume is asked again for room, unless the durable LSN moves
 
 
 class Overtaken(LeadershipEnded):
@@ -60,34 +63,54 @@ class Branching:
         )
 
     async def upload(self, restored: Restored) -> None:
-        """Upload the pages ahead of `switch`, which is then short."""
+        """Upload the pages while clients are still served, so that `switch` is short."""
         draft, _ = await self._make_image(restored, DRAFT, NOBODY, time.time())
-        await self._images.upload(draft.manifest, draft.blobs)
+        try:
+            async with asyncio.timeout(UPLOAD_S):
+                await self._images.upload(draft.manifest, draft.blobs)
+        except TimeoutError as error:
+            raise ImageNotMade("the storage nodes do not take the restored pages: see spec.storage.size") from error
 
     async def switch(
         self, restored: Restored, name: str, *, after: Epoch, on_full: Callable[[], None] = lambda: None
     ) -> None:
-        """Begin the branch. `after` is the last epoch that may have log, and its leader has ended.
+        """Begin the branch by `lead` and `write`."""
+        async with self.lead(restored.log, name, after=after) as leadership:
+            await self.write(leadership, restored, on_full=on_full)
 
-        `on_full` is called whenever a storage node has no room for the image, which then waits.
-        Raise Overtaken if a later one has log, and another of `restoration.FAILURES` if the outcome is unknown.
+    @asynccontextmanager
+    async def lead(self, log_format: LogFormat, name: str, *, after: Epoch) -> AsyncIterator[Leadership]:
+        """Own a marked epoch during the block. `after` is the last epoch that may have log, and its leader has ended.
+
+        Raise Overtaken if a later one has log.
         """
         if self._members.config.is_secondary:
             raise Overtaken("another region has become the primary")
         mark = BacktrackMark(name=name, at=time.time())  # after the last commit: the server has stopped
-        leadership = self.new_leadership(restored.log, known=after, mark=mark)
+        leadership = self.new_leadership(log_format, known=after, mark=mark)
         try:
             elected = await campaign(leadership, lease=self._identity.lease)
             if elected.history[-2].epoch > after:
                 raise Overtaken("another instance has been the writer meanwhile")
             log.info("elected for backtrack %s", name, extra={"epoch": elected.epoch})
-            image, record = await self._make_image(restored, elected.end, elected.epoch, mark.at)
-            await unless_ended(leadership, self._images.publish(image.manifest, image.blobs, on_full=on_full))
-            log.info("published the image of backtrack %s", name)
-            await unless_ended(leadership, append_durably(leadership, elected.end, record))
-            log.info("wrote backtrack %s", name, extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)})
+            yield leadership
         finally:
             await leadership.aclose(resign=True)
+
+    async def write(self, leadership: Leadership, restored: Restored, *, on_full: Callable[[], None]) -> None:
+        """Publish the image of a branch, and append its record in the epoch of `lead`.
+
+        `on_full` is called whenever a storage node has no room for the image, which then waits. After one of
+        `restoration.FAILURES` the outcome is unknown.
+        """
+        elected = leadership.elected.result()
+        mark = elected.history[-1].backtrack
+        assert mark is not None
+        image, record = await self._make_image(restored, elected.end, elected.epoch, mark.at)
+        await unless_ended(leadership, self._images.publish(image.manifest, image.blobs, on_full=on_full))
+        log.info("published the image of backtrack %s", mark.name)
+        await unless_ended(leadership, append_durably(leadership, elected.end, record))
+        log.info("wrote backtrack %s", mark.name, extra={"epoch": elected.epoch, "lsn": format_lsn(elected.end)})
 
     async def find_history(self, *, after: Epoch) -> History:
         """Return the volume's history. Raise Overtaken if a later epoch has committed: its leader may never end.
@@ -109,12 +132,16 @@ class Branching:
 
 
 async def append_durably(leadership: Leadership, start: Lsn, records: bytes) -> None:
-    """Append a little log in an epoch that has no server, and wait until it is durable."""
-    advanced = asyncio.Event()
+    """Append log in an epoch that has no server, as fast as the volume takes it, and wait until it is durable."""
+    advanced, offered = asyncio.Event(), 0
     leadership.on_durable = lambda _: advanced.set()
-    leadership.append_wal(start, records)
     while leadership.durable < start + len(records):
-        await advanced.wait()
+        if part := records[offered : offered + max(0, leadership.room)]:
+            leadership.append_wal(Lsn(start + offered), part)
+            offered += len(part)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ROOM_S):
+                await advanced.wait()
         advanced.clear()
 
 

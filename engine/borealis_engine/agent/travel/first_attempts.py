@@ -7,10 +7,11 @@ from borealis_engine.agent.attachment import Attachment
 from borealis_engine.agent.travel.first_image import make_first_image
 from borealis_engine.agent.travel.origin import OpenOrigin
 from borealis_engine.client.creation import ImageMaker
-from borealis_engine.client.errors import ImageNotMade, RestoreFailed
+from borealis_engine.client.errors import ImageNotMade, OtherMajor, RestoreFailed
 from borealis_engine.client.members import Members
 from borealis_engine.contract.reasons import StatusReason
 from borealis_engine.contract.status import Role
+from borealis_engine.contract.upgrade import DataVersion
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 
@@ -32,7 +33,7 @@ class FirstAttempts:
     ) -> None:
         self.has_source = open_origin is not None  # the volume begins with the content of another one, or of a backup
         self.reason = ""  # the code of the last attempt's failure; a successful attempt resets it
-        self._state = attachment.state
+        self._attachment, self._state = attachment, attachment.state
         self._again = ""  # ends the messages of a further attempt: why the last one has failed
         make = partial(make_first_image, open_origin, engine, setup, members, attachment.images, zone=zone)
         self.maker = ImageMaker(
@@ -48,6 +49,8 @@ class FirstAttempts:
             await self.maker.make()
         except ImageNotMade as error:
             log.warning("%s", error)
+            if isinstance(error, OtherMajor):  # the operator then replaces this pod
+                self._attachment.data_version = DataVersion(major=error.major)
             self.reason = StatusReason.RESTORE_FAILED if isinstance(error, RestoreFailed) else ""
             self._again = f" again, for the last attempt has failed: {error}"
             self._state.become(Role.STARTING, str(error))

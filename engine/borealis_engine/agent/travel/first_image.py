@@ -22,7 +22,7 @@ from borealis_engine.agent.travel.origin import OpenOrigin, Origin
 from borealis_engine.agent.travel.restoration import FAILURES, INTERRUPTIONS, Restored, restore_point
 from borealis_engine.agent.travel.source_keys import decide_borrowing, unwrap_source
 from borealis_engine.client.borrowing import TOO_SMALL
-from borealis_engine.client.errors import ImageNotMade, RestoreFailed
+from borealis_engine.client.errors import ImageNotMade, OtherMajor, RestoreFailed
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.members import Members
 from borealis_engine.contract.encryption import WrappedRing
@@ -66,6 +66,8 @@ async def make_first_image(
             await _unlock(origin, members)
             async with restore_point(origin, engine, setup, keys=members.keys, tell=tell) as restored:
                 made = await _publish(origin, restored, members, images, tell)
+    except OtherMajor:
+        raise
     except FAILURES as error:
         if isinstance(error, INTERRUPTIONS) and not is_repeated:
             raise ImageNotMade(f"{INTERRUPTED}: {error}") from error

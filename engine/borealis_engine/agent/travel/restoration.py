@@ -19,7 +19,7 @@ from typing import Final
 
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.travel.origin import Origin
-from borealis_engine.client.errors import ImageNotMade, VolumeError
+from borealis_engine.client.errors import ImageNotMade, OtherMajor, VolumeError
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.log_until import LogUntil
 from borealis_engine.client.log.record_stream import RecordStream
@@ -60,33 +60,24 @@ class Restored:
 
     image: StartingImage  # from which the directory was made
     reached: Lsn  # the point
-    lowest: Lsn  # the log may go on here or later: no page has a higher LSN
-    engine: SqlEngine
+    lowest: Lsn  # no page has a higher LSN
+    engine: SqlEngine  # whose files the directory has; after a major upgrade, another one than the image's
     log: LogFormat  # of the image's volume
     data: Path
     capture: Capture
-
-    def render_padding(self, start: Lsn, epoch: Epoch) -> bytes:
-        """Return records from `start` up to `lowest`, which no replay passes. They extend a log that has no writer."""
-        padding, identifier = bytearray(), self.image.system_identifier
-        while (end := Lsn(start + len(padding))) < self.lowest:
-            padding += self.engine.relocate(self.data, end, epoch, system_identifier=identifier, log=self.log).log
-        return bytes(padding)
 
     async def make_image(
         self, start: Lsn, epoch: Epoch, *, system_identifier: int, made_at: float, largest_blob: int
     ) -> tuple[Captured, bytes]:
         """Return an image whose log begins at `start` in `epoch`, and that log. Another call costs little."""
-        if start < self.lowest:
-            raise ImageNotMade(f"pages of up to {format_lsn(self.lowest)} cannot go on at {format_lsn(start)}")
-        image = self.image
         timeline = epoch or Epoch(1)  # an image of no epoch lies in no history
-        moved = self.engine.relocate(self.data, start, timeline, system_identifier=system_identifier, log=self.log)
+        relocate = partial(self.engine.relocate, system_identifier=system_identifier, log=self.log, lowest=self.lowest)
+        moved = await asyncio.to_thread(relocate, self.data, start, timeline)
         point = ImagePoint(
             system_identifier=system_identifier,
-            engine=image.engine,
-            major=image.major,
-            alignment=image.alignment,
+            engine=self.engine.name,
+            major=self.engine.major,
+            alignment=self.image.alignment,
             epoch=epoch,
             redo=moved.redo,
             end=moved.end,
@@ -96,6 +87,30 @@ class Restored:
         )
         self.capture.copy_whole(*moved.changed)
         return await asyncio.to_thread(self.capture.capture, point, largest_blob=largest_blob, tidy=False), moved.log
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Recovered:
+    """A server that was promoted at the point, and still runs."""
+
+    replica: Replica
+    reached: Lsn
+    capture: Capture
+    environment: Mapping[str, str]  # with which another process may use the files, as this server does
+
+    async def seal(self, engine: SqlEngine, data: Path, lowest: Lsn) -> Restored:
+        """Return the files in `data`, after their last server has shut down at `lowest`."""
+        await asyncio.to_thread(self.capture.freeze)
+        image, log_format = self.replica.image, self.replica.records.log
+        return Restored(
+            image=image,
+            reached=self.reached,
+            lowest=lowest,
+            engine=engine,
+            log=log_format,
+            data=data,
+            capture=self.capture,
+        )
 
 
 @asynccontextmanager
@@ -111,8 +126,29 @@ async def restore_point(
 ) -> AsyncIterator[Restored]:
     """Restore the origin's point for the time of the block. Raise one of FAILURES if it cannot be reached.
 
-    `tell` is called with the present step. The instance's own server may run meanwhile. With `check`, all tables and
-    indexes are checked at the point. `keys` are those of the volume that gets the new image.
+    With `check`, all tables and indexes are checked at the point. The other arguments are those of `recover_point`.
+    """
+    async with recover_point(origin, engine, setup, keys=keys, tell=tell, leniency=leniency) as recovered:
+        replica = recovered.replica
+        if check:
+            await replica.server.check_integrity(tell)
+        yield await recovered.seal(engine, replica.data, await replica.server.shut_down())
+
+
+@asynccontextmanager
+async def recover_point(
+    origin: Origin,
+    engine: SqlEngine,
+    setup: InstanceSetup,
+    *,
+    keys: KeyRing | None,
+    tell: Tell,
+    leniency: Leniency = Leniency.NONE,
+) -> AsyncIterator[Recovered]:
+    """Run a server at the origin's point for the time of the block. Raise one of FAILURES if it cannot be reached.
+
+    `tell` is called with the present step. The instance's own server may run meanwhile. `keys` are those of the volume
+    that gets the new image.
     """
     image, source = await _find(origin, engine, tell)
     beside, floor = setup.beside("source"), dict[str, int]()
@@ -141,18 +177,9 @@ async def restore_point(
                 log.info("replay begins again, because the log needs higher limits: %s", limits.lacking)
                 floor = dict(limits.highest)
                 continue
-            if check:
-                await replica.server.check_integrity(tell)
-            lowest = await replica.server.shut_down()
-            await asyncio.to_thread(capture.freeze)
-            yield Restored(
-                image=image,
-                reached=source.end,
-                lowest=lowest,
-                engine=engine,
-                log=replica.records.log,
-                data=replica.data,
-                capture=capture,
+            for_pages = replica.faults.map.environment if replica.faults and replica.faults.left else {}
+            yield Recovered(
+                replica=replica, reached=source.end, capture=capture, environment={**environment, **for_pages}
             )
             return
         finally:
@@ -169,10 +196,10 @@ async def _find(origin: Origin, engine: SqlEngine, tell: Tell) -> tuple[Starting
     source = without_empty_epoch(await origin.find_log(), engine.log)
     image = await origin.choose_image(source)
     if (image.engine, image.major) != (engine.name, engine.major):
-        fields = "spec.engineVersion" if image.engine == engine.name else "spec.engine and spec.engineVersion"
-        raise ImageNotMade(
-            f"it is of {describe_engine(image.engine, image.major)}: make a DBCluster with that {fields}"
-        )
+        found = f"it is of {describe_engine(image.engine, image.major)}"
+        if image.engine == engine.name:
+            raise OtherMajor(f"{found}, and these programs are of {engine.major}", image.major)
+        raise ImageNotMade(f"{found}: make a DBCluster with that spec.engine and spec.engineVersion")
     if not branch_start(source.history) < image.end <= source.end:
         raise ImageNotMade("a backtrack lies between the point and its image: name another time")
     if origin.point.time is not None and image.end < source.end:

@@ -33,6 +33,8 @@ from borealis_engine.proto.backup import (
     render_image,
 )
 from borealis_engine.proto.engine_tag import UNTAGGED, parse_stored, render_stored
+from borealis_engine.proto.image import parse_head
+from borealis_engine.proto.manifest import parse_manifest
 
 ABOUT: Final = "about"  # describes the cluster
 NAMESPACE: Final = "namespace"  # of the cluster, as text; apart from ABOUT, in which older releases refuse new keys
@@ -220,6 +222,14 @@ class Contents:
             return parse_stored(About, json.loads(raw))
         except (TypeError, ValueError) as error:
             raise ObjectMalformed(f"{self.folder}{ABOUT} is damaged: {error}") from error
+
+    async def read_major(self, image: BackupImage) -> str:
+        """Return the major version of an image, which differs from `About.major` before an upgrade."""
+
+        def parse(data: bytes) -> str:
+            return parse_head(data).description.major if image.initial else parse_manifest(data).point.major
+
+        return await _read_object(self.store, self.folder + image.place(image.name), parse)
 
     async def read_text(self, name: str) -> str:
         """Return NAMESPACE or IMAGE_VARIANT; empty if the backup lacks it, as one of an older release does."""

@@ -3,6 +3,10 @@
 A directory that was shut down needs no log but that record. So it can go on anywhere above the LSNs of its pages.
 `pg_resetwal` does the same, but only at the start of a segment, and never to a lower timeline.
 
+If pages have higher LSNs than the end of the log, the checkpoint is the tail of a larger no-op record that spans the
+gap. The volume sees one record, which is durable as a whole or not at all. PostgreSQL begins to read at the checkpoint,
+and never sees the record around it.
+
 Invariant: the record names no predecessor. PostgreSQL accepts that where it begins to replay, and nowhere else
 (ValidXLogRecordHeader, access/xlogreader.c). So no standby with other files can replay past it.
 """
@@ -22,7 +26,8 @@ _CONTROL: Final = struct.Struct("=Q8sI12sQQII")
 _CHECKPOINT: Final = slice(40, 128)
 _SHUT_DOWN: Final = 1  # DB_SHUTDOWNED
 _LONGEST: Final = 512  # PG_CONTROL_MAX_SAFE_SIZE
-_RECORD: Final = struct.Struct("=I16x")  # length; no transaction, no predecessor, XLOG_CHECKPOINT_SHUTDOWN of RM_XLOG
+_RECORD: Final = struct.Struct("=I12xB3x")  # length; no transaction, no predecessor; the kind of record in RM_XLOG
+_SHUTDOWN, _NOOP = 0x00, 0x20  # XLOG_CHECKPOINT_SHUTDOWN, XLOG_NOOP
 _MAIN_DATA: Final = 255  # XLR_BLOCK_ID_DATA_SHORT
 _PAGE_HEADER: Final = struct.Struct("=HHIQI4xQII")  # XLogLongPageHeaderData; the short one is its beginning
 _IS_LONG: Final = 0x0002
@@ -70,10 +75,22 @@ def find_limits(control: bytes) -> dict[str, int]:
     return dict(zip(LOGGED_LIMITS, _LIMITS.unpack_from(control), strict=True))
 
 
+def find_landing(lowest: Lsn, segment_size: int) -> Lsn:
+    """Return where a checkpoint lies that is moved above `lowest`, if the log ends below that.
+
+    It is not the first thing in its page: PostgreSQL refuses to begin there while a record is continued.
+    """
+    page = -(-lowest // wal.PAGE) * wal.PAGE
+    return Lsn(page + wal.header_size(page, segment_size) + wal.RECORD_HEADER)
+
+
 def move_checkpoint(
-    control: bytes, start: Lsn, timeline: Epoch, *, system_identifier: int, major: int, segment_size: int
+    control: bytes, start: Lsn, timeline: Epoch, *, system_identifier: int, major: int, segment_size: int, lowest: Lsn
 ) -> MovedCheckpoint:
-    """Return pg_control and log of a directory whose log goes on at `start`, where a record or a page ends."""
+    """Return pg_control and log of a directory whose log goes on at `start`, where a record or a page ends.
+
+    No page of the directory has an LSN above `lowest`.
+    """
     magic = next(magic for magic, known in wal.MAGICS.items() if known == major)
 
     def open_page(page: int, left: int) -> bytes:
@@ -81,15 +98,24 @@ def move_checkpoint(
         header = _PAGE_HEADER.pack(magic, info, timeline, page, left, system_identifier, segment_size, wal.PAGE)
         return header[: wal.header_size(page, segment_size)]
 
-    log = b"" if start % wal.PAGE else open_page(start, 0)
-    redo = Lsn(start + len(log))
+    log = bytearray(b"" if start % wal.PAGE else open_page(start, 0))
+    first = Lsn(start + len(log))
+    redo = first if lowest <= start else find_landing(lowest, segment_size)
     moved = _rewrite(control, system_identifier, redo, timeline)
-    record, room = _render_record(moved[_CHECKPOINT]), wal.PAGE - redo % wal.PAGE
-    log += record[:room]
-    if rest := record[room:]:
-        log += open_page(redo + room, len(rest)) + rest
+    record = _render_record(moved[_CHECKPOINT])
+    if redo > first:
+        pages = range(first - first % wal.PAGE + wal.PAGE, redo, wal.PAGE)
+        gap = redo - first - sum(wal.header_size(page, segment_size) for page in pages)
+        record = _RECORD.pack(gap + len(record), _NOOP).ljust(gap, b"\0") + record
+    rest = memoryview(record)
+    while True:
+        room = wal.PAGE - (start + len(log)) % wal.PAGE
+        log += rest[:room]
+        if not (rest := rest[room:]):
+            break
+        log += open_page(start + len(log), len(rest))
     log += bytes(-len(log) % 8)
-    return MovedCheckpoint(control=moved, log=log, redo=redo, end=Lsn(start + len(log)))
+    return MovedCheckpoint(control=moved, log=bytes(log), redo=redo, end=Lsn(start + len(log)))
 
 
 def _rewrite(control: bytes, system_identifier: int, redo: Lsn, timeline: Epoch) -> bytes:
@@ -106,5 +132,5 @@ def _rewrite(control: bytes, system_identifier: int, redo: Lsn, timeline: Epoch)
 
 def _render_record(checkpoint: bytes) -> bytes:
     body = bytes([_MAIN_DATA, len(checkpoint)]) + checkpoint
-    header = _RECORD.pack(wal.RECORD_HEADER + len(body))
+    header = _RECORD.pack(wal.RECORD_HEADER + len(body), _SHUTDOWN)
     return header + _CRC.pack(crc32c(body + header)) + body

@@ -7,8 +7,8 @@ kept without interruption. Any other one is invalidated or left out, so that its
 import asyncio
 import logging
 import shutil
-from collections.abc import Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -93,6 +93,7 @@ class LastingSlots:
         self._origin = self._failovers = 0
         self._has_rows = False  # as of the last `read`
         self._lock = asyncio.Lock()  # admits one change of the rows at a time
+        self._saves = 0  # each was one transaction
 
     @property
     def is_loaded(self) -> bool:
@@ -168,6 +169,12 @@ class LastingSlots:
             for name in missing:
                 await self._delete(name)
 
+    @asynccontextmanager
+    async def unchanged(self) -> AsyncIterator[int]:
+        """Keep the rows as they are during a block, which gets the number of transactions that have saved a slot."""
+        async with self._lock:
+            yield self._saves
+
     async def _save(self, name: str) -> None:
         try:
             state = SlotState((self._data / SLOTS / name / "state.tmp").read_bytes())
@@ -190,7 +197,7 @@ class LastingSlots:
             with sql_errors():
                 async with session(self._sql_address) as connection:
                     await put_slot(connection, name, slot)
-            self.stored[name] = slot
+            self.stored[name], self._saves = slot, self._saves + 1
             self._protect_files()
 
     async def _drop(self, name: str) -> None:

@@ -14,6 +14,9 @@ _CHECKED_FROM: Final = 8
 # Behind the name: database, persistency, two horizons, restart_lsn, and the cause of an invalidation (in 15 its LSN)
 _FIELDS: Final = struct.Struct("=IIIIQQ")
 _FIELDS_AT: Final = _HEAD.size + 64
+# Behind those: confirmed_flush, two_phase_at, whether it decodes prepared transactions, and the output plugin
+_DECODING: Final = struct.Struct("=QQ?64s")
+_DECODING_AT: Final = _FIELDS_AT + _FIELDS.size
 _PERSISTENT, _TEMPORARY = 0, 2  # ReplicationSlotPersistency; a slot has the value in between while it is being created
 _WAL_REMOVED: Final = 1  # ReplicationSlotInvalidationCause
 
@@ -49,13 +52,39 @@ class SlotState:
         *_, restart_lsn, invalidated = self._fields
         return Lsn(0 if invalidated else restart_lsn)
 
+    @property
+    def database(self) -> int:
+        """The OID of the slot's database."""
+        return self._fields[0]
+
+    @property
+    def plugin(self) -> str:
+        """The name of its output plugin."""
+        return bytes(_DECODING.unpack_from(self.content, _DECODING_AT)[3]).partition(b"\0")[0].decode(errors="replace")
+
+    @property
+    def is_two_phase(self) -> bool:
+        """Whether it decodes transactions when they are prepared."""
+        return bool(_DECODING.unpack_from(self.content, _DECODING_AT)[2])
+
     def invalidate(self) -> "SlotState":
         """Return the state of a slot that has lost its WAL. It keeps nothing, and each consumer gets an error."""
         content = bytearray(self.content)
         _FIELDS.pack_into(content, _FIELDS_AT, *self._fields[:2], 0, 0, 0, _WAL_REMOVED)
-        struct.pack_into("=II", content, 0, MAGIC, crc32c(content[_CHECKED_FROM:]))
-        return SlotState(bytes(content))
+        return _seal(content)
+
+    def move(self, lsn: Lsn) -> "SlotState":
+        """Return the state of a slot that decodes all from the record at `lsn` on, and needs no earlier WAL."""
+        content = bytearray(self.content)
+        _FIELDS.pack_into(content, _FIELDS_AT, *self._fields[:4], lsn, 0)
+        struct.pack_into("=QQ", content, _DECODING_AT, lsn, lsn if self.is_two_phase else 0)
+        return _seal(content)
 
     @property
     def _fields(self) -> tuple[int, ...]:
         return _FIELDS.unpack_from(self.content, _FIELDS_AT)
+
+
+def _seal(content: bytearray) -> SlotState:
+    struct.pack_into("=II", content, 0, MAGIC, crc32c(content[_CHECKED_FROM:]))
+    return SlotState(bytes(content))

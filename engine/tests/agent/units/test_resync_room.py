@@ -12,7 +12,7 @@ async def test_the_status_names_the_remedy_if_the_image_does_not_fit(tmp_path, m
     monkeypatch.setattr(branching, "unless_ended", lambda _, work: work)
     images = Mock(publish=AsyncMock(side_effect=lambda *_, on_full: on_full()))
     steps = branching.Branching(Mock(), Mock(config=Mock(is_secondary=False)), images)
-    steps.new_leadership = Mock(return_value=AsyncMock())
+    steps.new_leadership = Mock(return_value=AsyncMock(elected=Mock(result=lambda: elected)))
     steps.find_history, steps._make_image = AsyncMock(), AsyncMock(return_value=(Mock(), b""))
     running = resync.Resync(Mock(), Mock(data=tmp_path), Mock(), steps, lambda: None)
     running._describe = AsyncMock()

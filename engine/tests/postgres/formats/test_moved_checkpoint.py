@@ -13,7 +13,7 @@ from borealis_engine.postgres.formats.checkpoint import (
     find_checkpoint,
     move_checkpoint,
 )
-from borealis_engine.postgres.formats.wal import PAGE
+from borealis_engine.postgres.formats.wal import PAGE, records
 from borealis_engine.postgres.initdb import run_once, segment_name
 from borealis_engine.proto.image import Image
 
@@ -27,10 +27,16 @@ def test_postgresql_reads_the_record_at_every_kind_of_place(binaries: Binaries, 
     data.chmod(0o700)
     control = data / "global" / "pg_control"
 
-    def move(start: int) -> MovedCheckpoint:
+    def move(start: int, lowest: int = 0) -> MovedCheckpoint:
         known = control.read_bytes()
         return move_checkpoint(
-            known, Lsn(start), Epoch(1), system_identifier=7, major=binaries.major, segment_size=size
+            known,
+            Lsn(start),
+            Epoch(1),
+            system_identifier=7,
+            major=binaries.major,
+            segment_size=size,
+            lowest=Lsn(lowest),
         )
 
     for number, offset in enumerate((0, 400, PAGE - 120, PAGE - 112, PAGE - 8, PAGE, size - 120, size - 16), 1):
@@ -44,6 +50,20 @@ def test_postgresql_reads_the_record_at_every_kind_of_place(binaries: Binaries, 
         own(data, account)
         run_once(binaries, data, account)
         assert 0 <= find_checkpoint(control.read_bytes()) - moved.end <= 40, "its next record follows directly"
+    for number, (offset, gap) in enumerate(((400, 8), (PAGE - 8, 3 * PAGE), (size - 16, 16), (400, size - 400)), 10):
+        segment, log = 100 * number * size, bytearray(2 * size)
+        for at, lowest in ((0, 0), (offset, segment + offset + gap)):
+            moved = move(segment + at, lowest)
+            log[at : at + len(moved.log)] = moved.log
+        assert moved.redo > lowest
+        [enclosing] = records(bytes(log[: moved.end - segment]), Lsn(segment), Lsn(segment + offset), size)
+        assert enclosing.end == moved.end, "the volume sees one record"
+        for at in (0, size):
+            (data / "pg_wal" / segment_name(1, segment + at, size)).write_bytes(log[at : at + size])
+        control.write_bytes(moved.control)
+        own(data, account)
+        run_once(binaries, data, account)
+        assert 0 <= find_checkpoint(control.read_bytes()) - moved.end <= 40
     control.write_bytes(b"?" + control.read_bytes()[1:])
     with pytest.raises(ControlMalformed, match="checksum"):
         move(size)

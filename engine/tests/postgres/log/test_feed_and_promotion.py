@@ -20,7 +20,7 @@ from borealis_engine.postgres.formats.wal import find_end
 from borealis_engine.postgres.log.logwriter import LogWriter, connect_log_writer
 from borealis_engine.postgres.sql.session import RecoveryState, read_recovery, session
 from borealis_engine.postgres.testing import MemoryVolume
-from borealis_engine.postgres.writer import commit_message
+from borealis_engine.postgres.writer import commit_epoch
 from borealis_engine.sql_engine.setup import MIB
 from borealis_engine.testing.waiting import eventually
 
@@ -58,7 +58,7 @@ async def crown(replica: Replica, volume: MemoryVolume, epoch: int, *, may_pad: 
     leadership.writer = await connect_log_writer(
         replica.server.sql_address, leadership, start=found.end, timeline=Epoch(epoch)
     )
-    await commit_message(replica.server.sql_address, "first")
+    await commit_epoch(replica.server.sql_address, 1, None)
     return leadership
 
 

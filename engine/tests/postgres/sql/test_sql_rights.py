@@ -27,7 +27,7 @@ from borealis_engine.postgres.sql.escalation import GUARDED_SINCE, ROLES
 from borealis_engine.postgres.sql.session import SqlAddress, reload, session
 from borealis_engine.postgres.testing import MemorySink, MemoryVolume
 from borealis_engine.postgres.testing.primary import connect, primary
-from borealis_engine.postgres.writer import commit_message
+from borealis_engine.postgres.writer import commit_epoch
 from borealis_engine.proto.image import Image
 
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="shop", digest="d")
@@ -199,7 +199,7 @@ async def test_a_walsender_of_the_log_writers_name_releases_no_commit(
                 await asyncio.sleep(0.02)
         assert states.pop(writer.backend) == "sync"
         assert list(states.values()) == ["potential"]
-        commit = asyncio.create_task(commit_message(replica.server.sql_address, "first"))
+        commit = asyncio.create_task(commit_epoch(replica.server.sql_address, 1, None))
         await asyncio.wait({commit}, timeout=1.0)
         assert not commit.done()
         sink.writer = writer  # from now on, log becomes durable when it arrives

@@ -3,13 +3,13 @@
 from typing import Any
 
 from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import GATEWAY, INSTANCE, MATERIALIZER, PROXY, STORAGE
+from borealis_operator.api.names import GATEWAY, INSTANCE, MATERIALIZER, PROXY, STORAGE, UPGRADER
 
 
 def own_container(pod: Raw) -> dict[str, Any]:
     """Return the container that is named after the pod's component; empty if there is none."""
     containers = {each.get("name"): each for each in section(pod, "spec").get("containers") or ()}
-    components = (STORAGE, INSTANCE, MATERIALIZER, GATEWAY, PROXY)  # the last two are also likely names of sidecars
+    components = (STORAGE, INSTANCE, MATERIALIZER, UPGRADER, GATEWAY, PROXY)  # sidecars may have the last two names
     return next((containers[name] for name in components if name in containers), {})
 
 

@@ -2,7 +2,8 @@
 
 The operator asks whichever instance is the writer, until one says that it is done or has failed. The volume remembers
 each backtrack, so a request that is repeated changes nothing (decision 044). If no instance can become the writer
-because replay has stopped, one of those is asked.
+because replay has stopped, one of those is asked. A point of another major version is left to an upgrader, and the
+first writer of that version then says that it is done.
 """
 
 from collections.abc import Iterator
@@ -13,23 +14,27 @@ from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.mysql_parameters import DOUBTS
 from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.status import BacktrackRequest, BacktrackStage, BacktrackStatus, Leniency, Role
+from borealis_engine.contract.upgrade import UpgraderStage
 from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import format_lsn
 
 from borealis_operator.api.backtrack import APPLYING, COMPLETED, FAILED, PENDING, TARGETS, Backtrack
 from borealis_operator.api.cluster import WINDOW
+from borealis_operator.api.engine import is_later
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.source import parse_lsn_field, parse_time_field
-from borealis_operator.plan.actions import Action, Announce, AskBacktrack, Patch
+from borealis_operator.api.upgrade import read_version_change
+from borealis_operator.plan.actions import Action, Announce, AskBacktrack, Create, Patch
 from borealis_operator.plan.cluster.snapshots import AVAILABLE
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.major_version import explain_missing_image, find_assignment
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
 from borealis_operator.plan.storage.pins import pin_name
-from borealis_operator.plan.storage.window import find_earliest
-from borealis_operator.render.objects import rfc3339
+from borealis_operator.plan.storage.window import LEFT_VERSION, find_earliest
+from borealis_operator.render.objects import render_left_snapshot, rfc3339
 
 LATEST: Final = "latest"  # the point of a recovery
 
@@ -67,6 +72,18 @@ def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
         yield from _fail(backtrack, "this cluster is a secondary: make the Backtrack in the primary region", facts)
         return
     writer = facts.writer.instance_status if facts.writer else None
+    if "undoUpgrade" in backtrack.target:
+        old, epoch = (
+            read_version_change(facts.cluster.status.raw).old,
+            writer.epoch if writer else facts.cluster.status.epoch,
+        )
+        yield from _write(
+            backtrack, APPLYING, "the upgrader starts", now=facts.now, point=point, epoch=epoch, engineVersion=old
+        )
+        yield Announce(
+            reason="BacktrackStarted", message=f"Backtrack {backtrack.name} takes the database back to {old}"
+        )
+        return
     if writer is None and find_stranded_instance(facts) is None:
         yield from _write(backtrack, PENDING, "it begins once the cluster has a writer", now=facts.now)
         return
@@ -80,7 +97,7 @@ def _require_possible(backtrack: Backtrack, facts: Facts) -> None:
         raise ConfigInvalid("spec.clusterName", "names a DBCluster that was made later", "make another Backtrack")
     if "recover" in backtrack.target:
         _require_recoverable(backtrack, facts)
-    elif not facts.cluster.spec.window_s:
+    elif not facts.cluster.spec.window_s and "undoUpgrade" not in backtrack.target:
         remedy = "set it to a number of hours, and make another Backtrack"
         raise ConfigInvalid(f"{WINDOW} of the DBCluster", "is 0, so a backtrack could not be undone", remedy)
     if old := find_older(facts.pods, Level.TIME_TRAVEL):
@@ -105,6 +122,8 @@ def _find_point(backtrack: Backtrack, facts: Facts) -> str:
         raise ConfigInvalid("spec", "names not exactly one point", f"give one of {', '.join(TARGETS)}")
     if "recover" in target:
         return LATEST
+    if "undoUpgrade" in target:
+        return _find_upgrade(facts)
     if name := target.get("snapshot"):
         return _find_snapshot(str(name), facts)
     if name := target.get("undo"):
@@ -123,6 +142,21 @@ def _find_point(backtrack: Backtrack, facts: Facts) -> str:
     return time.isoformat()
 
 
+def _find_upgrade(facts: Facts) -> str:
+    change, pins = (
+        read_version_change(facts.cluster.status.raw),
+        (facts.volume.config.pins if facts.volume else None) or (),
+    )
+    if not is_later(change.new, change.old):
+        raise ConfigInvalid(
+            "spec.undoUpgrade", "the cluster's last change of version is no upgrade", "name a time instead"
+        )
+    if change.left_lsn is None or not any(pin.name == LEFT_VERSION for pin in pins):
+        remedy = f"restore the backup at a time before {rfc3339(change.at)}"
+        raise ConfigInvalid("spec.undoUpgrade", f"the volume no longer keeps the data of {change.old}", remedy)
+    return format_lsn(change.left_lsn)
+
+
 def _find_snapshot(name: str, facts: Facts) -> str:
     pins = {pin.name: pin.lsn for pin in (facts.volume.config.pins if facts.volume else None) or ()}
     available = any(s.name == name and s.status.get("status") == AVAILABLE for s in facts.snapshots)
@@ -137,27 +171,51 @@ def _apply(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
     if facts.is_secondary:  # one that waited would take the database back when this region writes again
         yield from _fail(backtrack, "another region has become the primary", facts, reason="Interrupted")
         return
+    is_across = backtrack.major not in ("", facts.cluster.spec.engine_version)
     if writer is None or writer.instance_status is None or not writer.serves(Role.WRITER):
-        yield from _apply_without_writer(backtrack, facts)
+        yield from _follow_upgrader(backtrack, facts) if is_across else _apply_without_writer(backtrack, facts)
         return
     answer = writer.instance_status.backtrack
     if answer is None or answer.uid != backtrack.uid:
         yield _ask(backtrack, writer)
     elif answer.stage is BacktrackStage.FAILED:
-        yield from _fail(backtrack, answer.message, facts)
+        yield from (
+            _follow_upgrader(backtrack, facts)
+            if is_across and answer.major
+            else _note_failure(backtrack, answer, facts)
+        )
     elif answer.stage is BacktrackStage.DONE:
         yield from _complete(backtrack, answer, facts, repeated=writer.instance_status.epoch == known.get("epoch"))
     else:
         yield from _write(backtrack, APPLYING, answer.message, now=facts.now)
 
 
+def _note_failure(backtrack: Backtrack, answer: BacktrackStatus, facts: Facts) -> Iterator[Action]:
+    """Fail, unless the instance only lacks the programs of the point's version."""
+    if not answer.major:
+        return _fail(backtrack, answer.message, facts)
+    return _write(backtrack, APPLYING, "the upgrader starts", now=facts.now, engineVersion=answer.major)
+
+
+def _follow_upgrader(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
+    assignment = find_assignment(facts)
+    status = assignment.status if assignment and not assignment.field else None
+    if missing := explain_missing_image(facts, backtrack.major):
+        return _fail(backtrack, f"the point is of version {backtrack.major}, and {missing}", facts)
+    if status is not None and status.stage is UpgraderStage.FAILED:
+        return _fail(backtrack, "; ".join(status.obstacles), facts)
+    is_done = status is not None and status.stage is UpgraderStage.DONE
+    message = (status and status.message) or ("the instances restart" if is_done else "waiting for the upgrader")
+    return _write(backtrack, APPLYING, message, now=facts.now)
+
+
 def _apply_without_writer(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
     told = (pod.instance_status.backtrack for pod in facts.instance_pods if pod.instance_status)
-    answer = next((each for each in told if each and each.uid == backtrack.uid), None)
+    answer = next((it for it in told if it and it.uid == backtrack.uid and not (it.major and backtrack.major)), None)
     if answer is None and (stranded := find_stranded_instance(facts)) is not None:
         yield _ask(backtrack, stranded)
     elif answer is not None and answer.stage is BacktrackStage.FAILED:
-        yield from _fail(backtrack, answer.message, facts)
+        yield from _note_failure(backtrack, answer, facts)
     else:
         yield from _write(backtrack, APPLYING, (answer and answer.message) or "the instances restart", now=facts.now)
 
@@ -180,7 +238,13 @@ def _complete(backtrack: Backtrack, answer: BacktrackStatus, facts: Facts, *, re
     at = f"{datetime.fromtimestamp(answer.at, UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
     if repeated:
         message = f"a Backtrack of this name and target was done at {at}, and is not repeated; use another name"
-    yield from _write(backtrack, COMPLETED, message, now=facts.now, leftLsn=format_lsn(answer.left_lsn), leftTime=at)
+    left = {"leftLsn": format_lsn(answer.left_lsn), "leftTime": at}
+    if "undoUpgrade" in backtrack.target and not repeated:
+        left["snapshot"] = name = f"{facts.cluster.name}-undone-{int(answer.at)}"
+        message = f"the database is as it was before the upgrade; Snapshot {name} has the later commits"
+        if name not in facts.snapshot_names:
+            yield Create(manifest=render_left_snapshot(facts.cluster, name, left["leftLsn"]))
+    yield from _write(backtrack, COMPLETED, message, now=facts.now, **left)
     yield Announce(reason="BacktrackCompleted", message=f"Backtrack {backtrack.name}: {message}")
 
 

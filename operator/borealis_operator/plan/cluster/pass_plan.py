@@ -24,6 +24,7 @@ from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.encryption import key_secret_steps
 from borealis_operator.plan.cluster.last_failover import last_failover_steps
+from borealis_operator.plan.cluster.major_upgrade import upgrade_events
 from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, begin_failover, failover_events
 from borealis_operator.plan.cluster.resync import resync_steps
 from borealis_operator.plan.cluster.snapshot_schedule import schedule_steps
@@ -39,6 +40,8 @@ from borealis_operator.plan.instances.report import instance_events, instance_st
 from borealis_operator.plan.instances.settings import push_settings
 from borealis_operator.plan.instances.steps import instance_steps
 from borealis_operator.plan.instances.switchover import Postponement
+from borealis_operator.plan.instances.upgrader import upgrader_steps
+from borealis_operator.plan.lifecycle.major_version import list_upgraders
 from borealis_operator.plan.lifecycle.stop import start_steps
 from borealis_operator.plan.regions.gateway import gateway_steps
 from borealis_operator.plan.regions.gateway_service import gateway_service_steps
@@ -67,6 +70,7 @@ def plan_pass(a: Assessment) -> PassPlan:
     actions = (
         *start_steps(a.facts),
         *_promote(a),
+        *upgrader_steps(a.instances),
         *endpoint_steps(a.facts, leaving=a.instances.leaving),
         *_restore_labels(a.facts),
         *budget_steps(a),
@@ -97,6 +101,7 @@ def plan_report(a: Assessment, *, refusal: OperatorError | None) -> tuple[Action
     trouble = a.trouble if isinstance(a.trouble, StateBroken) else refusal or a.trouble
     return (
         *failover_events(a),
+        *upgrade_events(a.facts, a.storage.agenda),
         *last_failover_steps(a),
         *storage_events(a.storage),
         *instance_events(a.instances),
@@ -136,7 +141,7 @@ def _decide_delay(a: Assessment, *, acted: bool) -> float:
     regions = a.storage.configuration.regions
     if facts.leader is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
         return URGENT_S
-    if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks:
+    if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks or list_upgraders(facts):
         return BUSY_S
     if any(wait.reason is WaitReason.ONLY_COPY for wait in a.storage.agenda.waits.values()):
         return BUSY_S

@@ -13,18 +13,22 @@ from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.encryption import is_locked_out
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.failover import Hold
+from borealis_operator.plan.lifecycle.major_version import is_switching
 
 AVAILABLE: Final = "available"
 FAILING_OVER: Final = "failing-over"
 BACKTRACKING: Final = "backtracking"
-OUTAGES: Final = (FAILING_OVER, BACKTRACKING, INACCESSIBLE)
+UPGRADING: Final = "upgrading"
+OUTAGES: Final = (FAILING_OVER, BACKTRACKING, UPGRADING, INACCESSIBLE)
 
 
 def name_outage(facts: Facts) -> str:
     """Return the phase that the cluster has between two writers."""
     if is_locked_out(facts, already=facts.cluster.status.phase == INACCESSIBLE):
         return INACCESSIBLE
-    return BACKTRACKING if any(each.is_open and each.phase == APPLYING for each in facts.backtracks) else FAILING_OVER
+    if any(each.is_open and each.phase == APPLYING for each in facts.backtracks):
+        return BACKTRACKING
+    return UPGRADING if is_switching(facts) else FAILING_OVER
 
 
 def decide_phase(before: str, epoch: int, writer: Pod | None, *, database_set: bool, outage: str = FAILING_OVER) -> str:
@@ -60,8 +64,8 @@ def begin_failover(a: Assessment) -> Iterator[Action]:
     if before.phase != AVAILABLE or (isinstance(succession, Hold) and not succession.lost):
         return
     lost = f"{before.writer or 'the writer'} of epoch {before.epoch} is gone"
-    # The key's condition has an event of its own, and so has a region that becomes the primary
-    if (outage := name_outage(a.facts)) != INACCESSIBLE and not before.is_secondary:
+    # The key's condition has an event of its own, and so have an upgrade and a region that becomes the primary
+    if (outage := name_outage(a.facts)) not in (INACCESSIBLE, UPGRADING) and not before.is_secondary:
         yield Announce(reason="FailoverStarted", message=f"{lost}; {a.instances.vacancy}", warning=True)
     yield Patch(kind="DBCluster", name=a.facts.cluster.name, body={"status": {"status": outage}}, status=True)
 

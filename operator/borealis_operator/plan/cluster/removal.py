@@ -14,7 +14,7 @@ from borealis_engine.contract.volume import MEMBERS
 
 from borealis_operator.api.fields import Manifest, section, timestamp
 from borealis_operator.api.labels import find_foreign_disks
-from borealis_operator.api.names import DELETING, GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY
+from borealis_operator.api.names import DELETING, GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY, UPGRADER
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.lifecycle.deletion import REMOVING, removal_begun
@@ -64,7 +64,7 @@ def plan_removal(objects: Mapping[tuple[str, str], Manifest], instances: Sequenc
     if not pods and not claims and not instances:
         return None
     due = _deletions("DBInstance", instances)
-    users = (INSTANCE, MATERIALIZER, GATEWAY, PROXY)
+    users = (INSTANCE, MATERIALIZER, UPGRADER, GATEWAY, PROXY)
     running = [p for p in pods if (p["metadata"].get("labels") or {}).get(LABEL_COMPONENT) in users]
     if running:
         return due + _deletions("Pod", running)

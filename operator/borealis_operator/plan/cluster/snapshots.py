@@ -19,6 +19,7 @@ from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
 from borealis_engine.contract.volume import READ_QUORUM, WRITE_QUORUM, Pin, VolumeConfig, format_lsn
 
 from borealis_operator.api.snapshot import Snapshot, pinned_position
+from borealis_operator.api.upgrade import read_version_change
 from borealis_operator.plan.actions import Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Volume
@@ -37,6 +38,7 @@ class Position:
 
     lsn: int
     epoch: int
+    major: str = ""  # of the data there; empty: the one that the cluster runs
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -105,6 +107,9 @@ def snapshot_steps(facts: Facts, writer: InstanceStatus | None, storage: Sequenc
 def _choose_position(
     snapshot: Snapshot, facts: Facts, writer: InstanceStatus | None, storage: Sequence[StorageStatus]
 ) -> Position | Unpinned:
+    change = read_version_change(facts.cluster.status.raw)
+    if change.left_lsn and snapshot.left_behind == format_lsn(change.left_lsn):
+        return Position(lsn=change.left_lsn, epoch=change.epoch, major=change.old)
     if snapshot.last_replayed and find_stranded_instance(facts) and (lsn := find_stranded_position(facts)):
         return Position(lsn=lsn, epoch=facts.cluster.status.epoch)
     return decide_position(writer, storage)
@@ -191,7 +196,7 @@ def _render(snapshot: Snapshot, found: Position | Kept | Unpinned, facts: Facts)
                 "epoch": found.epoch,
                 "clusterUid": facts.cluster.uid,
                 "time": now,
-                "engineVersion": facts.cluster.spec.engine_version,
+                "engineVersion": found.major or facts.cluster.spec.engine_version,
                 **({"imageVariant": variant} if (variant := facts.cluster.spec.image_variant) else {}),
                 **_render_key(facts.volume),
                 **({"rebuilds": facts.volume.config.rebuilds} if facts.volume and facts.volume.config.rebuilds else {}),

@@ -26,6 +26,7 @@ from borealis_operator.plan.cluster.encryption import (
     render_encryption_status,
 )
 from borealis_operator.plan.cluster.evidence import require_evidence
+from borealis_operator.plan.cluster.major_upgrade import VERSION_CURRENT, render_upgrades, version_conditions
 from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, decide_phase, decide_secondary_phase, name_outage
 from borealis_operator.plan.cluster.running import pods_condition
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING, tasks_condition
@@ -95,6 +96,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "TablesHaveKeys",
     SLOTS_HEALTHY,
     UPGRADE_HEALTHY,
+    VERSION_CURRENT,
     "InstancesUpToDate",
     STORAGE_UP_TO_DATE,
     "PodsRunning",
@@ -133,6 +135,7 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         "observedGeneration": cluster.generation,
         "engineVersion": cluster.spec.engine_version,
         "engineImage": find_proven_image(facts) or None,
+        **render_upgrades(facts, a.storage.agenda),
         "pendingMaintenance": render_pending(a.instances),
         "architecture": render_architecture(facts),
         **_render_endpoints(a),
@@ -198,6 +201,7 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
     yield from storage_conditions(a.storage)
     yield storage_rollout_condition(a.storage)
     yield from upgrade_conditions(a.facts)
+    yield from version_conditions(a.facts, a.storage.agenda)
     yield from delay_conditions(a.storage.agenda)
     yield from access_conditions(a.access)
     yield from encryption_conditions(a.facts)

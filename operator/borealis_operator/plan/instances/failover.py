@@ -14,6 +14,7 @@ from borealis_engine.contract.status import BacktrackStage, Role
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.failover import IN_PROGRESS, read_last_failover
 from borealis_operator.plan.facts import Asked, Facts, Pod
+from borealis_operator.plan.lifecycle.major_version import find_leading_upgrader, list_upgraders
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
 from borealis_operator.plan.lifecycle.stranded import find_resyncing, find_stranded_instance
 
@@ -44,10 +45,10 @@ def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
     """Return which pod to ask in this pass, if any; `due` are names of pods that a rollout is to restart."""
     if facts.writer or facts.is_secondary or not (facts.sealed or facts.cluster.status.epoch):
         return Hold(reason="", lost=False)
-    unheard = [p.name for p in facts.instance_pods if p.ip and p.runs_unheard]
+    unheard = [p.name for p in (*facts.instance_pods, *list_upgraders(facts)) if p.ip and p.runs_unheard]
     if unheard:
         return Hold(reason=f"{unheard[0]} has not been heard yet", lost=False)
-    if busy := find_resyncing(facts) or _find_backtracking(facts):
+    if busy := find_resyncing(facts) or _find_backtracking(facts) or find_leading_upgrader(facts):
         return Hold(reason=f"{busy.name} begins a new branch of the log")
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
     decision = decide_promotion(facts.instance_pods, tiers, asked=facts.memory.asked, due=due)

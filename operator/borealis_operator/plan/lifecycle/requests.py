@@ -25,6 +25,7 @@ from borealis_operator.plan.lifecycle.deletion import (
     deletion_conditions,
     service_ended,
 )
+from borealis_operator.plan.lifecycle.major_version import find_upgrade_request
 from borealis_operator.plan.lifecycle.only_copy import Removed, check_restart, find_only_copy, find_unreplayed
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
@@ -44,6 +45,7 @@ def list_requests(facts: Facts) -> list[OperationRequest]:
     found = (
         _find_creation(facts),
         _find_backtrack(facts),
+        find_upgrade_request(facts),
         facts.regions and _find_region_switchover(facts, facts.regions),
         _find_rebuild(facts),
         _find_switchover(facts),
@@ -89,7 +91,7 @@ def _find_backtrack(facts: Facts) -> OperationRequest | None:
     request = partial(OperationRequest, kind=Operation.BACKTRACK, title=f"Backtrack {first.name}")
     if first.phase == APPLYING:
         return request(step=APPLYING)
-    can_begin = facts.writer is not None or find_stranded_instance(facts) is not None
+    can_begin = facts.writer is not None or find_stranded_instance(facts) is not None or "undoUpgrade" in first.target
     return request(blocker=None if can_begin else Wait(WaitReason.NO_WRITER, "the cluster has no writer"))
 
 

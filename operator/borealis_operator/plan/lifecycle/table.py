@@ -19,16 +19,17 @@ class Verdict(StrEnum):
 # A row is the running operation. The columns are the requested ones, in the order of the rows.
 # Nothing may hold up `delete`: only the conditions in `deletion` keep the disks of a deleted cluster.
 _ROWS: Final = """
-                   create  backtrack  region    rebuild  switchover  instances  storage  stop      delete
-create             go      wait       wait      go       wait        go         go       wait      pre-empt
-backtrack          wait    go         wait      wait     wait        wait       wait     wait      pre-empt
-region-switchover  wait    refuse     go        wait     wait        wait       wait     queue     go
-rebuild            go      refuse     wait      go       wait        go         go       pre-empt  pre-empt
-switchover         wait    wait       pre-empt  wait     go          wait       wait     pre-empt  pre-empt
-instance-rollout   go      pre-empt   pre-empt  go       pre-empt    go         go       pre-empt  pre-empt
-storage-rollout    go      pre-empt   pre-empt  go       pre-empt    go         go       pre-empt  pre-empt
-stop               wait    refuse     wait      wait     refuse      queue      queue    go        pre-empt
-delete             refuse  refuse     go        refuse   queue       queue      queue    refuse    go
+                   create  backtrack  upgrade   region    rebuild  switchover  instances  storage  stop      delete
+create             go      wait       wait      wait      go       wait        go         go       wait      pre-empt
+backtrack          wait    go         wait      wait      wait     wait        wait       wait     wait      pre-empt
+major-upgrade      wait    wait       go        wait      wait     wait        wait       wait     wait      pre-empt
+region-switchover  wait    refuse     wait      go        wait     wait        wait       wait     queue     go
+rebuild            go      refuse     wait      wait      go       wait        go         go       pre-empt  pre-empt
+switchover         wait    wait       wait      pre-empt  wait     go          wait       wait     pre-empt  pre-empt
+instance-rollout   go      pre-empt   pre-empt  pre-empt  go       pre-empt    go         go       pre-empt  pre-empt
+storage-rollout    go      pre-empt   pre-empt  pre-empt  go       pre-empt    go         go       pre-empt  pre-empt
+stop               wait    refuse     wait      wait      wait     refuse      queue      queue    go        pre-empt
+delete             refuse  refuse     refuse    go        refuse   queue       queue      queue    refuse    go
 """
 TABLE: Final = {
     Operation(running): dict(zip(Operation, map(Verdict, verdicts), strict=True))

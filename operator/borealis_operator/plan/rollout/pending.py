@@ -4,11 +4,13 @@ from collections.abc import Iterator
 from typing import Any
 
 from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY
+from borealis_operator.api.upgrade import UPGRADE, UpgradeStep
 from borealis_operator.plan.access.proxy.roster import PROXY_CHANGED, find_changed_proxies, list_lasting
 from borealis_operator.plan.actions import Announce, InOrder, Patch
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.settings import has_settings
+from borealis_operator.plan.lifecycle.major_version import find_state
 from borealis_operator.plan.restarts import find_opening, find_outdated, is_upgrade_wanted
 from borealis_operator.plan.rollout.instances import find_freeze
 from borealis_operator.plan.rollout.storage import SPEC_CHANGED, find_changed, plan_storage_rollout
@@ -32,6 +34,10 @@ def render_pending(a: InstancesAssessment) -> list[dict[str, Any]]:
         state = _render_state(facts) if is_upgrade_wanted(facts) else {"state": "available"}
         description = f"engine image {facts.cluster.spec.image}"
         entries.insert(0, {"action": "upgrade", "description": description, "pods": outdated, **state})
+    if (major := find_state(facts, UPGRADE)) and major.step is UpgradeStep.SCHEDULED:
+        pods = sorted(pod.name for pod in facts.instance_pods if not pod.terminating)
+        description = f"{facts.cluster.spec.engine.title} {major.to}"
+        entries.insert(0, {"action": "major-upgrade", "description": description, "pods": pods, **_render_state(facts)})
     return entries
 
 
@@ -61,4 +67,5 @@ def _is_done(a: InstancesAssessment) -> bool:
     proxies = list_lasting(facts)
     others = (*facts.materializer_pods, *facts.gateway_pods, *proxies)
     outdated = find_outdated(facts, others) or find_changed_proxies(facts, proxies)
-    return told and not (busy or find_freeze(facts) or outdated)
+    major = find_state(facts, UPGRADE)
+    return told and (major is None or major.step.is_final) and not (busy or find_freeze(facts) or outdated)

@@ -25,7 +25,7 @@ from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_
 from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.space import Space
-from borealis_operator.plan.storage.window import undo_pins, window_pins
+from borealis_operator.plan.storage.window import undo_pins, version_pins, window_pins
 from borealis_operator.plan.storage.zones import find_candidates
 from borealis_operator.render.objects import render_volume
 
@@ -110,6 +110,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
             *wanted_pins(facts.snapshots, config),
             *window_pins(facts, config, space),
             *undo_pins(facts),
+            *version_pins(facts, config, space),
             *peer_pins(facts, config),
         ),
         binlog_retention_s=spec.binlog_retention_s,

@@ -16,10 +16,13 @@ from borealis_operator.api.backtrack import FAILED
 from borealis_operator.api.cluster import WINDOW
 from borealis_operator.api.fields import timestamp
 from borealis_operator.api.source import LSN
+from borealis_operator.api.upgrade import read_version_change
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.space import Space
 
 BEGINNING: Final = Pin(name=WINDOW, lsn=Lsn(0))  # holds all log, for the time before the first image
+LEFT_VERSION: Final = "the way back from the last change of the major version"  # the name of a pin
+UNDO_S: Final = 86400.0
 SHORT: Final = 0.9  # of a disk: claims have begun to grow before 80 %, and the volume is read-only from 95 % on
 RETRY_S: Final = 1800.0  # the window stays for a Backtrack that has failed: its own upload may be what fills the disks
 DENSITY: Final = 4  # images that stay each time that their age doubles
@@ -53,6 +56,20 @@ def undo_pins(facts: Facts) -> tuple[Pin, ...]:
         if LSN.fullmatch(lsn := str(each.status.get("leftLsn"))) and timestamp(each.status.get("leftTime")) > since
     ]
     return tuple(sorted(left, key=lambda pin: pin.lsn)[:1])
+
+
+def version_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin, ...]:
+    """Return a pin on the end of the version that the cluster has left, for UNDO_S or for the window.
+
+    It is made before the first writer of the other version could drop anything, and never again once it has gone.
+    """
+    status = facts.cluster.status
+    if (change := read_version_change(status.raw)).left_lsn is None:
+        return ()
+    pin = Pin(name=LEFT_VERSION, lsn=change.left_lsn)
+    is_wanted = facts.now - change.at < max(UNDO_S, facts.cluster.spec.window_s) and not is_short(space)
+    is_used = facts.open_backtracks or any(each.is_due and each.left_behind for each in facts.snapshots)
+    return (pin,) if status.epoch <= change.epoch or (pin in (config.pins or ()) and (is_wanted or is_used)) else ()
 
 
 def is_short(space: Space) -> bool:

@@ -426,7 +426,6 @@ CHANGES = {
     "zones": ({"availabilityZones": ["a", "b", "c"]}, {"availabilityZones": ["a", "b", "d"]}, "spec.availabilityZones"),
     "late-zones": ({}, {"availabilityZones": ["a", "b", "c"]}, "spec.availabilityZones"),
     "user": ({}, {"masterUsername": "boss"}, "spec.masterUsername"),
-    "version": ({"engineVersion": "15"}, {"engineVersion": "17"}, "spec.engineVersion"),
     "region": ({"global": {"region": "eu"}}, {"global": {"region": "us"}}, "spec.global.region"),
     "namespace": (
         {"source": {"snapshot": "s"}},
@@ -487,18 +486,22 @@ def test_names_that_no_service_can_bear_are_refused(name: str) -> None:
         parse_cluster(manifest({}, name=name), CATALOGUE)
 
 
-def test_a_version_that_is_not_the_running_one_is_refused() -> None:
-    live = manifest({}) | {"status": {"engineVersion": "15"}}
-    asked = manifest({"engineVersion": "17"}) | {"status": {"engineVersion": "15"}}
-    assert any("spec.engineVersion: cannot change" in cause for cause in admit(asked, live))
-    assert admit(manifest({"engineVersion": "15"}) | {"status": {"engineVersion": "15"}}, live) == []
+def test_a_version_below_the_running_one_is_refused() -> None:
+    def running_17(asked: str) -> dict[str, Any]:
+        return manifest({"engineVersion": asked} if asked else {}) | {"status": {"engineVersion": "17"}}
+
+    for before in ("", "17", "18"):
+        assert any("engineVersion: cannot be lower" in cause for cause in admit(running_17("15"), running_17(before)))
+        assert admit(running_17("17"), running_17(before)) == admit(running_17("18"), running_17(before)) == []
+    assert admit(running_17("15"), running_17("15")) == [], "a backtrack has led to the later version"
 
 
-def test_a_version_is_kept_when_the_catalogue_grows() -> None:
-    live = manifest({}) | {"status": {"engineVersion": "15"}}
-    assert parse_cluster(live, CATALOGUE).spec.engine_version == "15"
+def test_the_version_is_that_of_the_data() -> None:
+    for spec in ({}, {"engineVersion": "17"}):
+        live = manifest(spec) | {"status": {"engineVersion": "15"}}
+        assert parse_cluster(live, CATALOGUE).spec.engine_version == "15"
     with pytest.raises(ConfigInvalid, match=r"spec\.engineVersion"):
-        parse_cluster(manifest({"engineVersion": "17"}) | {"status": {"engineVersion": "15"}}, CATALOGUE)
+        parse_cluster(manifest({"engineVersion": "15"}) | {"status": {"engineVersion": "17"}}, CATALOGUE)
 
 
 async def test_what_the_operator_writes_survives_the_schema(running: Stage) -> None:

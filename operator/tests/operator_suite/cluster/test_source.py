@@ -161,8 +161,8 @@ async def test_no_instance_is_made_that_cannot_read_the_source_any_more(stocked:
         ({"source": {"snapshot": "gone"}}, "spec.source.snapshot: there is no Snapshot 'gone' in this namespace"),
         ({"source": {"snapshot": "new"}}, "spec.source.snapshot: 'new' is creating; this cluster begins once"),
         (
-            {"source": {"cluster": "main"}, "engineVersion": "17"},
-            "spec.engineVersion: the source runs 15; leave it out",
+            {"source": {"cluster": "later"}, "engineVersion": "15"},
+            "spec.engineVersion: the source runs 17; leave it out",
         ),
         (
             {"source": {"backup": BACKUP}},
@@ -182,6 +182,9 @@ async def test_no_instance_is_made_that_cannot_read_the_source_any_more(stocked:
 )
 async def test_what_is_missing_is_told_and_nothing_begins(stocked: Stage, spec: dict[str, Any], words: str) -> None:
     put(stocked, "Snapshot", "new", spec={"clusterName": "main"}, status={"status": "creating"})
+    put(stocked, "DBCluster", "later", spec={}, status={"epoch": 2, "engineVersion": "17"})
+    put(stocked, "ConfigMap", "later-volume", data={"volume": MAIN.to_json()})
+    put(stocked, "Secret", "later-tls-guest", data={})
     stocked.declare({"readers": 0, **spec})
     await stocked.settle()
     assert [c for c in stocked.status["conditions"] if words in c["message"]]

@@ -119,6 +119,8 @@ class Fleet:
         match kind:
             case "backtrack":
                 put(stage, "Backtrack", f"back-{number}", spec={"clusterName": KEY.name, "lsn": "0/100"})
+            case "major-upgrade":
+                change(stage, engineVersion="18")
             case "region-switchover" if region.place:
                 ask(stage, primary=self.other(region).name, term=number)
             case "rebuild" if not region.is_primary:
@@ -177,6 +179,7 @@ class Fleet:
         for region in self.regions:
             world, region.stage.kube.crash_after = region.stage.world, None
             region.store_works = region.backtracks_end = world.gateway.relays = world.gateway.seeds = True
+            world.upgrades.switches = True
             world.no_access, world.deaf, world.unplugged = "", set(), {}
         await self.settle()
         primary = max(self.regions, key=lambda it: (it.place and it.place.mandate.rank, it.is_primary))
@@ -233,7 +236,12 @@ class Fleet:
                 if "backup" in spec_of(other.stage) and other.owed is not None and other.rebuilds + len(other.log):
                     missing = set(region.log[: other.owed]) - set(other.log)
                     assert not missing, "a disk is deleted while the deleted secondary lacks commits for its backup"
-        if (verb, kind) == ("delete", "Pod") and "materializer" not in name and not region.deleting:
+        if (
+            (verb, kind) == ("delete", "Pod")
+            and "materializer" not in name
+            and "upgrader" not in name
+            and not region.deleting
+        ):
             assert not (region.place and region.place.handover), f"{name} is deleted during a handover"
             applying = any(each.get("status") == "applying" for each in region.statuses("Backtrack"))
             assert not (applying and region.is_primary), f"{name} is deleted during a backtrack"
@@ -258,6 +266,7 @@ def _list_unfinished(region: Region) -> Iterator[str]:
         "delete": region.deleting,
         "stop": spec.get("stopped") and holds.get("Stopped") != "True",
         "backtrack": any(each.get("status") not in ("completed", "failed") for each in region.statuses("Backtrack")),
+        "major-upgrade": region.is_primary and status.get("upgrade", {}).get("step") in ("waiting", "switching"),
         "region-switchover": moves and asked.get("term", 1) > status["global"]["term"],
         "switchover": status["writer"] and spec.get("failover", {}).get("epoch") == status["epoch"],
         "instance-rollout": holds.get("InstancesUpToDate") == "False",

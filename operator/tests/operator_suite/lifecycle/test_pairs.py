@@ -15,15 +15,16 @@ KINDS = [kind.value for kind in Operation]
 # What a user sees of the second operation: it Goes on, Waits, is Refused, or Pre-empts. The columns are in the order of
 # the rows. A dot means that it cannot arise in that cluster, such as a rollout without pods; the oracle still applies.
 SEEN = {
-    "create": ".W..WGGWP",
-    "backtrack": "..W.WWWWP",
-    "region-switchover": ".R...WWWG",
-    "rebuild": ".R....GPP",
-    "switchover": ".WP..WWPP",
-    "instance-rollout": ".PPG..GPP",
-    "storage-rollout": ".PPG.G.PP",
-    "stop": ".RW.....P",
-    "delete": ".RG....R.",
+    "create": ".WW..WGGWP",
+    "backtrack": "..WW.WWWWP",
+    "major-upgrade": ".W.W..WWWP",
+    "region-switchover": ".RW...WWWG",
+    "rebuild": ".R.....GPP",
+    "switchover": ".W.P..WWPP",
+    "instance-rollout": ".P.PG..GPP",
+    "storage-rollout": ".P.PG.G.PP",
+    "stop": ".RWW.....P",
+    "delete": ".RRG....R.",
 }
 LETTERS = {"OperationInProgress": "W", "Refused": "R"}
 
@@ -31,11 +32,11 @@ LETTERS = {"OperationInProgress": "W", "Refused": "R"}
 async def hold(fleet: Fleet, kind: str, region: Region) -> None:
     """Begin an operation, and keep it from finishing."""
     world, gateway = region.stage.world, fleet.us.stage.world.gateway
-    region.backtracks_end = region.store_works = gateway.relays = gateway.seeds = False
+    region.backtracks_end = region.store_works = gateway.relays = gateway.seeds = world.upgrades.switches = False
     world.no_access = "not yet" if kind == "create" else ""
     fleet.commit()
     fleet.request(kind, region)
-    await fleet.run({"create": 8, "rebuild": 5}.get(kind, 1))
+    await fleet.run({"create": 8, "major-upgrade": 9, "rebuild": 5}.get(kind, 1))
     if kind == "switchover":
         world.die(region.stage.pod(*world.writers())["metadata"]["uid"])
         world.deaf = {uid for uid, it in world.statuses.items() if "instance" in it.name}
@@ -58,7 +59,7 @@ async def observe(fleet: Fleet, first: str, second: str, region: Region) -> str:
 async def check_pair(first: str, second: str) -> None:
     regions = 2 if {first, second} & {"region-switchover", "rebuild"} else 1
     fleet = declare_fleet() if "create" in (first, second) else await make_fleet(regions, backup=first in KINDS[-2:])
-    needs_primary = ("backtrack", "region-switchover", "switchover")
+    needs_primary = ("backtrack", "major-upgrade", "region-switchover", "switchover")
     region = fleet.us if "rebuild" in (first, second) and first not in needs_primary else fleet.eu
     fleet.request(first, region) if second == "create" else await hold(fleet, first, region)
     fleet.request(second, {"rebuild": fleet.us, "region-switchover": fleet.eu}.get(second, region))

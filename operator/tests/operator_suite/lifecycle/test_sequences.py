@@ -15,7 +15,7 @@ from .fleet import Fleet, Region, make_fleet
 
 FIRST, _, LAST = os.environ.get("SEQUENCES", "0-1999" if FULL else "0-11").partition("-")
 REQUESTS = {"backtrack": 3, "switchover": 3, "instance-rollout": 2, "storage-rollout": 1, "stop": 4, "start": 4}
-REQUESTS |= {"delete": 2, "snapshot": 1}
+REQUESTS |= {"delete": 2, "snapshot": 1, "major-upgrade": 2}
 FAULTS = {"restart": 2, "crash": 3, "writer-dies": 2, "pod-lost": 2, "pod-silent": 1, "store": 1, "slow": 1, "pause": 1}
 BETWEEN_REGIONS = {"region-switchover": 10, "rebuild": 3, "region-failover": 3, "cut": 3, "lag": 3}
 

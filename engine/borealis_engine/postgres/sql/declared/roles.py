@@ -19,7 +19,7 @@ from borealis_engine.postgres.sql.master_role import DISCREET, verifies
 from borealis_engine.postgres.sql.session import rows
 
 OLD_MARK: Final = "borealis: managed by a DatabaseRole, which has granted "  # a comment that was once the record
-_RECORDS: Final = "pg_shseclabel where classoid = 'pg_roles'::regclass"
+RECORDS: Final = "pg_shseclabel where classoid = 'pg_roles'::regclass"
 _OID: Final = "(select oid from pg_authid where rolname = %(name)s)"
 _NOTE: Final = f"""
     with old as (update pg_shseclabel set label = %(label)s
@@ -115,7 +115,7 @@ async def _list_groups(home: MasterSession, name: str) -> set[str]:
 
 async def _read_granted(home: MasterSession, name: str) -> set[str] | None:
     """Return the memberships that declarations have granted; None unless the role is managed."""
-    for (label,) in await rows(home.connection, f"select label from {_RECORDS} and objoid = {_OID}", {"name": name}):
+    for (label,) in await rows(home.connection, f"select label from {RECORDS} and objoid = {_OID}", {"name": name}):
         return set(json.loads(str(label)))
     if (mark := await home.read_mark(name)).startswith(OLD_MARK):
         with suppress(TypeError, ValueError):  # a user has changed the comment
@@ -125,5 +125,5 @@ async def _read_granted(home: MasterSession, name: str) -> set[str] | None:
 
 
 async def _note_granted(home: MasterSession, name: str, groups: Collection[str]) -> None:
-    await home.connection.execute(f"delete from {_RECORDS} and objoid not in (select oid from pg_authid)".encode())
+    await home.connection.execute(f"delete from {RECORDS} and objoid not in (select oid from pg_authid)".encode())
     await home.connection.execute(_NOTE.encode(), {"name": name, "label": json.dumps(sorted(groups))})

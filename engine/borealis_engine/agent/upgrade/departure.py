@@ -1,0 +1,60 @@
+"""The end of a leadership that makes way for an upgrader.
+
+Invariant: the status says `done` only if no commit has reached the volume that a consumer of a replication slot has not
+confirmed. An upgrade needs that, because the new version cannot decode the WAL of the old one.
+"""
+
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final
+
+from borealis_engine.agent.roles import Writing
+from borealis_engine.client.errors import Cause
+from borealis_engine.contract.upgrade import DepartureRequest, DepartureStatus
+from borealis_engine.host.errors import InstanceError
+
+log = logging.getLogger(__name__)
+TRANSACTIONS_S: Final = 10.0  # for open transactions to end; the proxy begins no other one meanwhile
+
+
+class Departure:
+    """The departures of one instance. `find_writing` returns its role while it is the writer."""
+
+    def __init__(self, find_writing: Callable[[], Writing | None], on_change: Callable[[], None]) -> None:
+        self.status: DepartureStatus | None = None  # answers the last request; never reset
+        self._find_writing, self._on_change = find_writing, on_change
+
+    @property
+    def is_under_way(self) -> bool:
+        """Return whether the present writer is about to resign."""
+        status, writing = self.status, self._find_writing()
+        return (
+            status is not None and writing is not None and status.epoch == writing.leadership.epoch and not status.fault
+        )
+
+    def request(self, request: DepartureRequest) -> bool:
+        """Begin to depart, unless this writer has answered the request. Return False if this is not the writer."""
+        if (writing := self._find_writing()) is None:
+            return False
+        begun = DepartureStatus(attempt=request.attempt, epoch=writing.leadership.epoch)
+        if not self.is_under_way and (self.status is None or replace(self.status, fault="") != begun):
+            self._report(begun)
+            writing.leadership.tasks.spawn(self._depart(writing, begun, drains=request.drains))
+        return True
+
+    async def _depart(self, writing: Writing, begun: DepartureStatus, *, drains: bool) -> None:
+        try:
+            await writing.writer.await_transactions(TRANSACTIONS_S)
+            if drains:
+                await writing.writer.drain_consumers()
+        except InstanceError as error:
+            log.warning("the writer stays: %s", error)
+            self._report(replace(begun, fault=str(error)))
+            return
+        writing.leadership.end("the major version changes", Cause.RESIGNED)
+        self._report(replace(begun, done=True))
+
+    def _report(self, status: DepartureStatus) -> None:
+        self.status = status
+        self._on_change()

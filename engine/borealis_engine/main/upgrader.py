@@ -1,0 +1,69 @@
+"""`borealis-upgrader`: changes the major version of a volume. Its environment is that of `borealis-agent`."""
+
+import os
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from borealis_engine.agent.upgrade.upgrader import Upgrader
+from borealis_engine.client.members import Members
+from borealis_engine.contract import names
+from borealis_engine.contract.upgrade import CutoverRequest, UpgraderTask
+from borealis_engine.control.server import Reply
+from borealis_engine.host.errors import PlaceUnusable
+from borealis_engine.main.engines import open_upgrade
+from borealis_engine.main.environment import ConfigInvalid, Environment
+from borealis_engine.main.instance_program import ENVIRONMENT, Commands, InstanceConfiguration, InstanceProgram
+
+EXAMPLE: Final = f"""\
+{ENVIRONMENT}  {names.ENV_UPGRADER_TASK}  what it is to do, UpgraderTask as JSON
+  {names.ENV_OLD_PG_BIN}  directory of the programs to upgrade from; default: found like those of {names.ENV_PG_BIN}
+
+ports: {names.CONTROL_PORT} control (mTLS), {names.PROBE_PORT} probes and metrics; none for clients
+exit status: 0 after SIGTERM, 1 when a fresh process is needed (start it again), 2 for a wrong environment
+"""
+
+
+def make(configuration: InstanceConfiguration, members: Members, on_change: Callable[[], None]) -> Upgrader:
+    """Return the upgrader that the environment describes. Raise PlaceUnusable if it has no task."""
+    try:
+        task = Environment().optional(names.ENV_UPGRADER_TASK, UpgraderTask.from_json, "give an UpgraderTask as JSON")
+    except ConfigInvalid as error:
+        raise PlaceUnusable(str(error)) from error
+    if task is None:
+        raise PlaceUnusable(f"{names.ENV_UPGRADER_TASK} is not set: give an UpgraderTask as JSON")
+    engine, setup = configuration.engine, configuration.setup
+    opening = partial(open_upgrade, task, setup, os.environ)
+    return Upgrader(task, engine, opening, setup, configuration.identity, members, on_change)
+
+
+async def cut_over(upgrader: Upgrader, body: bytes) -> Reply:
+    """Carry out the command that lets the upgrader lead the volume."""
+    try:
+        return Reply(status=202 if upgrader.want_cutover(CutoverRequest.from_json(body)) else 409)
+    except (TypeError, ValueError) as error:
+        return Reply(status=400, body={"error": str(error)})
+
+
+def commands(upgrader: Upgrader) -> Commands:
+    """Return the operator's commands, by HTTP method and path."""
+    return {("POST", names.CUTOVER): partial(cut_over, upgrader)}
+
+
+PROGRAM: Final = InstanceProgram(
+    name="borealis-upgrader",
+    description="Changes the major version of a Borealis volume. It takes no arguments but an environment.",
+    epilog=EXAMPLE,
+    listen=lambda address: (),
+    make=make,
+    commands=commands,
+)
+
+
+def main() -> None:
+    """Run the program `borealis-upgrader`."""
+    PROGRAM.main()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,174 @@
+"""PostgreSQL's `MajorUpgrade`: survey the old server, run pg_upgrade, and complete the new one's catalogs.
+
+Invariant: all of it happens before the directory becomes the volume's. So the first writer of the new version finds
+the database whole, and only statistics are left to collect.
+"""
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from typing import Final
+
+from borealis_engine.contract.upgrade import UpgraderTask
+from borealis_engine.contract.volume import Lsn, parse_lsn
+from borealis_engine.host.errors import CommandFailed, ServerDied, UpgradeBlocked
+from borealis_engine.images.lazy.wrapped_calls import require_wrapped
+from borealis_engine.postgres import directory, recovery
+from borealis_engine.postgres.audit.parameters import LIBRARY as AUDIT_LIBRARY
+from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.catalogue import complaint
+from borealis_engine.postgres.engine import PostgresEngine
+from borealis_engine.postgres.extensions.descriptions import find_installation
+from borealis_engine.postgres.extensions.parameters import list_replay_libraries
+from borealis_engine.postgres.formats.checkpoint import find_landing
+from borealis_engine.postgres.initdb import run_initdb
+from borealis_engine.postgres.limits import MOST_SLOTS, SLOTS
+from borealis_engine.postgres.postmaster import START_S, Postmaster, is_ready
+from borealis_engine.postgres.server import PostgresServer
+from borealis_engine.postgres.settings import BUFFERS, ORIGINS, PRELOAD, PostgresConfiguration, command_line
+from borealis_engine.postgres.sql.replication import OPTIONS_SINCE
+from borealis_engine.postgres.sql.session import OWN_AGAIN, POLL_S, SqlAddress, rows, session, sql_errors
+from borealis_engine.postgres.upgrade import carrying
+from borealis_engine.postgres.upgrade.pg_upgrade import run_pg_upgrade
+from borealis_engine.postgres.upgrade.slot_transfer import create_slots, store_slots
+from borealis_engine.postgres.upgrade.statistics import mark_incomplete
+from borealis_engine.postgres.upgrade.survey import Survey, list_obstacles, take_survey
+from borealis_engine.sql_engine.major_upgrade import Conversion, Converted
+from borealis_engine.sql_engine.server import Server
+from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose
+
+LAST_WAL: Final = MIB  # more than the rows of slots and the shutdown checkpoint write
+SESSIONS: Final = 100  # PostgreSQL's default of max_connections, by which it sizes the lock table
+ORIGINS_SINCE: Final = 18
+
+
+class PostgresUpgrade:
+    """An upgrade between two installations. The constructor runs their programs, and blocks."""
+
+    def __init__(self, old: Binaries, new: Binaries, setup: InstanceSetup, task: UpgraderTask) -> None:
+        self.source, target = PostgresEngine(old), PostgresEngine(new)
+        self._old, self._new, self._setup, self._master = old, new, setup.beside("source"), task.master_username
+        self._installation = find_installation(new)
+        asked = {name: value for name, value in task.settings.parameters.items() if name != BUFFERS}
+        before, after = (
+            engine.vet(setup, engine.add_extension_parameters(asked, replace(task.settings, runs_jobs=False)))
+            for engine in (self.source, target)
+        )
+        self._parameters = after.accepted
+        self._obstacles = [
+            f"spec.parameters.{name}: {why}; change or remove it"
+            for name, why in after.refused.items()
+            if name not in before.refused
+        ]
+        self._libraries = list_replay_libraries(self._installation)
+        if self._installation.has_library(AUDIT_LIBRARY):  # pg_upgrade cannot load it unless it is preloaded
+            self._libraries.insert(0, AUDIT_LIBRARY)
+        elif task.audited:
+            self._obstacles.append(
+                f"the image of PostgreSQL {new.major} lacks pgaudit; use one that has it, or remove spec.audit"
+            )
+
+    async def convert(self, server: Server, conversion: Conversion) -> Converted:
+        """Run pg_upgrade in link mode, and start the result once with the user's parameters."""
+        assert isinstance(server, PostgresServer)
+        setup, tell = self._setup, conversion.tell
+        if conversion.environment:
+            require_wrapped(self._new.path("postgres"))
+        tell("looking for obstacles")
+        with sql_errors():
+            survey = await take_survey(server.sql_address, conversion.origin)
+        if obstacles := [*self._obstacles, *list_obstacles(survey, self._installation, self._new.major)]:
+            raise UpgradeBlocked(*obstacles)
+        with sql_errors():
+            await carrying.disown_publications(server.sql_address, survey)
+        await asyncio.gather(
+            server.shut_down(is_current=True),
+            asyncio.to_thread(
+                run_initdb, self._new, conversion.new, setup.account, segment_mib=conversion.alignment // MIB
+            ),
+        )
+        tell("running pg_upgrade")
+        settings = self._choose_settings(survey)
+        await run_pg_upgrade(
+            self._old, self._new, conversion, settings=settings, sockets=setup.run, account=setup.account
+        )
+        tell(f"starting PostgreSQL {self._new.major}")
+        async with self._start(conversion) as (postmaster, sql_address):
+            with sql_errors():
+                notes = await self._carry(sql_address, survey)
+                lowest = await _transfer_slots(sql_address, survey, conversion)
+            if await recovery.shut_down(postmaster, conversion.new) >= lowest:
+                raise CommandFailed("the new server has written more WAL than expected: see its background workers")
+        return Converted(lowest=lowest, notes=tuple(notes))
+
+    def _choose_settings(self, survey: Survey) -> Mapping[str, str]:
+        """Return the parameters of the new server under pg_upgrade."""
+        libraries = [*self._libraries, self._parameters.get(PRELOAD, "").strip()]
+        return {
+            PRELOAD: ",".join(filter(None, libraries)),
+            "fsync": "off",
+            "dynamic_shared_memory_type": "mmap",
+            "max_locks_per_transaction": str(64 + 3 * survey.most_relations // SESSIONS),
+            SLOTS: str(MOST_SLOTS),  # each subscription takes the place of one
+            **({ORIGINS: str(MOST_SLOTS)} if self._new.major >= ORIGINS_SINCE else {}),
+        }
+
+    @asynccontextmanager
+    async def _start(self, conversion: Conversion) -> AsyncIterator[tuple[Postmaster, SqlAddress]]:
+        """Run the new server without clients during the block. Raise UpgradeBlocked if it does not start."""
+        setup, data, tail = self._setup, conversion.new, deque[str](maxlen=5)
+        configuration = PostgresConfiguration(
+            place=setup.place, purpose=Purpose.RECOVERY, parameters=self._parameters, library=",".join(self._libraries)
+        )
+        directory.configure(data, configuration, account=setup.account)
+        directory.write_access(data, account=setup.account)
+        arguments = [*command_line(self._new.major), "-c", "synchronous_standby_names="]
+        program, until = self._new.path("postgres"), time.monotonic() + START_S
+        postmaster = Postmaster.start(
+            program, data, setup.account, tail.append, arguments=arguments, variables=conversion.environment
+        )
+        try:
+            while not is_ready(data):
+                if not postmaster.alive and postmaster.died.result() > 0:
+                    why = complaint("\n".join(tail))
+                    raise UpgradeBlocked(f"PostgreSQL {self._new.major} does not start with spec.parameters: {why}")
+                if not postmaster.alive or time.monotonic() > until:
+                    raise ServerDied(f"PostgreSQL {self._new.major} was killed, or did not start in {START_S:g} s")
+                await asyncio.sleep(POLL_S)
+            yield postmaster, SqlAddress(sockets=str(setup.run), port=setup.place.port, major=self._new.major)
+        finally:
+            await postmaster.stop()
+
+    async def _carry(self, sql_address: SqlAddress, survey: Survey) -> Sequence[str]:
+        """Complete all catalogs, and return notes for the user."""
+        notes, obstacles = list[str](), list[str]()
+        for name, database in survey.databases.items():
+            async with session(sql_address, name) as connection:
+                await connection.execute(OWN_AGAIN)
+                obstacles += filter(None, [await carrying.find_reordered(connection, name, database)])
+                await carrying.carry_database(connection, database, source=self._old.major)
+                notes += [note async for note in carrying.update_extensions(connection, name)]
+        if obstacles:
+            raise UpgradeBlocked(*obstacles)
+        async with session(sql_address) as connection:
+            await carrying.carry_role_records(connection, survey)
+            await mark_incomplete(connection)
+            if self._old.major < OPTIONS_SINCE:
+                notes += [note async for note in carrying.grant_administration(connection, self._master)]
+        return notes
+
+
+async def _transfer_slots(sql_address: SqlAddress, survey: Survey, conversion: Conversion) -> Lsn:
+    """Choose where the log goes on, and store the slots for that place. Return `Converted.lowest`.
+
+    It is the start of a segment, because replay reads from there on and refuses WAL pages of another version.
+    """
+    created, size = await create_slots(sql_address, conversion.new, survey.slots), conversion.alignment
+    async with session(sql_address) as connection:
+        [(written,)] = await rows(connection, "select pg_current_wal_insert_lsn()::text")
+    lowest = Lsn(((parse_lsn(str(written)) + LAST_WAL) // size + 1) * size)
+    await store_slots(sql_address, survey.slots, created, at=find_landing(lowest, size), epoch=conversion.epoch)
+    return lowest

@@ -1,0 +1,89 @@
+"""Runs pg_upgrade over two data directories, and turns its complaints into obstacles."""
+
+import asyncio
+import os
+import re
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from borealis_engine.contract.names import SUPERUSER
+from borealis_engine.host.account import Account
+from borealis_engine.host.errors import BinariesMissing, CommandFailed, UpgradeBlocked
+from borealis_engine.host.process import end_all_in, reap
+from borealis_engine.postgres import directory
+from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.postmaster import LAUNCHER, release_memory
+from borealis_engine.postgres.settings import render_settings
+from borealis_engine.sql_engine.major_upgrade import Conversion
+
+MOST_JOBS: Final = 4  # databases that are dumped and restored at once; each job has a session's memory
+LONGEST: Final = 1200  # characters of a complaint
+_OUTPUT: Final = "pg_upgrade_output.d"  # in the new directory
+_CHATTER: Final = re.compile(
+    r".*\s(ok|skipped)|-+|Performing .*|Failure, exiting|Consult the last few lines.*|the probable cause.*|/.*"
+)
+_ERROR: Final = re.compile(r"\b(error|ERROR|FATAL|PANIC|DETAIL|HINT):")
+
+
+async def run_pg_upgrade(
+    old: Binaries,
+    new: Binaries,
+    conversion: Conversion,
+    *,
+    settings: Mapping[str, str],
+    sockets: Path,
+    account: Account | None,
+) -> None:
+    """Upgrade in link mode. Both servers run with `settings`, and the new one has no others.
+
+    Raise UpgradeBlocked with the program's own words if it fails, and CommandFailed if it is killed.
+    """
+    if not os.access(program := new.path("pg_upgrade"), os.X_OK):
+        raise BinariesMissing(
+            f"{program} is missing: use an engine image with all server programs of PostgreSQL {new.major}"
+        )
+    work = conversion.new.parent
+    _open_old(conversion.old, settings, account)
+    directory.put_file(conversion.new / "postgresql.conf", render_settings(settings).encode(), account)
+    command = [
+        *(program, "--link", "--no-sync", "--username", SUPERUSER, "--socketdir", str(sockets)),
+        *("--old-bindir", str(old.directory), "--old-datadir", str(conversion.old)),
+        *("--new-bindir", str(new.directory), "--new-datadir", str(conversion.new)),
+        *("--jobs", str(min(len(os.sched_getaffinity(0)), MOST_JOBS))),
+    ]
+    child = LAUNCHER.spawn(command, account, work, pipes=subprocess.PIPE, variables=conversion.environment)
+    try:
+        output, errors = await asyncio.to_thread(child.communicate)
+    finally:  # its servers are daemons
+        for folder in (work, conversion.old):
+            end_all_in(folder)
+        reap(child)
+        for data in (conversion.new, conversion.old):
+            release_memory(data)
+    if child.returncode < 0:
+        raise CommandFailed(f"pg_upgrade was ended by signal {-child.returncode}: see the memory of spec.instance")
+    if child.returncode:
+        said = await asyncio.to_thread(explain_failure, (output + errors).decode(errors="replace"), conversion.new)
+        raise UpgradeBlocked(f"pg_upgrade from {old.version} to {new.version} has failed: {said}")
+
+
+def _open_old(data: Path, settings: Mapping[str, str], account: Account | None) -> None:
+    """Let pg_upgrade's user in, whose sockets are in a private folder. The old server keeps its own libraries."""
+    (data / directory.NO_BASE_BACKUP_LINK).unlink(missing_ok=True)
+    directory.put_file(data / "pg_hba.conf", f"local all {SUPERUSER} trust\n".encode(), account)
+    shared = {name: value for name, value in settings.items() if name in ("fsync", "max_locks_per_transaction")}
+    directory.put_file(data / "postgresql.auto.conf", render_settings(shared).encode(), account)
+
+
+def explain_failure(output: str, new: Path) -> str:
+    """Return pg_upgrade's complaint, with the objects or errors in the files to which it refers. This blocks."""
+    lines = [" ".join(line.split()) for line in output.splitlines()]
+    said = [line for line in lines if line and not _CHATTER.fullmatch(line)]
+    for file in sorted((new / _OUTPUT).glob("*/*.txt")):
+        said += file.read_text(errors="replace").splitlines()[:10]
+    for file in sorted((new / _OUTPUT).glob("*/log/*.log")):
+        if file.name in output:
+            said += [line for line in file.read_text(errors="replace").splitlines() if _ERROR.search(line)][-3:]
+    return " ".join(" ".join(said).split())[:LONGEST]

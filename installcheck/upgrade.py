@@ -1,0 +1,137 @@
+"""Upgrades the database that the regression suite leaves behind, by Borealis and by pg_upgrade, and compares the dumps.
+
+pg_upgrade gets a copy of the writer's files. The suite's results do not count here.
+"""
+
+import difflib
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import psycopg
+from borealis_engine.contract.names import ENV_PG_BIN, ENV_RUN_DIR, SUPERUSER
+from borealis_engine.host.account import choose_account, make_private, own
+from borealis_engine.host.signals import freeze_all, signal_all
+from borealis_engine.postgres.binaries import Binaries, find_binaries
+from borealis_engine.postgres.directory import NO_BASE_BACKUP_LINK
+from borealis_engine.postgres.initdb import run_initdb
+from borealis_engine.testing.programs import PROGRAMS
+from borealis_local.local_cluster import LocalCluster
+from borealis_local.soak.faults import Target
+from borealis_local.soak.injection import Injector
+from borealis_local.soak.postgres.checks import connect
+from borealis_local.soak.processes import read_variable
+from borealis_local.soak.startup import start_cluster
+
+from installcheck.image_start import SPEC
+from installcheck.report import progress, say
+from installcheck.source import Unavailable, find_suites
+from installcheck.suite import ROLE, as_account, count, run_suite
+
+TARGET: Final = PROGRAMS / "postgresql-18" / "bin"
+DATABASE: Final = "regression"
+LEAST_TESTS: Final = 180  # that have to pass; a few depend on the owner of the catalogs
+# What no pg_upgrade carries over: functions in the old version's test libraries, and columns of a changed format
+OBSTACLES: Final = """
+    select format('drop routine if exists %s cascade', oid::regprocedure) from pg_proc
+    where oid >= 16384 and probin like '/%'
+    union all
+    select format('alter table if exists %s drop column if exists %I cascade', attrelid::regclass, attname)
+    from pg_attribute join pg_class c on c.oid = attrelid
+    where c.oid >= 16384 and relkind = 'r' and atttypid in ('aclitem'::regtype, 'aclitem[]'::regtype)
+"""
+
+
+def compare_upgrades(place: Path, old: Binaries) -> tuple[int, int]:
+    """Return how many comparisons passed and failed."""
+    new, password = find_binaries({ENV_PG_BIN: str(TARGET)}), secrets.token_hex(16)
+    if old.major >= new.major:
+        raise Unavailable(f"PostgreSQL {old.major} has no later version: name an earlier one in {ENV_PG_BIN}")
+    suites, env = find_suites(place, old), {ENV_PG_BIN: f"{old.directory}{os.pathsep}{TARGET}"}
+    local, stock = LocalCluster(state=place / "state", scratch=place, env=env, name="source"), place / "stock"
+    try:
+        start_cluster(local, {**SPEC, "engineVersion": str(old.major)}, encrypted=True)
+        with connect(_find_sockets(local), "postgres") as connection:
+            connection.execute(f"create role {ROLE} superuser login password '{password}'".encode())
+        passed, failed = count(run_suite("regress", local, old, suites, password).stdout)
+        progress(f"PostgreSQL {old.version}: {passed} of {passed + failed} tests have filled the database")
+        assert passed >= LEAST_TESTS
+        _copy_upgradable(local, stock / "old")
+        progress(local.borealis("upgrade", local.name, "--to", str(new.major)))
+        ours = _dump(_find_sockets(local))
+    finally:
+        local.borealis("local", "down", "--purge")
+    theirs = _upgrade_stock(stock, old, new)
+    differences = list(difflib.unified_diff(theirs, ours, "pg_upgrade", "borealis", lineterm=""))
+    say("\n".join(differences[:200]) or f"both dumps have the same {len(ours)} lines")
+    return (0, 1) if differences else (1, 0)
+
+
+def _list_processes(local: LocalCluster) -> list[int]:
+    injector = Injector(local)
+    return injector.processes(injector.find_pods(Target.WRITER)[0])
+
+
+def _find_sockets(local: LocalCluster) -> str:
+    return read_variable(_list_processes(local)[0], ENV_RUN_DIR)
+
+
+def _copy_upgradable(local: LocalCluster, copy: Path) -> None:
+    """Drop the obstacles, and copy the writer's files as a crash would leave them."""
+    with connect(_find_sockets(local), DATABASE) as connection:
+        for (statement,) in connection.execute(OBSTACLES).fetchall():
+            with suppress(psycopg.errors.UndefinedObject):  # the type of an argument has gone with another routine
+                connection.execute(str(statement).encode())
+        connection.execute("checkpoint")
+        [(data,)] = connection.execute("show data_directory").fetchall()
+    make_private(copy.parent, choose_account())
+    frozen = freeze_all(_list_processes(local)[1:])
+    try:
+        shutil.copytree(str(data), copy, ignore=shutil.ignore_patterns("postmaster.pid", "refused"))
+    finally:
+        signal_all(signal.SIGCONT, frozen)
+    shutil.rmtree(copy / NO_BASE_BACKUP_LINK, ignore_errors=True)
+    (copy / "postgresql.conf").write_text("fsync = off\nlisten_addresses = ''\n")
+    (copy / "pg_hba.conf").write_text("local all all trust\n")
+    own(copy, choose_account())
+
+
+def _upgrade_stock(folder: Path, old: Binaries, new: Binaries) -> list[str]:
+    with _serving(old, folder / "old"):
+        progress("the copy is recovered")
+    run_initdb(new, folder / "new", choose_account())
+    (folder / "new" / "pg_hba.conf").write_text("local all all trust\n")
+    _run(
+        folder,
+        *(new.path("pg_upgrade"), "--no-sync", "--username", SUPERUSER),
+        *("-b", str(old.directory), "-B", str(new.directory), "-d", "old", "-D", "new"),
+    )
+    with _serving(new, folder / "new"):
+        return _dump(str(folder))
+
+
+@contextmanager
+def _serving(binaries: Binaries, data: Path) -> Iterator[None]:
+    control = (binaries.path("pg_ctl"), "--pgdata", str(data))
+    _run(data.parent, *control, "--log", "server.log", "-o", f"-k {data.parent} -c listen_addresses=", "start")
+    try:
+        yield
+    finally:
+        _run(data.parent, *control, "stop")
+
+
+def _run(folder: Path, *command: str) -> None:
+    account = as_account(choose_account())
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False, **account)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def _dump(sockets: str) -> list[str]:
+    command = [str(TARGET / "pg_dump"), "--host", sockets, "--username", SUPERUSER, "--restrict-key=same", DATABASE]
+    return subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout.decode(errors="replace").splitlines()

@@ -1,0 +1,96 @@
+"""What keeps an upgrade from its cut-over leaves the old version serving. Then the upgrade succeeds."""
+
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import psycopg
+import pytest
+from borealis_engine.contract.names import ENV_DATA_DIR
+from borealis_local.local_cluster import LocalCluster
+from borealis_local.soak.processes import read_variable
+
+from .upgrading import (
+    SLOT,
+    allow_replication,
+    begin,
+    check_integrity,
+    find_pod,
+    programs,
+    read_version,
+    refuse,
+    run_as_superuser,
+    run_cluster,
+)
+
+pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
+UPGRADE = ("upgrade", "shop", "--to", "18")
+
+
+@pytest.fixture(scope="module")
+def local(scratch: Path) -> Iterator[LocalCluster]:
+    with run_cluster(scratch, {"readers": 0, "parameters": {"wal_level": "logical"}}, "17", "18") as running:
+        yield running
+
+
+def is_streaming(local: LocalCluster) -> bool:
+    return local.ask(f"select active from pg_replication_slots where slot_name = '{SLOT}'") == [True]
+
+
+def test_an_index_whose_order_has_changed(local: LocalCluster) -> None:
+    local.ask("create collation german (provider = icu, locale = 'de')")
+    local.ask("create table words (word text collate german primary key)")
+    run_as_superuser(local, "psql", "app", "-c", "update pg_collation set collversion = '1' where collname = 'german'")
+    assert "public.words_pkey (collation german, version 1 to" in refuse(local, *UPGRADE, "--check")
+    local.ask("drop collation german cascade")
+
+
+def test_a_consumer_that_does_not_confirm(local: LocalCluster) -> None:
+    allow_replication(local)
+    local.ask(f"select pg_create_logical_replication_slot('{SLOT}', 'test_decoding')")
+    epoch, slot = local.status()["epoch"], ["--dbname", local.uri(), "--slot", SLOT]
+    with subprocess.Popen([programs("18") / "pg_recvlogical", *slot, "--start", "--file", os.devnull]) as consumer:
+        try:
+            local.until(lambda: is_streaming(local), "the consumer does not connect")
+            consumer.send_signal(signal.SIGSTOP)
+            assert f"have not confirmed the last commits within 20 s: {SLOT}" in refuse(local, *UPGRADE)
+        finally:
+            consumer.kill()
+    local.until(lambda: local.ask("show default_transaction_read_only") == ["off"], "the database stays read-only")
+    local.ask("create table written (id int)")
+    assert local.status()["epoch"] == epoch
+    local.until(lambda: not is_streaming(local), "the slot stays in use")
+    local.ask(f"select pg_drop_replication_slot('{SLOT}')")
+
+
+def test_a_disk_that_is_full_in_the_cut_over(local: LocalCluster) -> None:
+    if os.geteuid():
+        pytest.skip("only root may mount a small disk")
+    with local.ledger(rate=30) as ledger, psycopg.connect(local.uri()) as session, begin(local, *UPGRADE) as command:
+        session.execute("select 1")  # the writer waits for this transaction
+        next(line for line in command.stdout if "switching: " in line)
+        disk = read_variable(find_pod(local, "-upgrader-")[0], ENV_DATA_DIR)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "none", disk], check=True)
+        try:
+            session.close()
+            said = command.communicate(timeout=240)[0]
+        finally:
+            subprocess.run(["umount", "--lazy", disk], check=True)
+        assert re.search("is unchanged:\n.*(disk|space)", said), said
+        ledger.await_commit(since=time.time())
+        assert (ledger.audit()["lost"], read_version(local)) == (0, "17")
+
+
+@pytest.mark.core
+def test_an_upgrade_under_load_and_its_undo(local: LocalCluster) -> None:
+    with local.ledger(rate=30) as ledger:
+        local.borealis(*UPGRADE)
+        ledger.await_commit(since=time.time())
+        assert (ledger.audit()["lost"], read_version(local)) == (0, "18")
+    check_integrity(local)
+    local.borealis("upgrade", "shop", "--undo")
+    assert read_version(local) == "17"

@@ -1,0 +1,110 @@
+"""`borealis upgrade`."""
+
+from typing import Annotated
+
+import typer
+
+from borealis_manage.cli import output
+from borealis_manage.cli.options import (
+    NamedClusterArgument,
+    OutputOption,
+    Target,
+    TimeoutOption,
+    YesOption,
+    on_kubernetes,
+)
+from borealis_manage.errors import CommandError, OperationFailed
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations import backtracks, clusters
+from borealis_manage.operations.maintenance import upgrades
+from borealis_manage.operations.waiting import FOR_THE_OPERATOR
+
+
+@on_kubernetes
+def upgrade(
+    target: Target,
+    cluster: NamedClusterArgument,
+    to: Annotated[str, typer.Option("--to", metavar="MAJOR", help="The major version, such as 18.")] = "",
+    check: Annotated[bool, typer.Option("--check", help="Only rehearse it, and tell the expected downtime.")] = False,
+    now: Annotated[bool, typer.Option("--now", help="Do not wait for the maintenance window.")] = False,
+    undo: Annotated[bool, typer.Option("--undo", help="Go back to just before the last upgrade.")] = False,
+    yes: YesOption = False,
+    timeout: TimeoutOption = 3600.0,
+    form: OutputOption = None,
+) -> None:
+    """Upgrade a cluster to a later major version of PostgreSQL, in place.
+
+    The upgrade is rehearsed first, while the cluster serves. On a terminal it asks first.
+
+    \b
+    Examples:
+      borealis upgrade shop --to 18 --check
+      borealis upgrade shop --to 18
+      borealis upgrade shop --undo
+    """
+    if bool(to) == undo or (undo and (check or now)) or (check and now):
+        raise CommandError("give --to, alone or with one of --check and --now; or give --undo alone")
+    client = target.connect()
+    live = clusters.read_named(client, cluster)
+    cluster, asks = live["metadata"]["name"], not yes and output.is_interactive()
+    if undo:
+        live, said = _undo(client, live, asks=asks, timeout=timeout)
+    elif not upgrades.plan_upgrade(live, to):
+        said = f"{cluster} runs {to} already"
+    elif check:
+        live, said = _check(client, live, to, timeout)
+    else:
+        output.note(f"{client.locate(f'upgrading DBCluster {cluster}')} from {upgrades.find_running(live)} to {to}")
+        if asks:
+            output.confirm("If the rehearsal finds no obstacle, all connections but those of the proxy end. Go on?")
+        live = follow_upgrade(client, cluster, upgrades.request_upgrade(client, live, to, now=now), timeout)
+        state, undoing = live["status"][upgrades.UPGRADE], target.spell(f"upgrade {cluster} --undo")
+        is_done = state["step"] == "completed"
+        said = f"{cluster} runs {to}; `{undoing}` goes back" if is_done else f"{_expect(state)}, and {state['message']}"
+    if form:
+        output.show(live, form)
+    else:
+        output.say(said)
+
+
+def follow_upgrade(client: ApiClient, name: str, request: str, timeout: float) -> Object:
+    """Show the steps of an upgrade, and return the DBCluster. One that fails is withdrawn."""
+    try:
+        return _follow(client, name, upgrades.UPGRADE, request, timeout)
+    except OperationFailed:
+        upgrades.withdraw_upgrade(client, name)
+        raise
+
+
+def _follow(client: ApiClient, name: str, field: str, request: str, timeout: float) -> Object:
+    with output.awaiting(FOR_THE_OPERATOR) as progress:
+        live = upgrades.await_upgrade(client, name, field, request, progress, timeout)
+    for note in live["status"][field]["notes"]:
+        output.note(f"note: {note}")
+    return live
+
+
+def _check(client: ApiClient, live: Object, to: str, timeout: float) -> tuple[Object, str]:
+    name = live["metadata"]["name"]
+    output.note(f"{client.locate(f'rehearsing the upgrade of DBCluster {name}')} to {to}")
+    live = _follow(client, name, upgrades.CHECK, upgrades.request_check(client, live, to), timeout)
+    return live, f"{name} can be upgraded to {to}; {_expect(live['status'][upgrades.CHECK])}"
+
+
+def _expect(state: Object) -> str:
+    return f"the expected downtime is {state['expectedDowntimeSeconds']} s"
+
+
+def _undo(client: ApiClient, live: Object, *, asks: bool, timeout: float) -> tuple[Object, str]:
+    name, change = live["metadata"]["name"], upgrades.plan_undo(client, live)
+    output.note(f"{client.locate(f'taking DBCluster {name}')} back from {change['to']} to {change['from']}")
+    where = f" (LSN {change['leftLsn']})" if change.get("leftLsn") else ""
+    output.note(f"all commits since {change['time']}{where} are left behind, and kept in a Snapshot")
+    if asks:
+        output.confirm("All its databases go back, and replication slots are invalidated. Go on?")
+    path = backtracks.begin_backtrack(client, client.namespace, name, {"undoUpgrade": True})
+    with output.awaiting(FOR_THE_OPERATOR) as progress:
+        done = backtracks.await_backtrack(client, path, progress, timeout=timeout)
+    upgrades.withdraw_upgrade(client, name)
+    said = f"{name} runs {change['from']} again; Snapshot {done['status']['snapshot']} has what was left behind"
+    return clusters.read_named(client, name), said

@@ -1,0 +1,71 @@
+"""The test double of upgraders, and of the major version of the volume."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from borealis_engine.contract.names import ENV_ENGINE_VERSION
+from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
+from borealis_engine.contract.upgrade import (
+    CutoverRequest,
+    DataVersion,
+    DepartureRequest,
+    DepartureStatus,
+    UpgraderStage,
+    UpgraderStatus,
+)
+
+from borealis_operator.api.fields import Object
+from borealis_operator.api.pods.containers import read_variable
+
+
+@dataclass(slots=True, kw_only=True)
+class FakeUpgrades:
+    """Upgraders that take one step in each `run`, and instances that serve only the volume's version."""
+
+    version: DataVersion | None = None  # None: that of every pod
+    obstacles: tuple[str, ...] = ()  # that a rehearsal finds
+    undrained: str = ""  # why the writer cannot depart
+    prepares: bool = True  # False: rehearsals do not end
+    switches: bool = True  # False: cut-overs do not end
+    attempts: int = 0  # that were begun
+
+    def take_request(self, status: InstanceStatus, request: DepartureRequest | CutoverRequest) -> InstanceStatus:
+        """Return the status of the writer or the upgrader that was asked."""
+        if isinstance(request, CutoverRequest):
+            assert status.upgrader is not None
+            assert request.attempt == status.upgrader.attempt
+            return replace(status, upgrader=replace(status.upgrader, stage=UpgraderStage.SWITCHING))
+        answer = DepartureStatus(attempt=request.attempt, epoch=status.epoch)
+        if request.drains and self.undrained:
+            return replace(status, departure=replace(answer, fault=self.undrained))
+        return replace(status, role=Role.ATTACHING, ready=False, database="", departure=replace(answer, done=True))
+
+    def run(
+        self, pods: Iterable[Object], statuses: dict[str, InstanceStatus | StorageStatus], *, epoch: int, lsn: int
+    ) -> int:
+        """Let the pods move on, and return the volume's last epoch."""
+        for pod in pods:
+            uid, major = pod["metadata"]["uid"], read_variable(pod, ENV_ENGINE_VERSION)
+            if not isinstance(status := statuses.get(uid), InstanceStatus) or status.role is Role.GATEWAY:
+                continue
+            if status.role is not Role.UPGRADER:
+                if self.version is not None and self.version.major != major:
+                    statuses[uid] = replace(status, role=Role.STOPPED, ready=False, data_version=self.version)
+            elif status.upgrader and status.upgrader.stage is UpgraderStage.SWITCHING and self.switches:
+                assert not any(isinstance(it, InstanceStatus) and it.role is Role.WRITER for it in statuses.values())
+                epoch += 2
+                self.version = DataVersion(major=major, epoch=epoch, left_lsn=lsn)
+                done = replace(status.upgrader, stage=UpgraderStage.DONE)
+                statuses[uid] = replace(status, upgrader=done, data_version=self.version)
+            else:
+                statuses[uid] = replace(status, upgrader=self._prepare(status.upgrader))
+        return epoch
+
+    def _prepare(self, status: UpgraderStatus | None) -> UpgraderStatus:
+        if status is None:
+            self.attempts += 1
+            return UpgraderStatus(attempt=str(self.attempts), stage=UpgraderStage.PREPARING, message="rehearsing")
+        if status.stage is not UpgraderStage.PREPARING or not self.prepares:
+            return status
+        stage = UpgraderStage.FAILED if self.obstacles else UpgraderStage.READY
+        return replace(status, stage=stage, message="", obstacles=self.obstacles, rehearsed_s=7.5)

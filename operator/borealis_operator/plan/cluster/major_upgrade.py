@@ -1,0 +1,168 @@
+"""Take an upgrade or its check from step to step, by what the upgrader reports.
+
+    rehearsing -> passed                                                     a check
+    rehearsing -> (scheduled -> rehearsing ->) waiting -> switching          an upgrade, which may fail up to here
+    starting -> analyzing -> completed                                       after `version_change` has seen its record
+
+A cut-over that is interrupted leads back to `rehearsing`, and the old version serves meanwhile.
+"""
+
+import math
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any, Final
+
+from borealis_engine.contract.operations import Operation
+from borealis_engine.contract.status import Role
+from borealis_engine.contract.upgrade import UpgraderStage, UpgraderStatus
+
+from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep, read_upgrade_state
+from borealis_operator.plan.actions import Announce
+from borealis_operator.plan.cluster.running import find_ailment
+from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.major_version import (
+    Assignment,
+    explain_idle_slots,
+    explain_missing_image,
+    find_assignment,
+    find_departure,
+    find_leading_upgrader,
+    find_state,
+)
+from borealis_operator.plan.restarts import describe_hold
+
+VERSION_CURRENT: Final = "EngineVersionCurrent"  # a condition that exists only while it is False
+ATTEMPTS: Final = 3  # cut-overs for one request: each costs clients an outage
+RESTART_S: Final = 5  # of a downtime that no rehearsal measures: the elections, and the start of the first instance
+NO_OBSTACLE: Final = "the rehearsal has found no obstacle"
+SECONDARIES: Final = "each secondary copies the whole database again, and has no current reader meanwhile"
+
+
+def render_upgrades(facts: Facts, agenda: Agenda) -> dict[str, Any]:
+    """Return `status.upgrade` and `status.upgradeCheck`."""
+    return {field: (state := decide_state(facts, agenda, field)) and state.render() for field in (UPGRADE, CHECK)}
+
+
+def decide_state(facts: Facts, agenda: Agenda, field: str) -> UpgradeState | None:
+    """Return the next state of the upgrade or of the check; None if none is asked for."""
+    state = find_state(facts, field)
+    if state is None or state.step.is_final:
+        return state
+    if state.step.has_changed_version:
+        return _finish(facts, state)
+    if facts.follows:
+        return replace(state, step=UpgradeStep.DECLINED, message="a secondary follows the upgrade of its primary")
+    if missing := explain_missing_image(facts, state.to):
+        return _fail(facts, state, missing)
+    return _advance(facts, agenda, field, state)
+
+
+def _advance(facts: Facts, agenda: Agenda, field: str, state: UpgradeState) -> UpgradeState:
+    if state.step is UpgradeStep.SCHEDULED:
+        hold = _describe_hold(facts)
+        return replace(state, message=hold) if hold else _rehearse(facts, state, "the maintenance window has opened")
+    assignment = find_assignment(facts)
+    if assignment is None or assignment.field != field:
+        return _rehearse(facts, state, "it waits until the cluster serves, and has no other use for the upgrader")
+    if (status := assignment.status) is None:
+        is_undecided = find_leading_upgrader(facts) or (assignment.pod and assignment.pod.runs_unheard)
+        return state if is_undecided and state.message else _rehearse(facts, state, _describe_start(facts, assignment))
+    return _follow(facts, agenda, field, state, status)
+
+
+def _follow(facts: Facts, agenda: Agenda, field: str, state: UpgradeState, status: UpgraderStatus) -> UpgradeState:
+    if status.stage is UpgraderStage.FAILED:
+        return _fail(facts, state, *status.obstacles)
+    if (departure := find_departure(facts, status)) and departure.fault:
+        return _fail(facts, state, departure.fault)
+    if status.stage is UpgraderStage.PREPARING:
+        return _rehearse(facts, state, status.message or "the upgrader starts")
+    notes = (*status.notes, *([SECONDARIES] if facts.regions and facts.regions.peers else []))
+    state = replace(state, notes=notes, expected_s=math.ceil(status.rehearsed_s) + RESTART_S)
+    if field == UPGRADE:
+        return _await_turn(facts, agenda, state, status)
+    idle = explain_idle_slots(facts)
+    return _fail(facts, state, idle) if idle else replace(state, step=UpgradeStep.PASSED, message=NO_OBSTACLE)
+
+
+def _await_turn(facts: Facts, agenda: Agenda, state: UpgradeState, status: UpgraderStatus) -> UpgradeState:
+    if state.step is UpgradeStep.SWITCHING:
+        return replace(state, message=status.message or "the writer completes its transactions")
+    if hold := _describe_hold(facts):
+        return replace(state, step=UpgradeStep.SCHEDULED, message=hold)
+    if state.step is UpgradeStep.WAITING and agenda.find_running(Operation.MAJOR_UPGRADE):
+        return replace(state, step=UpgradeStep.SWITCHING, message="the cut-over begins", attempts=state.attempts + 1)
+    wait = agenda.waits.get(Operation.MAJOR_UPGRADE) if state.step is UpgradeStep.WAITING else None
+    return replace(state, step=UpgradeStep.WAITING, message=wait.message if wait else NO_OBSTACLE)
+
+
+def _describe_hold(facts: Facts) -> str:
+    """A version that was asked for at the creation, as for a clone, waits for no window."""
+    hold = describe_hold(facts) if facts.cluster.generation > 1 else ""
+    return hold and f"the cut-over {hold}"
+
+
+def _describe_start(facts: Facts, assignment: Assignment) -> str:
+    ailment = find_ailment(facts.live("Pod", assignment.pod.name) or {}, facts) if assignment.pod else None
+    return "the upgrader's pod does not start: see condition PodsRunning" if ailment else "the upgrader starts"
+
+
+def _rehearse(facts: Facts, state: UpgradeState, message: str) -> UpgradeState:
+    if state.attempts >= ATTEMPTS:
+        return _fail(
+            facts,
+            state,
+            f"{ATTEMPTS} cut-overs were interrupted; see the events, and the memory in spec.instance",
+        )
+    return replace(state, step=UpgradeStep.REHEARSING, message=message)
+
+
+def _fail(facts: Facts, state: UpgradeState, *obstacles: str) -> UpgradeState:
+    message = f"the database is unchanged: {obstacles[0]}"
+    return replace(
+        state, step=UpgradeStep.FAILED, message=message, obstacles=obstacles, generation=facts.cluster.generation
+    )
+
+
+def _finish(facts: Facts, state: UpgradeState) -> UpgradeState:
+    writer = facts.writer.instance_status if facts.writer and facts.writer.serves(Role.WRITER) else None
+    if facts.follows or (writer and not writer.analyzing):
+        return replace(state, step=UpgradeStep.COMPLETED, message=f"the cluster runs {state.to}")
+    if writer is None:
+        return state
+    return replace(state, step=UpgradeStep.ANALYZING, message="the writer serves, and collects statistics")
+
+
+def upgrade_events(facts: Facts, agenda: Agenda) -> Iterator[Announce]:
+    """Announce the steps of an upgrade that clients notice, and its end."""
+    before, state = read_upgrade_state(facts.cluster.status.raw, UPGRADE), decide_state(facts, agenda, UPGRADE)
+    if state is None or (before and before.step is state.step):
+        return
+    about = f"the upgrade to {state.to}"
+    if state.step is UpgradeStep.SWITCHING:
+        yield Announce(reason="MajorUpgradeStarted", message=f"{about} cuts over, for about {state.expected_s} s")
+    elif state.step is UpgradeStep.COMPLETED:
+        yield Announce(reason="MajorUpgradeCompleted", message=f"{about} is complete")
+    elif state.step is UpgradeStep.FAILED:
+        yield Announce(reason="MajorUpgradeFailed", message=f"{about} has failed, and {state.message}", warning=True)
+    elif before and before.step is UpgradeStep.SWITCHING:
+        yield Announce(reason="MajorUpgradeInterrupted", message=f"{about} begins again: {state.message}", warning=True)
+
+
+def version_conditions(facts: Facts, agenda: Agenda) -> Iterator[Condition]:
+    """Say that the version of the spec does not come by itself; nothing otherwise."""
+    state, key = decide_state(facts, agenda, UPGRADE), facts.cluster.key
+    if state is None or facts.follows:
+        return
+    remedy = (
+        f"`borealis upgrade {key.name} -n {key.namespace} --to {state.to}` asks again, or set spec.engineVersion to "
+        f"{facts.cluster.spec.engine_version}"
+    )
+    if state.step is UpgradeStep.FAILED:
+        yield condition(VERSION_CURRENT, False, "UpgradeFailed", f"{state.message[:1500]}. Then {remedy}")
+    elif state.step is UpgradeStep.DECLINED:
+        yield condition(
+            VERSION_CURRENT, False, "UpgradeDeclined", f"{state.message}, so it is not upgraded unasked: {remedy}"
+        )

@@ -1,0 +1,86 @@
+"""Follow the major version of the volume's data: note a change in the status, and replace the pods of the other one.
+
+Invariant: the version comes from the volume, by the instance or upgrader that has seen its highest epoch. So an
+upgrade, its undo, a restore from before it and the rebuild of a secondary all end in the same steps.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from borealis_engine.contract.names import ENV_ENGINE_VERSION
+from borealis_engine.contract.upgrade import DataVersion
+from borealis_engine.contract.volume import format_lsn
+
+from borealis_operator.api.engine import is_later
+from borealis_operator.api.names import GATEWAY, INSTANCE, MATERIALIZER
+from borealis_operator.api.pods.containers import read_variable
+from borealis_operator.api.upgrade import (
+    CHANGE,
+    UPGRADE,
+    UpgradeState,
+    UpgradeStep,
+    read_upgrade_state,
+    read_version_change,
+)
+from borealis_operator.plan.actions import Action, Announce, Delete, InOrder, Patch
+from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.render.objects import rfc3339
+
+
+def version_steps(facts: Facts) -> Iterator[Action]:
+    """Plan a pass that does nothing else, since all other plans rest on the version; nothing while that holds."""
+    cluster, running = facts.cluster, facts.cluster.spec.engine_version
+    if (found := _find_news(facts)) is not None:
+        message = f"the data is of version {found.major}, so the pods of {running} are replaced"
+        write = Patch(kind="DBCluster", name=cluster.name, body={"status": _render_change(facts, found)}, status=True)
+        yield InOrder(parts=(write, Announce(reason="EngineVersionChanged", message=message)))
+    elif cluster.spec.image:
+        for pod in facts.pods:
+            has_server = pod.component in (INSTANCE, MATERIALIZER, GATEWAY)
+            if has_server and not pod.terminating and _read_major(facts, pod) not in ("", running):
+                yield Delete(kind="Pod", name=pod.name, uid=pod.uid)
+
+
+def _read_major(facts: Facts, pod: Pod) -> str:
+    return read_variable(facts.live("Pod", pod.name) or {}, ENV_ENGINE_VERSION)
+
+
+def _find_news(facts: Facts) -> DataVersion | None:
+    """Return the report of another version than the running one, unless a later report or change has overtaken it."""
+    status, running = facts.cluster.status, facts.cluster.spec.engine_version
+    told = [(it, pod) for pod in facts.pods if pod.instance_status and (it := pod.instance_status.data_version)]
+    if not told or not status.raw.get("engineVersion"):
+        return None
+    found, pod = max(told, key=lambda each: (each[0].epoch, each[0].major != running))
+    is_of_source = not found.epoch and not status.epoch and _read_major(facts, pod) == running
+    return (
+        found
+        if found.major != running and (is_of_source or found.epoch > read_version_change(status.raw).epoch)
+        else None
+    )
+
+
+def _render_change(facts: Facts, found: DataVersion) -> dict[str, Any]:
+    cluster, running = facts.cluster, facts.cluster.spec.engine_version
+    status: dict[str, Any] = {"engineVersion": found.major, "engineImage": None}
+    if not found.epoch:
+        return status
+    has_left = found.left_lsn and not facts.is_secondary  # a rebuild has dropped the old version's log
+    status[CHANGE] = {
+        "from": running,
+        "to": found.major,
+        "epoch": found.epoch,
+        "leftLsn": format_lsn(found.left_lsn) if has_left else None,
+        "time": rfc3339(found.left_at or facts.now),
+    }
+    known = read_upgrade_state(cluster.status.raw, UPGRADE)
+    if known is not None and known.to == found.major and is_later(found.major, running) and not facts.is_secondary:
+        status[UPGRADE] = replace(
+            known, step=UpgradeStep.STARTING, message="the instances restart", obstacles=()
+        ).render()
+    elif is_later(cluster.spec.asked_version, found.major):
+        message = f"the cluster was taken back from {running} to {found.major}"
+        request = f"{cluster.spec.asked_version}/{cluster.upgrade_retry}"
+        status[UPGRADE] = UpgradeState(request=request, step=UpgradeStep.DECLINED, message=message).render()
+    return status

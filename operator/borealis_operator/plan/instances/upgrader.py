@@ -1,0 +1,90 @@
+"""Keep one upgrader pod for as long as there is a task for it, and tell it and the writer when to cut over."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from borealis_engine.contract.operations import Operation
+from borealis_engine.contract.quantities import parse_quantity
+from borealis_engine.contract.status import Role
+from borealis_engine.contract.upgrade import CutoverRequest, DepartureRequest, UpgraderStage
+from borealis_engine.contract.volume import WRITE_QUORUM, VolumeConfig
+
+from borealis_operator.api.names import UPGRADER
+from borealis_operator.api.pods.memory import NEEDS
+from borealis_operator.api.pods.pod_request import PodRequest
+from borealis_operator.api.upgrade import UPGRADE
+from borealis_operator.plan.actions import Action, AskCutover, AskDeparture, Create, Delete
+from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.assessment import InstancesAssessment
+from borealis_operator.plan.instances.materializer import place_beside_instances, request_beside_instances
+from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
+from borealis_operator.plan.lifecycle.major_version import (
+    Assignment,
+    find_assignment,
+    find_cutover_epoch,
+    find_departure,
+    find_image,
+    find_leading_upgrader,
+    is_switching,
+    list_upgraders,
+)
+from borealis_operator.render.upgrader import render_upgrader_pod
+
+SILENT_S: Final = 20.0  # the old version serves again much sooner
+
+
+def upgrader_steps(a: InstancesAssessment) -> Iterator[Action]:
+    """Ask for the cut-over if it is due, delete pods that are lost or have no task, and make a missing one."""
+    facts, config, assignment = a.facts, a.storage.configuration.config, find_assignment(a.facts)
+    if assignment and assignment.pod and assignment.status and (epoch := find_cutover_epoch(facts, assignment)):
+        yield AskCutover(pod=assignment.pod, request=CutoverRequest(attempt=assignment.status.attempt, epoch=epoch))
+    leading, present = find_leading_upgrader(facts), list_upgraders(facts)
+    kept = leading or (assignment.pod if assignment and assignment.pod and not _is_lost(a, assignment.pod) else None)
+    yield from (Delete(kind="Pod", name=pod.name, uid=pod.uid) for pod in present if pod is not kept)
+    if assignment and config and kept is None:
+        yield Create(manifest=_render(facts, config, assignment, lost=present))
+
+
+def decide_departure(a: InstancesAssessment) -> AskDeparture | None:
+    """Return the request that ends the writer for an upgrader that is ready; None if it is not due."""
+    facts, writer, assignment = a.facts, a.facts.writer, find_assignment(a.facts)
+    status = assignment.status if assignment else None
+    if assignment is None or status is None or status.stage is not UpgraderStage.READY or find_departure(facts, status):
+        return None
+    if writer is None or writer.instance_status is None or not writer.serves(Role.WRITER):
+        return None
+    if any((it := pod.instance_status) and it.turn and it.turn.allowed for pod in facts.instance_pods):
+        return None  # a reader would be elected before the upgrader
+    if assignment.field:
+        is_due = assignment.field == UPGRADE and is_switching(facts)
+    else:  # the writer has looked the Backtrack up in the history, which may have it already
+        is_due = bool((answer := writer.instance_status.backtrack) and answer.major)
+    if not (is_due and a.storage.agenda.find_running(Operation.MAJOR_UPGRADE, Operation.BACKTRACK)):
+        return None
+    return AskDeparture(pod=writer, request=DepartureRequest(attempt=status.attempt, drains=bool(assignment.field)))
+
+
+def _is_lost(a: InstancesAssessment, pod: Pod) -> bool:
+    is_silent = pod.agent.suspect and not pod.agent.refused and pod.agent.silent_for > SILENT_S
+    dead = {node.name for node in a.facts.nodes if not node.ready}
+    return bool(find_certain_loss(pod, dead, now=a.facts.now)) or (is_silent and a.storage.heard >= WRITE_QUORUM)
+
+
+def _render(facts: Facts, config: VolumeConfig, assignment: Assignment, *, lost: list[Pod]) -> dict[str, object]:
+    """Place the pod where the first instance will go, whose Kubernetes node may then have the image already."""
+    cluster, spec = facts.cluster, facts.cluster.spec
+    target = replace(spec, engine_version=assignment.major, image=find_image(facts, assignment.major))
+    resources = request_beside_instances(facts).resources
+    memory = resources.memory and max(resources.memory, NEEDS[spec.engine].least_verifying, key=parse_quantity)
+    return render_upgrader_pod(
+        replace(cluster, spec=target),
+        f"{cluster.name}-{UPGRADER}-{pod_suffix(facts.entropy, UPGRADER)}",
+        config,
+        assignment.task,
+        old_image=spec.image,
+        request=PodRequest(
+            resources=replace(resources, memory=memory), placement=spec.instance_placement, scratch=spec.scratch
+        ),
+        position=place_beside_instances(replace(facts, pods=facts.storage_pods), config, lost=lost),
+    )

@@ -1,0 +1,186 @@
+"""Read how far a change of the major version has come: what is asked, the upgrader's task, and what it reports.
+
+Invariant: the task follows from statuses that are written. So a pass that fails, or a new operator, finds the same one.
+"""
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+from borealis_engine.contract.names import ENV_UPGRADER_TASK
+from borealis_engine.contract.operations import Operation, WaitReason
+from borealis_engine.contract.settings import Settings
+from borealis_engine.contract.status import Role
+from borealis_engine.contract.upgrade import DepartureStatus, UpgraderStage, UpgraderStatus, UpgraderTask
+from borealis_engine.contract.versions import Level
+
+from borealis_operator.api.backtrack import APPLYING
+from borealis_operator.api.catalogue import name_image
+from borealis_operator.api.engine import is_later
+from borealis_operator.api.names import CREATING, UPGRADER
+from borealis_operator.api.pods.containers import read_variable
+from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep, read_upgrade_state
+from borealis_operator.plan.compatibility import find_older
+from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait
+from borealis_operator.render.secrets import render_extensions
+from borealis_operator.render.upgrader import render_task
+
+NEAR: Final = 16 << 20  # bytes of WAL that a slot's consumer may lag when a cut-over begins
+WITH_UPGRADER: Final = (UpgradeStep.REHEARSING, UpgradeStep.WAITING, UpgradeStep.SWITCHING)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Assignment:
+    """The task that the cluster's one upgrader has now."""
+
+    field: str  # UPGRADE or CHECK; empty for a Backtrack
+    major: str  # of its programs
+    task: UpgraderTask
+    pod: Pod | None = None  # that was made for this task
+
+    @property
+    def status(self) -> UpgraderStatus | None:
+        """What that pod reports; None unless it answers."""
+        return self.pod.instance_status.upgrader if self.pod and self.pod.instance_status else None
+
+
+def find_state(facts: Facts, field: str) -> UpgradeState | None:
+    """Return the request for an upgrade or a check as the status has it, a new one, or None without a request."""
+    cluster, known = facts.cluster, read_upgrade_state(facts.cluster.status.raw, field)
+    asked = cluster.upgrade_check if field == CHECK else f"{cluster.spec.asked_version}/{cluster.upgrade_retry}"
+    if not is_later(asked.partition("/")[0], cluster.spec.engine_version):
+        is_done = known is not None and known.step.has_changed_version and known.to == cluster.spec.engine_version
+        is_checked = known is not None and field == CHECK and known.request == asked  # so an undo does not repeat it
+        return known if is_done or (is_checked and known and known.step.is_final) else None
+    if known is None or known.request != asked or known.step.has_changed_version:
+        return UpgradeState(request=asked)
+    is_retried = field == UPGRADE and known.step is UpgradeStep.FAILED and known.generation != cluster.generation
+    return UpgradeState(request=asked) if is_retried else known
+
+
+def is_switching(facts: Facts) -> bool:
+    """Return whether an upgrade is between the decision to cut over and the first writer of the new version."""
+    state = find_state(facts, UPGRADE)
+    return state is not None and state.step in (UpgradeStep.SWITCHING, UpgradeStep.STARTING)
+
+
+def find_image(facts: Facts, major: str) -> str:
+    """Return the engine image of another major version, in the cluster's variant; empty if the chart has none."""
+    return facts.images.get(name_image(major, facts.cluster.spec.image_variant), "")
+
+
+def explain_missing_image(facts: Facts, major: str) -> str:
+    """Say that the chart has no image for a major version, and the remedy; empty if it has one."""
+    key = name_image(major, facts.cluster.spec.image_variant)
+    return (
+        ""
+        if find_image(facts, major)
+        else f'this operator has no engine image for {key}; add "{key}" to engine.images of the chart'
+    )
+
+
+def list_upgraders(facts: Facts) -> list[Pod]:
+    """Return the upgrader pods that are not being deleted."""
+    return [pod for pod in facts.pods if pod.component == UPGRADER and not pod.terminating]
+
+
+def find_assignment(facts: Facts) -> Assignment | None:
+    """Return what the upgrader is to do; None if there is to be none."""
+    if (wanted := _choose_task(facts)) is None or not find_image(facts, wanted.major):
+        return None
+    text = render_task(wanted.task)
+    made = (
+        p for p in list_upgraders(facts) if read_variable(facts.live("Pod", p.name) or {}, ENV_UPGRADER_TASK) == text
+    )
+    return replace(wanted, pod=next(made, None))
+
+
+def _choose_task(facts: Facts) -> Assignment | None:
+    """A Backtrack comes first, then a cut-over that has begun, then a check, whose user waits for the answer."""
+    cluster, running = facts.cluster, facts.cluster.spec.engine_version
+    if not cluster.status.epoch or cluster.status.phase == CREATING or facts.is_secondary or not cluster.spec.image:
+        return None
+    for backtrack in facts.open_backtracks[:1]:
+        if backtrack.phase == APPLYING and backtrack.major not in ("", running):
+            task = UpgraderTask(name=backtrack.identity, point=str(backtrack.status.get("point")))
+            return Assignment(field="", major=backtrack.major, task=task)
+    for field in (UPGRADE,) if is_switching(facts) else (CHECK, UPGRADE):
+        if (state := find_state(facts, field)) and state.step in WITH_UPGRADER:
+            spec = cluster.spec
+            task = UpgraderTask(
+                name=f"{field}:{state.request}",
+                source=running,
+                master_username=spec.master_username,
+                settings=Settings(parameters=spec.sorted_parameters.passed, extensions=render_extensions(cluster)),
+                audited=spec.log_export is not None and spec.log_export.audit is not None,
+            )
+            return Assignment(field=field, major=state.to, task=task)
+    return None
+
+
+def find_departure(facts: Facts, status: UpgraderStatus) -> DepartureStatus | None:
+    """Return the last writer's answer to the request to make way for this attempt; None if it was not asked."""
+    told = (pod.instance_status.departure for pod in facts.instance_pods if pod.instance_status)
+    epoch = facts.writer.instance_status.epoch if facts.writer and facts.writer.instance_status else 0
+    last = max(epoch, facts.cluster.status.epoch)
+    return next((it for it in told if it and it.attempt == status.attempt and it.epoch >= last), None)
+
+
+def find_cutover_epoch(facts: Facts, assignment: Assignment) -> int | None:
+    """Return the last writer's epoch if the upgrader is ready and may lead the volume now; else None.
+
+    An upgrade needs the writer's word that it has departed. A backtrack leaves the last commits behind anyway.
+    """
+    status = assignment.status
+    if status is None or status.stage is not UpgraderStage.READY or facts.writer is not None:
+        return None
+    if (departure := find_departure(facts, status)) and departure.done:
+        return departure.epoch
+    return None if assignment.field else facts.cluster.status.epoch
+
+
+def find_leading_upgrader(facts: Facts) -> Pod | None:
+    """Return the upgrader that leads the volume, or is about to. An election would make it begin again."""
+    for pod in list_upgraders(facts):
+        status = pod.instance_status.upgrader if pod.instance_status else None
+        if status is not None and status.stage is UpgraderStage.SWITCHING:
+            return pod
+    assignment = find_assignment(facts)
+    is_due = assignment is not None and find_cutover_epoch(facts, assignment) is not None
+    return assignment.pod if assignment and is_due else None
+
+
+def explain_idle_slots(facts: Facts) -> str:
+    """Say which replication slots keep an upgrade from going on without a gap; empty if none does."""
+    status = facts.writer.instance_status if facts.writer else None
+    slots = status.consumers.slots if status and status.consumers else ()
+    idle = [
+        it.name
+        for it in slots
+        if it.database and not (it.invalidated or it.dropped) and (not it.active or it.lag > NEAR)
+    ]
+    remedy = "let their consumers connect and catch up, or drop them"
+    return f"these replication slots are idle or lag: {', '.join(idle)}; {remedy}" if idle else ""
+
+
+def find_upgrade_request(facts: Facts) -> OperationRequest | None:
+    """Return the upgrade as an operation. It holds up others only from the decision to cut over until its record."""
+    state = find_state(facts, UPGRADE)
+    if state is None or state.step.is_final or state.step is UpgradeStep.SCHEDULED:
+        return None
+    request = OperationRequest(kind=Operation.MAJOR_UPGRADE, title=f"the upgrade to {state.to}")
+    if state.step is UpgradeStep.SWITCHING:
+        return replace(request, step=state.step.value)
+    if state.step is UpgradeStep.WAITING:
+        return replace(request, blocker=_find_blocker(facts))
+    return replace(request, step=state.step.value, blocker=Wait(WaitReason.NOT_READY, state.message))
+
+
+def _find_blocker(facts: Facts) -> Wait | None:
+    writer = facts.writer.instance_status if facts.writer and facts.writer.serves(Role.WRITER) else None
+    if facts.writer is None or writer is None:
+        return Wait(WaitReason.NO_WRITER, "the cluster has no writer")
+    if find_older([facts.writer], Level.MAJOR_UPGRADE):
+        return Wait(WaitReason.NOT_READY, "the instances are first restarted with the engine image of this release")
+    why = writer.full or writer.held or explain_idle_slots(facts)
+    return Wait(WaitReason.NOT_READY, why) if why else None

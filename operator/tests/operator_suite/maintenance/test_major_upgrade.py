@@ -1,0 +1,171 @@
+"""A later spec.engineVersion is rehearsed, cuts over once, and is undone only by a Backtrack."""
+
+from dataclasses import replace
+
+import pytest
+from borealis_engine.contract.status import BacktrackStage
+from borealis_operator.api.upgrade import ANNOTATION_CHECK, ANNOTATION_RETRY
+from borealis_operator.kube.testing import Crash
+from borealis_operator.plan.storage.window import LEFT_VERSION, UNDO_S
+
+from ..cluster.test_final_backup import metadata
+from ..cluster.test_source import put
+from ..stage import KEY, Stage, change, told, volume_of
+
+WINDOW = "sun:03:00-sun:04:00"  # the stage's clock begins on a Friday
+
+
+@pytest.fixture
+async def shop(stage: Stage) -> Stage:
+    stage.declare({"engineVersion": "17", "readers": 1})
+    await stage.settle()
+    return stage
+
+
+def images(stage: Stage, part: str) -> set[str]:
+    return {stage.pod(name)["spec"]["containers"][0]["image"] for name in stage.named("Pod") if part in name}
+
+
+def annotate(stage: Stage, key: str, value: str) -> None:
+    metadata(stage).setdefault("annotations", {})[key] = value
+
+
+def pins(stage: Stage) -> list[str]:
+    return [pin.name for pin in volume_of(stage).pins or ()]
+
+
+async def upgrade(stage: Stage) -> None:
+    change(stage, engineVersion="18")
+    await stage.settle()
+
+
+async def undo(stage: Stage, name: str = "undo") -> dict:
+    put(stage, "Backtrack", name, spec={"clusterName": KEY.name, "undoUpgrade": True})
+    for answer in ({"stage": BacktrackStage.FAILED, "major": "17"}, {"stage": BacktrackStage.DONE}):  # of each writer
+        await stage.settle()
+        uid = stage.writer_pod()["metadata"]["uid"]
+        if (status := stage.world.statuses[uid]).backtrack:
+            stage.world.statuses[uid] = replace(status, backtrack=replace(status.backtrack, **answer))
+    await stage.settle()
+    return stage.kube.objects["Backtrack", KEY.namespace, name]["status"]
+
+
+async def test_an_upgrade_replaces_the_instances_and_keeps_the_storage_pods(shop: Stage) -> None:
+    await upgrade(shop)
+    assert (shop.status["engineVersion"], shop.status["upgrade"]["step"]) == ("18", "completed")
+    assert (images(shop, "instance"), images(shop, "storage"), images(shop, "upgrader")) == (
+        {"engine:18"},
+        {"engine:17"},
+        set(),
+    )
+    assert (shop.status["status"], shop.status["readers"], shop.world.upgrades.attempts) == ("available", 1, 1)
+    assert {"MajorUpgradeStarted", "EngineVersionChanged", "MajorUpgradeCompleted"} <= set(shop.events())
+
+
+async def test_the_upgrader_gets_the_programs_of_both_images(shop: Stage) -> None:
+    shop.world.upgrades.prepares = False
+    await upgrade(shop)
+    [pod] = [shop.pod(name)["spec"] for name in shop.named("Pod") if "upgrader" in name]
+    assert [each["image"] for each in (*pod["initContainers"], *pod["containers"])] == ["engine:17", "engine:18"]
+    assert shop.world.writers()
+
+
+@pytest.mark.parametrize("writes", range(30))
+async def test_the_operator_may_crash_after_any_write(shop: Stage, writes: int) -> None:
+    change(shop, engineVersion="18")
+    shop.kube.crash_after = writes
+    for _ in range(30):
+        try:
+            await shop.reconciler._once(KEY)
+        except Crash:
+            shop.kube.crash_after = None
+            shop.restart_operator()
+        shop.world.run()
+        shop.now += 2
+    shop.kube.crash_after = None
+    await shop.settle()
+    assert (shop.status["upgrade"]["step"], len(shop.world.writers())) == ("completed", 1)
+    assert LEFT_VERSION in pins(shop)
+
+
+async def test_a_check_changes_nothing(shop: Stage) -> None:
+    writer = shop.status["writer"]
+    annotate(shop, ANNOTATION_CHECK, "18/first")
+    await shop.settle()
+    check = shop.status["upgradeCheck"]
+    assert (check["step"], check["expectedDowntimeSeconds"]) == ("passed", 13)
+    assert (shop.status["writer"], shop.status["engineVersion"], images(shop, "upgrader")) == (writer, "17", set())
+
+
+@pytest.mark.parametrize("fault", [{"obstacles": ("a reg* column",)}, {"undrained": "a reg* column"}])
+async def test_a_failed_upgrade_leaves_the_writer_and_waits_for_another_request(shop: Stage, fault: dict) -> None:
+    writer, shop.world.upgrades = shop.status["writer"], replace(shop.world.upgrades, **fault)
+    await upgrade(shop)
+    assert (shop.status["writer"], shop.status["upgrade"]["obstacles"]) == (writer, ["a reg* column"])
+    assert told(shop)["EngineVersionCurrent"]["reason"] == "UpgradeFailed"
+
+    shop.world.upgrades = replace(shop.world.upgrades, obstacles=(), undrained="")
+    await shop.settle()
+    assert shop.status["engineVersion"] == "17"
+    annotate(shop, ANNOTATION_RETRY, "again")
+    await shop.settle()
+    assert (shop.status["engineVersion"], "EngineVersionCurrent" in told(shop)) == ("18", False)
+
+
+async def test_a_missing_image_is_named(shop: Stage) -> None:
+    shop.reconciler.catalogue = replace(shop.reconciler.catalogue, images={"17": "engine:17"})
+    await upgrade(shop)
+    assert 'add "18" to engine.images' in shop.status["upgrade"]["message"]
+
+
+async def test_the_cut_over_waits_for_the_window(shop: Stage) -> None:
+    change(shop, preferredMaintenanceWindow=WINDOW)
+    metadata(shop)["generation"] = 2
+    await upgrade(shop)
+    assert (shop.status["upgrade"]["step"], images(shop, "upgrader")) == ("scheduled", set())
+    shop.now += 43 * 3600 + 60
+    await shop.settle()
+    assert shop.status["engineVersion"] == "18"
+
+
+async def test_the_old_version_serves_again_if_the_upgrader_is_lost_and_three_losses_end_it(shop: Stage) -> None:
+    shop.world.upgrades.switches = False
+    await upgrade(shop)
+    for _ in range(3):
+        assert (shop.status["status"], shop.world.writers()) == ("upgrading", [])
+        shop.kube.remove("Pod", KEY.namespace, next(name for name in shop.named("Pod") if "upgrader" in name))
+        shop.world.upgrades.prepares = False
+        await shop.settle()
+        assert (shop.status["engineVersion"], len(shop.world.writers())) == ("17", 1)
+        shop.world.upgrades.prepares = True
+        await shop.settle()
+    assert "3 cut-overs were interrupted" in shop.status["upgrade"]["message"]
+
+
+async def test_a_lower_version_in_the_spec_undoes_nothing(shop: Stage) -> None:
+    await upgrade(shop)
+    change(shop, engineVersion="17")
+    await shop.settle()
+    assert (shop.status["engineVersion"], images(shop, "instance")) == ("18", {"engine:18"})
+    assert any("--undo" in each["message"] for each in told(shop).values())
+
+
+async def test_an_undo_is_not_followed_by_another_upgrade_or_check(shop: Stage) -> None:
+    annotate(shop, ANNOTATION_CHECK, "18/first")
+    await upgrade(shop)
+    attempts = shop.world.upgrades.attempts
+    assert (await undo(shop))["snapshot"] in shop.named("Snapshot")
+    assert (shop.status["engineVersion"], images(shop, "instance")) == ("17", {"engine:17"})
+    assert (told(shop)["EngineVersionCurrent"]["reason"], shop.world.upgrades.attempts) == (
+        "UpgradeDeclined",
+        attempts + 1,
+    )
+
+
+async def test_the_way_back_is_kept_for_a_day(shop: Stage) -> None:
+    await upgrade(shop)
+    assert LEFT_VERSION in pins(shop)
+    shop.now += UNDO_S
+    await shop.settle()
+    assert LEFT_VERSION not in pins(shop)
+    assert "restore the backup at a time before" in (await undo(shop))["conditions"][0]["message"]
