@@ -17,7 +17,7 @@ def test_a_secondary_follows(scratch: Path) -> None:
         eu, us = both.regions
         eu.local.ask("create table notes as select 'a' note")
         both.join()
-        assert "primary" in refuse(us.local, "upgrade", NAME, "--to", "18")
+        assert "name the --context of region eu" in refuse(us.local, "upgrade", NAME, "--to", "18")
 
         eu.local.borealis("upgrade", NAME, "--to", "18")
         eu.local.ask("insert into notes values ('b')")

@@ -15,7 +15,7 @@ from borealis_manage.cli.options import (
 )
 from borealis_manage.errors import CommandError, OperationFailed
 from borealis_manage.kube.client import ApiClient, Object
-from borealis_manage.operations import backtracks, clusters
+from borealis_manage.operations import backtracks, clusters, snapshots
 from borealis_manage.operations.maintenance import upgrades
 from borealis_manage.operations.waiting import FOR_THE_OPERATOR
 
@@ -105,6 +105,7 @@ def _undo(client: ApiClient, live: Object, *, asks: bool, timeout: float) -> tup
     path = backtracks.begin_backtrack(client, client.namespace, name, {"undoUpgrade": True})
     with output.awaiting(FOR_THE_OPERATOR) as progress:
         done = backtracks.await_backtrack(client, path, progress, timeout=timeout)
-    upgrades.withdraw_upgrade(client, name)
+        upgrades.withdraw_upgrade(client, name)
+        snapshots.await_snapshot(client, done["status"]["snapshot"], progress, timeout)
     said = f"{name} runs {change['from']} again; Snapshot {done['status']['snapshot']} has what was left behind"
     return clusters.read_named(client, name), said

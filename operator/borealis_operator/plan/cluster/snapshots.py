@@ -25,6 +25,7 @@ from borealis_operator.plan.conditions import Condition, condition, stamp_condit
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance, find_stranded_position
 from borealis_operator.plan.storage.pins import pin_name
+from borealis_operator.plan.storage.window import LEFT_VERSION
 from borealis_operator.render.objects import rfc3339
 
 CREATING, AVAILABLE, FAILED = "creating", "available", "failed"
@@ -39,6 +40,7 @@ class Position:
     lsn: int
     epoch: int
     major: str = ""  # of the data there; empty: the one that the cluster runs
+    at: float = 0.0  # when it was the end of the log; 0: now
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,6 +91,8 @@ def judge_pin(pin: Pin, config: VolumeConfig, storage: Sequence[StorageStatus]) 
     if knowing < WRITE_QUORUM:
         return Unpinned(reason="Pinning", message=_await_members(pin.lsn))
     images = [image for s in storage for image in s.images if image.complete]
+    if Pin(name=LEFT_VERSION, lsn=pin.lsn) in (config.pins or ()):  # which has held the position since it was the end
+        return Kept(lsn=pin.lsn, start=max((each.redo_lsn for each in images if each.end_lsn <= pin.lsn), default=0))
     if any(image.end_lsn > pin.lsn for image in images):
         return Passed()
     starts = [s.log_start for s in storage if s.log_start]
@@ -109,7 +113,7 @@ def _choose_position(
 ) -> Position | Unpinned:
     change = read_version_change(facts.cluster.status.raw)
     if change.left_lsn and snapshot.left_behind == format_lsn(change.left_lsn):
-        return Position(lsn=change.left_lsn, epoch=change.epoch, major=change.old)
+        return Position(lsn=change.left_lsn, epoch=change.epoch, major=change.old, at=change.at)
     if snapshot.last_replayed and find_stranded_instance(facts) and (lsn := find_stranded_position(facts)):
         return Position(lsn=lsn, epoch=facts.cluster.status.epoch)
     return decide_position(writer, storage)
@@ -195,7 +199,7 @@ def _render(snapshot: Snapshot, found: Position | Kept | Unpinned, facts: Facts)
                 "lsn": format_lsn(found.lsn),
                 "epoch": found.epoch,
                 "clusterUid": facts.cluster.uid,
-                "time": now,
+                "time": rfc3339(found.at) if found.at else now,
                 "engineVersion": found.major or facts.cluster.spec.engine_version,
                 **({"imageVariant": variant} if (variant := facts.cluster.spec.image_variant) else {}),
                 **_render_key(facts.volume),
