@@ -2284,6 +2284,7 @@ spec:
                     ProxyReady with spec.proxy.enabled; GlobalRole and GlobalReplication with spec.global;
                     ReadersCurrent with spec.maxReaderLag; CustomEndpointsReady with spec.customEndpoints;
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
+                    EngineVersionCurrent after a major upgrade that has failed or was undone;
                     TablesHaveKeys while a table of MySQL has no primary key; SlotsHealthy with replication slots;
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;

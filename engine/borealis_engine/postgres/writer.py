@@ -104,7 +104,7 @@ class PostgresWriter:
         await watch_writes(self._sql_address, look, every_s)
 
     async def await_transactions(self, seconds: float) -> None:
-        """Watch pg_stat_activity."""
+        """Watch the open transactions in pg_stat_activity."""
         with sql_errors():
             await await_transactions(self._sql_address, seconds)
 

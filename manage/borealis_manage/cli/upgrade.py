@@ -1,4 +1,4 @@
-"""`borealis upgrade`."""
+"""The command `borealis upgrade`, with its check and its undo."""
 
 from typing import Annotated
 

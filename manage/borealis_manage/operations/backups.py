@@ -11,7 +11,7 @@ from functools import cache
 from typing import Final
 
 from borealis_engine.backup.store import choice, survey
-from borealis_engine.backup.store.contents import IMAGE_VARIANT, About, Contents
+from borealis_engine.backup.store.contents import IMAGE_VARIANT, About, Contents, read_major
 from borealis_engine.backup.store.key_ring import read_key_ring
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.backup.store.report import render_progress
@@ -99,7 +99,7 @@ def find_restored_spec(
             contents = await _choose(opened, cluster, Point(time=moment), asked=uid, live=store.uid)
         with _mapping_errors(f"{cluster} with uid {contents.uid}"):
             restorable = await choice.choose_restorable(contents, Point(time=moment))
-        about = replace(await contents.about(), major=await contents.read_major(restorable.image))
+        about = replace(await contents.about(), major=await read_major(contents, restorable.image))
         return about, await read_key_ring(contents), await contents.read_text(IMAGE_VARIANT)
 
     about, ring, variant = read_store(store, describe)

@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
-from borealis_engine.backup.store.contents import ABOUT, Contents
+from borealis_engine.backup.store.contents import ABOUT
 from borealis_engine.testing.backups import FakeBackup, make_ring
 from borealis_manage.errors import CommandError
 from borealis_manage.operations.backups import find_restored_spec
@@ -18,7 +18,7 @@ from borealis_manage.operations.object_stores import StoreAccess
 @pytest.fixture(autouse=True)
 def images_before_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
     """The images of a FakeBackup have no manifests to read."""
-    monkeypatch.setattr(Contents, "read_major", AsyncMock(return_value="16"))
+    monkeypatch.setattr("borealis_manage.operations.backups.read_major", AsyncMock(return_value="16"))
 
 
 async def test_the_spec_is_that_of_the_backup_with_the_uid(tmp_path: Path) -> None:

@@ -223,14 +223,6 @@ class Contents:
         except (TypeError, ValueError) as error:
             raise ObjectMalformed(f"{self.folder}{ABOUT} is damaged: {error}") from error
 
-    async def read_major(self, image: BackupImage) -> str:
-        """Return the major version of an image, which differs from `About.major` before an upgrade."""
-
-        def parse(data: bytes) -> str:
-            return parse_head(data).description.major if image.initial else parse_manifest(data).point.major
-
-        return await _read_object(self.store, self.folder + image.place(image.name), parse)
-
     async def read_text(self, name: str) -> str:
         """Return NAMESPACE or IMAGE_VARIANT; empty if the backup lacks it, as one of an older release does."""
         try:
@@ -341,3 +333,12 @@ async def find_backups(store: ObjectStore, cluster: str) -> list[Contents]:
         with suppress(ObjectMissing):  # the folder is no backup
             found.append(((await contents.about()).began_at, contents))
     return [contents for _, contents in sorted(found, key=lambda pair: -pair[0])]
+
+
+async def read_major(contents: Contents, image: BackupImage) -> str:
+    """Return the major version of an image, which differs from `About.major` before an upgrade."""
+
+    def parse(data: bytes) -> str:
+        return parse_head(data).description.major if image.initial else parse_manifest(data).point.major
+
+    return await _read_object(contents.store, contents.folder + image.place(image.name), parse)

@@ -11,7 +11,7 @@ from psycopg import sql
 
 from borealis_engine.contract.proxy import PROXY_ROLE
 from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
-from borealis_engine.postgres.upgrade.survey import SORTED, DatabaseSurvey, Subscription, Survey, abridge
+from borealis_engine.postgres.upgrade.survey import SORTED, DatabaseSurvey, ServerSurvey, SubscriptionState, abridge
 
 SUBSCRIPTIONS_SINCE: Final = 17  # the old major version from which pg_upgrade keeps their state
 _OWNER: Final = sql.SQL("""
@@ -43,8 +43,8 @@ _TABLES: Final = """
 """
 
 
-async def disown_publications(sql_address: SqlAddress, survey: Survey) -> None:
-    """Give the old server's publications of all tables to the superuser. A dump can restore no other owner."""
+async def disown_publications(sql_address: SqlAddress, survey: ServerSurvey) -> None:
+    """Make the superuser own the old server's publications of all tables. A dump can restore no other owner."""
     for name, database in survey.databases.items():
         for publication in database.publications:
             async with session(sql_address, name) as connection:
@@ -86,7 +86,7 @@ async def carry_database(connection: Session, database: DatabaseSurvey, *, sourc
         await _carry_subscription(connection, subscription)
 
 
-async def _carry_subscription(connection: Session, it: Subscription) -> None:
+async def _carry_subscription(connection: Session, it: SubscriptionState) -> None:
     given: Mapping[str, object] = {"name": it.name, "enabled": it.is_enabled, "tables": it.tables, "lsn": it.remote_lsn}
     await connection.execute(_TABLES, given)
 
@@ -107,7 +107,7 @@ async def update_extensions(connection: Session, database: str) -> AsyncIterator
             yield f"in database {database}, extension {name} keeps its version: {error.diag.message_primary}"
 
 
-async def carry_role_records(connection: Session, survey: Survey) -> None:
+async def carry_role_records(connection: Session, survey: ServerSurvey) -> None:
     """Restore which roles a DatabaseRole manages. Roles keep their OIDs."""
     for record in survey.role_records:
         await connection.execute("insert into pg_shseclabel values (%s, 'pg_roles'::regclass, %s, %s)", record)

@@ -35,7 +35,7 @@ from borealis_engine.postgres.upgrade import carrying
 from borealis_engine.postgres.upgrade.pg_upgrade import run_pg_upgrade
 from borealis_engine.postgres.upgrade.slot_transfer import create_slots, store_slots
 from borealis_engine.postgres.upgrade.statistics import mark_incomplete
-from borealis_engine.postgres.upgrade.survey import Survey, list_obstacles, take_survey
+from borealis_engine.postgres.upgrade.survey import ServerSurvey, list_obstacles, take_survey
 from borealis_engine.sql_engine.major_upgrade import Conversion, Converted
 from borealis_engine.sql_engine.server import Server
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose
@@ -104,7 +104,7 @@ class PostgresUpgrade:
                 raise CommandFailed("the new server has written more WAL than expected: see its background workers")
         return Converted(lowest=lowest, notes=tuple(notes))
 
-    def _choose_settings(self, survey: Survey) -> Mapping[str, str]:
+    def _choose_settings(self, survey: ServerSurvey) -> Mapping[str, str]:
         """Return the parameters of the new server under pg_upgrade."""
         libraries = [*self._libraries, self._parameters.get(PRELOAD, "").strip()]
         return {
@@ -142,7 +142,7 @@ class PostgresUpgrade:
         finally:
             await postmaster.stop()
 
-    async def _carry(self, sql_address: SqlAddress, survey: Survey) -> Sequence[str]:
+    async def _carry(self, sql_address: SqlAddress, survey: ServerSurvey) -> Sequence[str]:
         """Complete all catalogs, and return notes for the user."""
         notes, obstacles = list[str](), list[str]()
         for name, database in survey.databases.items():
@@ -161,7 +161,7 @@ class PostgresUpgrade:
         return notes
 
 
-async def _transfer_slots(sql_address: SqlAddress, survey: Survey, conversion: Conversion) -> Lsn:
+async def _transfer_slots(sql_address: SqlAddress, survey: ServerSurvey, conversion: Conversion) -> Lsn:
     """Choose where the log goes on, and store the slots for that place. Return `Converted.lowest`.
 
     It is the start of a segment, because replay reads from there on and refuses WAL pages of another version.

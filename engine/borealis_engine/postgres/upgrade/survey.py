@@ -52,7 +52,7 @@ _SUBSCRIPTIONS: Final = """
 """
 
 
-class Subscription(NamedTuple):
+class SubscriptionState(NamedTuple):
     """How far a subscription has come."""
 
     name: str
@@ -70,12 +70,12 @@ class DatabaseSurvey:
     publications: Mapping[str, int]  # the same of those of all tables, unless a superuser owns them
     functions: tuple[str, ...]  # definitions of Borealis's own, which pg_dump leaves out
     orders: Mapping[tuple[str, str], str]  # the version that each index was built with, by index and collation
-    subscriptions: tuple[Subscription, ...]
+    subscriptions: tuple[SubscriptionState, ...]
     unstable: tuple[str, ...]  # columns whose values would name other objects after the upgrade
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Survey:
+class ServerSurvey:
     """What the old version has."""
 
     databases: Mapping[str, DatabaseSurvey]
@@ -85,7 +85,7 @@ class Survey:
     most_relations: int  # of one database; pg_dump locks all of its tables at once
 
 
-async def take_survey(sql_address: SqlAddress, origin: Lsn) -> Survey:
+async def take_survey(sql_address: SqlAddress, origin: Lsn) -> ServerSurvey:
     """Read all databases. The slots of a cluster whose log began elsewhere than at `origin` are left out."""
     async with session(sql_address) as connection:
         names = [str(name) for (name,) in await rows(connection, DATABASES)]
@@ -98,7 +98,7 @@ async def take_survey(sql_address: SqlAddress, origin: Lsn) -> Survey:
             await connection.execute(OWN_AGAIN)
             databases[name] = await _survey_database(connection)
             most = max(most, int(str((await rows(connection, "select count(*) from pg_class"))[0][0])))
-    return Survey(
+    return ServerSurvey(
         databases=databases,
         slots={name: slot for name, slot in slots.items() if slot.state.is_created and slot.origin == origin},
         role_records=tuple(records),
@@ -114,12 +114,12 @@ async def _survey_database(connection: Session) -> DatabaseSurvey:
         publications={str(name): int(str(owner)) for name, owner in await rows(connection, _PUBLICATIONS)},
         functions=tuple(str(text) for (text,) in await rows(connection, _OWN_FUNCTIONS)),
         orders={(str(index), str(collation)): str(version) for index, collation, version, _ in sorted_by if version},
-        subscriptions=tuple(map(Subscription._make, await rows(connection, _SUBSCRIPTIONS))),
+        subscriptions=tuple(map(SubscriptionState._make, await rows(connection, _SUBSCRIPTIONS))),
         unstable=tuple(str(column) for (column,) in await rows(connection, _UNSTABLE)),
     )
 
 
-def list_obstacles(survey: Survey, target: Installation, major: int) -> Iterator[str]:
+def list_obstacles(survey: ServerSurvey, target: Installation, major: int) -> Iterator[str]:
     """Yield what keeps the databases from an upgrade to the `target` installation, each with its remedy."""
     if survey.prepared:
         yield f"transactions are prepared: {abridge(survey.prepared)}; run COMMIT PREPARED or ROLLBACK PREPARED"
