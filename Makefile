@@ -13,7 +13,7 @@ SHIPPED = PG_BIN="$(or $(PG_BIN),$(CURDIR)/.programs/postgresql-$(PG_MAJOR)/bin)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup check units static test test-long test-files test-all postgresql mysql programs guests suite background installcheck sim mutants growth demo soak bench images conda-image postgis-image mysql-image s3-image image-names docs manifest e2e clean
+.PHONY: help setup check units static test test-long test-files test-all postgresql mysql programs guests suite background installcheck sim mutants growth demo soak bench images conda-image postgis-image mysql-image s3-image image-names docs screenshot manifest e2e clean
 
 help:  ## this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## */\t/' | expand -t 14
@@ -78,6 +78,7 @@ programs: postgresql
 
 guests: setup programs  # both may call apt
 	tools/prepare guests
+	tools/prepare browser
 
 # The tests of a file share servers and clusters, so a file stays with one worker. Left to itself, xdist begins the
 # files of few tests last. These take minutes, and the other workers would wait.
@@ -179,6 +180,11 @@ s3-image:
 
 image-names:
 	@echo $(OPERATOR_IMAGE) $(ENGINE_IMAGE) $(CLIENT_IMAGE) $(MYSQL_IMAGE) $(POSTGIS_IMAGE)
+
+screenshot: setup  ## the README's picture of the console
+	tools/prepare postgres
+	tools/prepare browser
+	$(BIN)/python -m tools.screenshot
 
 manifest:  ## deploy/borealis.yaml, rendered from the chart
 	deploy/render > deploy/borealis.yaml.new || { rm deploy/borealis.yaml.new; exit 1; }

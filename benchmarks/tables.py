@@ -50,6 +50,9 @@ SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {  # by block: figures that 
         "repair.mb_s": "Under those commits, a storage node catches up at {} MB/s.",
         "idle.cpu_percent": "An idle cluster uses {} % of a core.",
         "idle.mib": "Its memory is {} MiB.",
+        "console.page_ms": "The console serves the overview of such a cluster in {} ms,",
+        "console.list_ms": "and a list of 500 clusters in {} ms.",
+        "console.mib": "With 50 overviews that refresh, its peak memory is {} MiB.",
     },
 }
 TIMES: Final = {  # the keys of the median and of the slowest

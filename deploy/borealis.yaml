@@ -3280,6 +3280,36 @@ rules:
     resources: [networkpolicies]
     verbs: [create, delete, list, patch]
 ---
+# Source: borealis/templates/userroles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: borealis-view
+  labels:
+    app.kubernetes.io/name: borealis-operator
+    app.kubernetes.io/instance: borealis
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/part-of: borealis
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - {apiGroups: [borealis.dev], resources: [dbclusters, dbinstances, snapshots, backtracks, databases, databaseroles], verbs: [get, list, watch]}
+---
+# Source: borealis/templates/userroles.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: borealis-edit
+  labels:
+    app.kubernetes.io/name: borealis-operator
+    app.kubernetes.io/instance: borealis
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/part-of: borealis
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+rules:
+  - {apiGroups: [borealis.dev], resources: [dbclusters, dbinstances, snapshots, backtracks, databases, databaseroles], verbs: [get, list, watch, create, update, patch, delete, deletecollection]}
+  - {apiGroups: [borealis.dev], resources: [dbclusters/scale], verbs: [get, update, patch]}
+---
 # Source: borealis/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

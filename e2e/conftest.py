@@ -41,6 +41,7 @@ THEMES = (
     "unnoticed",
     "operations",
     "command",
+    "console",
     "drain",  # before `healing`, which leaves two storage pods on one worker
     "healing",
     "damage",

@@ -37,10 +37,13 @@ from installcheck.suite import ROLE, as_account, count, run_suite
 TARGET: Final = PROGRAMS / "postgresql-18" / "bin"
 DATABASE: Final = "regression"
 LEAST_TESTS: Final = 180  # that have to pass; a few depend on the owner of the catalogs
-# What no pg_upgrade carries over: functions in the old version's test libraries, and columns of a changed format
+# What no pg_upgrade carries over: functions in the old version's test libraries, generated columns that only a
+# child table has, and columns of a changed format
 OBSTACLES: Final = """
     select format('drop routine if exists %s cascade', oid::regprocedure) from pg_proc
     where oid >= 16384 and probin like '/%'
+    union all
+    select format('drop table %s', oid::regclass) from pg_class where relname ~ '^gtest_normal_child2?$'
     union all
     select format('alter table if exists %s drop column if exists %I cascade', attrelid::regclass, attname)
     from pg_attribute join pg_class c on c.oid = attrelid

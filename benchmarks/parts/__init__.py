@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from benchmarks.course import Course, Group
-from benchmarks.parts import failover, features, idle, mysql, production, reading, repair, starting, upgrade
+from benchmarks.parts import console, failover, features, idle, mysql, production, reading, repair, starting, upgrade
 from benchmarks.rounds import Results
 from benchmarks.run import Run
 
@@ -24,6 +24,7 @@ _PLAN: Final[Sequence[Entry]] = (
     (("cold", "reads", "lag"), reading.measure, 900),
     _alone("failover", failover.measure_postgresql, 60),
     _alone("idle", idle.measure, 200),
+    _alone("console", console.measure, 150),
     _alone("features", features.measure, 400),
     _alone("repair", repair.measure, 300),
     _alone("size", starting.measure_size, 500),

@@ -56,6 +56,22 @@ engine:
 # Empty: db.small to db.4xlarge. A table here replaces all of those. MySQL needs 1Gi of memory at least.
 instanceClasses: {}
 
+console:
+  # Runs the web console. It has no privileges: each request uses the Kubernetes token of its user.
+  enabled: false
+  # URL under which browsers reach it, such as https://console.example.com. Empty: only through `kubectl port-forward` to port 7403.
+  url: ""
+  # Prometheus that has the clusters' metrics, for charts of more than the last minutes.
+  prometheusUrl: ""
+  # Requests and limits of its container.
+  resources:
+    requests: {cpu: 50m, memory: 128Mi}
+    limits: {memory: 384Mi}
+
+userRoles:
+  # Adds Borealis's kinds to Kubernetes' roles view, edit and admin. Otherwise, bind the chart's two ClusterRoles for users yourself.
+  aggregate: true
+
 deletionProtectionPolicy:
   # The API server refuses to delete a DBCluster whose spec.deletionProtection is true, and to delete one in the foreground
   # while clones, Snapshots or the backup need its disks. The policy is cluster-scoped: enable it in one release of each

@@ -126,6 +126,17 @@ class LocalCluster:
         return "\n".join([json.dumps(status, indent=1), *logs])
 
     @contextmanager
+    def console(self) -> Iterator[tuple[str, int]]:
+        """Run `borealis console` during the block. Yield the link that logs in, and its process id."""
+        command = [str(Path(sys.executable).with_name("borealis")), "console", "--state", str(self.state)]
+        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process:
+            try:
+                assert process.stdout is not None
+                yield process.stdout.readline().strip(), process.pid
+            finally:
+                process.terminate()
+
+    @contextmanager
     def ledger(self, *, rate: int = STEADY_RATE, uri: str = "") -> Iterator["LedgerRun"]:
         """Run a ledger against `uri`, or else the writer endpoint, until the block ends."""
         with tempfile.TemporaryDirectory(dir=self.scratch) as directory:

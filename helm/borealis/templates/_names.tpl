@@ -48,3 +48,8 @@ app.kubernetes.io/part-of: borealis
 {{- end }}
 {{- $asked | default $version }}
 {{- end }}
+
+{{- define "borealis.operatorImage" -}}
+{{- $image := printf "%s:%s" .Values.operator.image.repository (.Values.operator.image.tag | default .Chart.AppVersion) }}
+{{- include "borealis.image" (dict "registry" .Values.registry "image" $image) }}
+{{- end }}

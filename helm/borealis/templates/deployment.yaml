@@ -40,7 +40,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: operator
-          image: {{ include "borealis.image" (dict "registry" .Values.registry "image" (printf "%s:%s" .Values.operator.image.repository (.Values.operator.image.tag | default .Chart.AppVersion))) }}
+          image: {{ include "borealis.operatorImage" . }}
           imagePullPolicy: {{ .Values.operator.pullPolicy }}
           command: ["borealis-operator"]
           args:

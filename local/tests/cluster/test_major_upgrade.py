@@ -22,6 +22,8 @@ OBJECTS = """
     create index on sums (md5); create statistics together on i, j from sums; analyze;
     select lo_from_bytea(4242, 'large');
     create sequence numbers; select setval('numbers', 77);
+    create unlogged table visits (id serial primary key);
+    create view instances as select * from aurora_replica_status();
     create role staff login; create extension citext version '1.4';
     select borealis_publish_all_tables('everything')
 """
@@ -41,6 +43,8 @@ def local(scratch: Path) -> Iterator[LocalCluster]:
         allow_replication(running)
         running.ask(OBJECTS)
         running.ask("create database other")
+        ask(running.uri().replace("/app", "/other"), "create table kept (id int); create role guest role borealis")
+        running.ask("alter database other set role = guest; alter database other set statement_timeout = '1ms'")
         yield running
 
 
@@ -105,7 +109,15 @@ def test_the_upgrade_keeps_all_that_users_have(local: LocalCluster) -> None:
     assert local.ask("select count(*) from pg_stats_ext") == [1]
     assert local.ask("select name from pg_available_extensions where installed_version <> default_version") == []
     local.ask("alter role staff password 'new'; drop role staff; drop extension citext; drop publication everything")
-    assert ask(local.uri().replace("/app", "/other"), "select current_database()") == [("other",)]
+    assert local.ask("select unnest(setconfig) from pg_db_role_setting where setrole = 0") == [
+        "role=guest",
+        "statement_timeout=1ms",
+    ]
+    assert (
+        local.ask("insert into visits default values returning id"),
+        local.ask("select count(*) > 0 from instances"),
+    ) == ([1], [True])
+    local.ask("alter database other reset all")
     check_integrity(local)
     agency.ask("insert into news values (3)")
     local.until(lambda: 3 in local.ask("select id from news"), "the subscription does not go on")

@@ -1,7 +1,6 @@
 """`borealis logs`: the logs of a cluster's pods as one, in words, and the logs in its object store."""
 
 import json
-import re
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Final
 
@@ -14,13 +13,10 @@ from borealis_manage.cli.options import ClusterArgument, Format, OutputOption, T
 from borealis_manage.cli.records import print_records
 from borealis_manage.errors import CommandError
 from borealis_manage.operations import clusters, times
-from borealis_manage.operations.logs import GROUPS, LogLine, LogRange, find_sources, follow_logs, read_logs
+from borealis_manage.operations.logs import GROUPS, NOISE, LogLine, LogRange, find_sources, follow_logs, read_logs
 
 COLOURS: Final = {"warning": "yellow", "error": "red", "critical": "red"}
 TRACES: Final = ("trace", "traceback")  # the field in the engine's lines, and in the operator's
-# PostgreSQL's verbose log adds a line with the place in its source to each message, and the code for success
-# to its first. mysqld begins each with the time and a thread's number.
-NOISE: Final = re.compile(r"\nLOCATION:  .*|(?<=^LOG:  )00000: |^[-\d]{10}T[\d:.]+Z \d+ (?=\[)", re.MULTILINE)
 IMPLIED: Final = ("time", "level", "message", "cluster", "logger", *TRACES)
 
 

@@ -19,6 +19,9 @@ class Borealis(RootCommand):
         "create": LateCommand("borealis_manage.cli.creation:create"),
         "list": LateCommand("borealis_manage.cli.clusters:list_clusters"),
         "status": LateCommand("borealis_manage.cli.status:status"),
+        "console": LateCommand(
+            "borealis_manage.cli.console:console", "Serve the console for a browser on this machine."
+        ),
         "top": LateCommand("borealis_manage.cli.top.command:top"),
         "sql": LateCommand("borealis_manage.cli.sql:sql"),
         "psql": LateCommand("borealis_manage.cli.sql:sql", "The same as sql."),

@@ -48,11 +48,13 @@ def require_none_running(client: ApiClient, cluster: Object) -> dict[str, Object
     return earlier
 
 
-def begin_backtrack(client: ApiClient, namespace: str, cluster: str, target: Mapping[str, object]) -> str:
+def begin_backtrack(
+    client: ApiClient, namespace: str, cluster: str, target: Mapping[str, object], *, dry_run: bool = False
+) -> str:
     """Make a Backtrack, and return its path."""
     name = snapshots.invent_name(cluster)
     manifest = clusters.render_object("Backtrack", name, {"clusterName": cluster, **target})
-    client.create(clusters.object_path("backtracks", namespace), manifest)
+    client.create(clusters.object_path("backtracks", namespace), manifest, dry_run=dry_run)
     return clusters.object_path("backtracks", namespace, name)
 
 

@@ -74,11 +74,11 @@ def change_spec(client: ApiClient, cluster: Object, fields: Mapping[str, Any]) -
     return change_cluster(client, cluster, spec=fields)
 
 
-def change_cluster(client: ApiClient, cluster: Object, **parts: Mapping[str, Any]) -> Object:
+def change_cluster(client: ApiClient, cluster: Object, *, dry_run: bool = False, **parts: Mapping[str, Any]) -> Object:
     """Merge `spec` or `metadata` into this DBCluster, and not into a later one of its name. Return the result."""
     own = cluster["metadata"]
     patch = {**parts, "metadata": {**parts.get("metadata", {}), "uid": own["uid"]}}
-    path = cluster_path(own["namespace"], own["name"])
+    path = cluster_path(own["namespace"], own["name"]) + ("?dryRun=All" if dry_run else "")
     return dict(client.request("PATCH", path, patch, kind="application/merge-patch+json"))
 
 

@@ -5,14 +5,14 @@ out. A cluster that exists is never changed: a repeated request waits for it, an
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
 from borealis_engine.contract.reasons import StatusReason, read_reason
 
-from borealis_manage.errors import AlreadyExists, InvalidArgument, Refused, RequestFailed
+from borealis_manage.errors import AlreadyExists, InvalidArgument, InvalidState, Refused, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, inheritance, snapshots
 from borealis_manage.operations.copy_keys import SAME_KEY, AskedKey, change_key
@@ -95,6 +95,18 @@ def plan_clone(
     else:
         clusters.require_running(source)
     return ClusterPlan(name=name, spec=spec, left_out=inheritance.list_left_out(source["spec"]))
+
+
+def plan_own_restore(client: ApiClient, source: Object, name: str, point: Mapping[str, str]) -> ClusterPlan:
+    """Plan a restore from the present backup of a DBCluster. Unlike `backups.plan_restore`, it opens no store."""
+    if not (backup := source["spec"].get("backup")):
+        raise InvalidState(
+            f"{source['metadata']['name']} has no backup", field="spec.backup", remedy="clone it instead"
+        )
+    place = {key: backup[key] for key in ("url", "secret") if key in backup}
+    place |= {"cluster": source["metadata"]["name"], "uid": clusters.backup_uid(source)}
+    planned = plan_cluster(client, name, inheritance.inherit(source["spec"]) | {"source": {"backup": place, **point}})
+    return replace(planned, left_out=inheritance.list_left_out(source["spec"], readers=DEFAULT_READERS))
 
 
 def find_earlier(client: ApiClient, name: str) -> Object | None:

@@ -25,7 +25,9 @@ def list_declared(client: ApiClient, kind: str, cluster: str = "") -> list[Objec
     return sorted(found, key=lambda each: (each["spec"]["clusterName"], name_in_sql(each)))
 
 
-def declare(client: ApiClient, kind: str, cluster: Object, name: str, fields: Mapping[str, Any]) -> Object:
+def declare(
+    client: ApiClient, kind: str, cluster: Object, name: str, fields: Mapping[str, Any], *, dry_run: bool = False
+) -> Object:
     """Create an object for the database or role `name`, or return an equal one. Empty fields are left out."""
     owner = cluster["metadata"]["name"]
     clusters.require_running(cluster)
@@ -33,7 +35,7 @@ def declare(client: ApiClient, kind: str, cluster: Object, name: str, fields: Ma
     spec = {"clusterName": owner, "name": name, **{key: value for key, value in fields.items() if value}}
     if (present := _find(client, kind, owner, name)) is None:
         manifest = clusters.render_object(kind, f"{owner}-{name.replace('_', '-').strip('-')}", spec)
-        return client.create(_path(client, kind), manifest)
+        return client.create(_path(client, kind), manifest, dry_run=dry_run)
     if {key: value for key, value in present["spec"].items() if key != "passwordRevision"} | {"name": name} != spec:
         called = present["metadata"]["name"]
         remedy = f"change it with `kubectl edit {kind.lower()} {called}`"

@@ -4,6 +4,7 @@ import heapq
 import json
 import math
 import queue
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -27,6 +28,9 @@ LINGER_S: Final = 10.0  # for which a log is still followed when its pod is no l
 LEAD_IN: Final = 10  # last lines with which the log of a pod begins that is newly wanted, as a new writer's
 NEVER: Final = datetime.fromtimestamp(0, UTC)
 BACKLOG: Final = 1000  # lines that wait for a slow caller
+# PostgreSQL's verbose log adds a line with the place in its source to each message, and the code for success
+# to its first. mysqld begins each with the time and a thread's number.
+NOISE: Final = re.compile(r"\nLOCATION:  .*|(?<=^LOG:  )00000: |^[-\d]{10}T[\d:.]+Z \d+ (?=\[)", re.MULTILINE)
 Notify = Callable[[str], None]  # receives why a log cannot be read; the others go on
 
 

@@ -49,11 +49,11 @@ def pod_path(pod: Mapping[str, Any]) -> str:
     return f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{pod['metadata']['name']}"
 
 
-def read_metrics(client: ApiClient, pod: Mapping[str, Any]) -> list[str]:
+def read_metrics(client: ApiClient, pod: Mapping[str, Any], seconds: float = METRICS_S) -> list[str]:
     """Return the lines of a pod's Prometheus metrics."""
-    return read_probe(client, pod, "/metrics")
+    return read_probe(client, pod, "/metrics", seconds)
 
 
-def read_probe(client: ApiClient, pod: Mapping[str, Any], path: str) -> list[str]:
+def read_probe(client: ApiClient, pod: Mapping[str, Any], path: str, seconds: float = METRICS_S) -> list[str]:
     """Return the lines at a path of a pod's probe port, through the API server. It needs `get` on pods/proxy."""
-    return list(client.lines(f"{pod_path(pod)}:{PROBE_PORT}/proxy{path}", timeout=METRICS_S))
+    return list(client.lines(f"{pod_path(pod)}:{PROBE_PORT}/proxy{path}", timeout=seconds))

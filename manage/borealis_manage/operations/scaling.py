@@ -13,6 +13,12 @@ MANAGED_BY, MANAGER = "app.kubernetes.io/managed-by", "borealis"  # the label of
 
 def set_readers(client: ApiClient, cluster: Object, readers: int) -> Object:
     """Set spec.readers, and return the DBCluster. CommandError if an autoscaler would undo that."""
+    require_manual(cluster)
+    return clusters.change_spec(client, cluster, {"readers": readers})
+
+
+def require_manual(cluster: Object) -> None:
+    """Raise InvalidState if an autoscaler sets spec.readers."""
     name = cluster["metadata"]["name"]
     if cluster["spec"].get("readerAutoscaling"):
         raise InvalidState(
@@ -20,7 +26,6 @@ def set_readers(client: ApiClient, cluster: Object, readers: int) -> Object:
             field="spec.readerAutoscaling",
             remedy="change its minReaders and maxReaders, or remove it, with `kubectl edit`",
         )
-    return clusters.change_spec(client, cluster, {"readers": readers})
 
 
 def await_readers(client: ApiClient, name: str, progress: Progress, seconds: float) -> Object:

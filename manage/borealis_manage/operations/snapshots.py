@@ -78,7 +78,13 @@ def find_source_spec(client: ApiClient, name: str) -> Object:
 
 
 def begin_snapshot(
-    client: ApiClient, cluster: Object, name: str = "", *, retain: bool = True, last_replayed: bool = False
+    client: ApiClient,
+    cluster: Object,
+    name: str = "",
+    *,
+    retain: bool = True,
+    last_replayed: bool = False,
+    dry_run: bool = False,
 ) -> tuple[Object, bool]:
     """Ask for a Snapshot. Return it, and whether it is new: a name that the cluster has used keeps its old point."""
     clusters.require_running(cluster)
@@ -87,7 +93,7 @@ def begin_snapshot(
     spec |= {"lastReplayed": True} if last_replayed else {}
     manifest = clusters.render_object("Snapshot", name or invent_name(owner), spec)
     try:
-        return client.create(snapshot_path(client), manifest), True
+        return client.create(snapshot_path(client), manifest, dry_run=dry_run), True
     except RequestFailed as error:
         if error.status != HTTPStatus.CONFLICT:
             raise

@@ -26,7 +26,7 @@ from borealis_engine.postgres.extensions.parameters import list_replay_libraries
 from borealis_engine.postgres.formats.checkpoint import find_landing
 from borealis_engine.postgres.initdb import run_initdb
 from borealis_engine.postgres.limits import MOST_SLOTS, SLOTS
-from borealis_engine.postgres.postmaster import START_S, Postmaster, is_ready
+from borealis_engine.postgres.postmaster import LAUNCHER, START_S, Postmaster, is_ready
 from borealis_engine.postgres.server import PostgresServer
 from borealis_engine.postgres.settings import BUFFERS, ORIGINS, PRELOAD, PostgresConfiguration, command_line
 from borealis_engine.postgres.sql.replication import OPTIONS_SINCE
@@ -84,12 +84,7 @@ class PostgresUpgrade:
             raise UpgradeBlocked(*obstacles)
         with sql_errors():
             await carrying.disown_publications(server.sql_address, survey)
-        await asyncio.gather(
-            server.shut_down(is_current=True),
-            asyncio.to_thread(
-                run_initdb, self._new, conversion.new, setup.account, segment_mib=conversion.alignment // MIB
-            ),
-        )
+        await asyncio.gather(server.shut_down(is_current=True), asyncio.to_thread(self._initialize, conversion, survey))
         tell("running pg_upgrade")
         settings = self._choose_settings(survey)
         await run_pg_upgrade(
@@ -103,6 +98,15 @@ class PostgresUpgrade:
             if await recovery.shut_down(postmaster, conversion.new) >= lowest:
                 raise CommandFailed("the new server has written more WAL than expected: see its background workers")
         return Converted(lowest=lowest, notes=tuple(notes))
+
+    def _initialize(self, conversion: Conversion, survey: ServerSurvey) -> None:
+        """Create the new directory. pg_upgrade copies each database from template0, so that gets what views need."""
+        data, account = conversion.new, self._setup.account
+        run_initdb(self._new, data, account, segment_mib=conversion.alignment // MIB)
+        if used := {text for each in survey.databases.values() for text, is_used in each.functions.items() if is_used}:
+            script = "".join(text.strip().replace("\n", "\\\n") + "\n" for text in used)  # a statement is one line
+            command = [self._new.path("postgres"), "--single", "-D", str(data), "-c", "exit_on_error=on", "template0"]
+            LAUNCHER.run(command, account, cwd=data.parent, stdin=script.encode())
 
     def _choose_settings(self, survey: ServerSurvey) -> Mapping[str, str]:
         """Return the parameters of the new server under pg_upgrade."""

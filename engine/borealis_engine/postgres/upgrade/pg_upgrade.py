@@ -14,16 +14,24 @@ from borealis_engine.host.errors import BinariesMissing, CommandFailed, UpgradeB
 from borealis_engine.host.process import end_all_in, reap
 from borealis_engine.postgres import directory
 from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.formats.wal import PAGE
 from borealis_engine.postgres.postmaster import LAUNCHER, release_memory
 from borealis_engine.postgres.settings import render_settings
 from borealis_engine.sql_engine.major_upgrade import Conversion
 
 MOST_JOBS: Final = 4  # databases that are dumped and restored at once; each job has a session's memory
 LONGEST: Final = 1200  # characters of a complaint
+# These override what users have set by ALTER DATABASE
+_SESSION: Final = (
+    *("role=none", "default_transaction_read_only=off", "session_preload_libraries=", "local_preload_libraries="),
+    *(f"{kind}_timeout=0" for kind in ("statement", "lock", "idle_session", "idle_in_transaction_session")),
+)
 _OUTPUT: Final = "pg_upgrade_output.d"  # in the new directory
 _CHATTER: Final = re.compile(
     r".*\s(ok|skipped)|-+|Performing .*|Failure, exiting|Consult the last few lines.*|the probable cause.*|/.*"
+    r"|If pg_upgrade fails after.*|new cluster before continuing\.|child process exited.*|\*failure\*"
 )
+_BYSTANDER: Final = "terminating connection due to administrator command"  # of a parallel job
 _ERROR: Final = re.compile(r"\b(error|ERROR|FATAL|PANIC|DETAIL|HINT):")
 
 
@@ -46,6 +54,7 @@ async def run_pg_upgrade(
         )
     work = conversion.new.parent
     _open_old(conversion.old, settings, account)
+    await asyncio.to_thread(_restore_unlogged_sequences, conversion.old)
     directory.put_file(conversion.new / "postgresql.conf", render_settings(settings).encode(), account)
     command = [
         *(program, "--link", "--no-sync", "--username", SUPERUSER, "--socketdir", str(sockets)),
@@ -53,7 +62,8 @@ async def run_pg_upgrade(
         *("--new-bindir", str(new.directory), "--new-datadir", str(conversion.new)),
         *("--jobs", str(min(len(os.sched_getaffinity(0)), MOST_JOBS))),
     ]
-    child = LAUNCHER.spawn(command, account, work, pipes=subprocess.PIPE, variables=conversion.environment)
+    variables = {**conversion.environment, "PGOPTIONS": " ".join(f"-c {each}" for each in _SESSION)}
+    child = LAUNCHER.spawn(command, account, work, pipes=subprocess.PIPE, variables=variables)
     try:
         output, errors = await asyncio.to_thread(child.communicate)
     finally:  # its servers are daemons
@@ -77,13 +87,26 @@ def _open_old(data: Path, settings: Mapping[str, str], account: Account | None) 
     directory.put_file(data / "postgresql.auto.conf", render_settings(shared).encode(), account)
 
 
+def _restore_unlogged_sequences(data: Path) -> None:
+    """Copy the init fork of each unlogged sequence whose page is empty, which pg_dump could not read. This blocks.
+
+    Replay leaves a new init fork in the buffers, so the promotion has copied zeros. The shutdown has written it.
+    """
+    for init in data.glob("base/*/*_init"):
+        main = init.with_name(init.name.removesuffix("_init"))
+        if init.stat().st_size == PAGE and main.exists() and main.stat().st_size == PAGE and not any(main.read_bytes()):
+            main.write_bytes(init.read_bytes())
+
+
 def explain_failure(output: str, new: Path) -> str:
     """Return pg_upgrade's complaint, with the objects or errors in the files to which it refers. This blocks."""
     lines = [" ".join(line.split()) for line in output.splitlines()]
-    said = [line for line in lines if line and not _CHATTER.fullmatch(line)]
-    for file in sorted((new / _OUTPUT).glob("*/*.txt")):
-        said += file.read_text(errors="replace").splitlines()[:10]
+    told = [line.replace("is in the file:", "follows:") for line in lines if line and not _CHATTER.fullmatch(line)]
+    said = [line for line in told if _ERROR.search(line)]  # first, since the text of a query may be long
     for file in sorted((new / _OUTPUT).glob("*/log/*.log")):
         if file.name in output:
             said += [line for line in file.read_text(errors="replace").splitlines() if _ERROR.search(line)][-3:]
+    said = [line for line in said if _BYSTANDER not in line] + [line for line in told if not _ERROR.search(line)]
+    for file in sorted((new / _OUTPUT).glob("*/*.txt")):
+        said += file.read_text(errors="replace").splitlines()[:10]
     return " ".join(" ".join(said).split())[:LONGEST]

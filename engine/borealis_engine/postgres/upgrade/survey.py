@@ -27,7 +27,8 @@ _PUBLICATIONS: Final = """
     select pubname, pubowner from pg_publication join pg_roles r on r.oid = pubowner where puballtables and not rolsuper
 """
 _OWN_FUNCTIONS: Final = """
-    select pg_get_functiondef(p.oid) from pg_proc p
+    select pg_get_functiondef(p.oid), exists (select from pg_depend where refclassid = p.tableoid and refobjid = p.oid)
+    from pg_proc p
     where pronamespace = 'pg_catalog'::regnamespace and p.oid >= 16384 and prokind = 'f' and proowner = 10
         and not exists (select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')
 """
@@ -68,7 +69,9 @@ class DatabaseSurvey:
 
     extensions: Mapping[str, int]  # the OID of each one's owner
     publications: Mapping[str, int]  # the same of those of all tables, unless a superuser owns them
-    functions: tuple[str, ...]  # definitions of Borealis's own, which pg_dump leaves out
+    functions: Mapping[
+        str, bool
+    ]  # definitions of Borealis's own, which pg_dump leaves out, and whether a view uses each
     orders: Mapping[tuple[str, str], str]  # the version that each index was built with, by index and collation
     subscriptions: tuple[SubscriptionState, ...]
     unstable: tuple[str, ...]  # columns whose values would name other objects after the upgrade
@@ -112,7 +115,7 @@ async def _survey_database(connection: Session) -> DatabaseSurvey:
     return DatabaseSurvey(
         extensions={str(name): int(str(owner)) for name, owner in await rows(connection, _EXTENSIONS)},
         publications={str(name): int(str(owner)) for name, owner in await rows(connection, _PUBLICATIONS)},
-        functions=tuple(str(text) for (text,) in await rows(connection, _OWN_FUNCTIONS)),
+        functions={str(text): bool(is_used) for text, is_used in await rows(connection, _OWN_FUNCTIONS)},
         orders={(str(index), str(collation)): str(version) for index, collation, version, _ in sorted_by if version},
         subscriptions=tuple(map(SubscriptionState._make, await rows(connection, _SUBSCRIPTIONS))),
         unstable=tuple(str(column) for (column,) in await rows(connection, _UNSTABLE)),

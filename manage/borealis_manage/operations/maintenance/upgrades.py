@@ -11,7 +11,7 @@ from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import backtracks, clusters, lifecycle
 from borealis_manage.operations.maintenance.restarts import REQUEST as APPLY_NOW
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
-from borealis_manage.phrases import Argument
+from borealis_manage.phrases import Action, Argument, see
 from borealis_manage.progress import Progress
 
 CHECK_REQUEST: Final = "borealis.dev/check-upgrade"  # annotations
@@ -92,16 +92,18 @@ def upgrade_progress(field: str, request: str, cluster: Object) -> Verdict:
         else f"{cluster['spec'].get('engineVersion')}/{annotations.get(RETRY_REQUEST, '')}"
     )
     if asked != request:
-        raise Superseded(f"somebody has withdrawn the request for {name}, or has made another one", reason="Withdrawn")
+        withdrawn = Superseded(f"somebody has withdrawn or replaced the request for {name}", reason="Withdrawn")
+        raise withdrawn.add_detail(("A cut-over that had begun may complete all the same: ", *see("status", name)))
+    if clusters.is_stopped(cluster) and not (state.get("request") == request and state["step"] in ENDS):
+        remedy = ("the request stands, and goes on after ", Action("start", name))
+        raise InvalidState(f"spec.stopped of {name} is true", field="spec.stopped", reason="Stopped", remedy=remedy)
     if state.get("request") != request:
-        clusters.require_running(cluster)
         return Pending(FOR_THE_OPERATOR, noticed=False)
     if state["step"] in ("failed", "declined"):
         found = "".join(f"\n  - {each}" for each in state["obstacles"] or [state["message"]])
         raise OperationFailed(f"{name} cannot be upgraded to {to}, and is unchanged:{found}", reason="UpgradeFailed")
     if state["step"] in ENDS and not (state["step"] == "scheduled" and APPLY_NOW in annotations):
         return DONE
-    clusters.require_running(cluster)
     wait = lifecycle.find_wait(cluster, Operation.MAJOR_UPGRADE) if state["step"] == "waiting" else None
     return wait or Pending(f"{state['step']}: {state['message']}")
 

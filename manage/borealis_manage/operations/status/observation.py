@@ -43,8 +43,8 @@ class Observation:
         return self.status.get("storageNodes") or self.status.get("members") or ()
 
 
-def observe(client: ApiClient, cluster: Object, *, lag: bool = True) -> Observation:
-    """Read the objects around a DBCluster and, with `lag`, the metrics of its pods."""
+def observe(client: ApiClient, cluster: Object, *, lag: bool = True, patience: float = pods.METRICS_S) -> Observation:
+    """Read the objects around a DBCluster and, with `lag`, the metrics of the pods that answer within `patience`."""
     notes: list[str] = []
 
     def attempt(resource: str, read: Callable[[], Sequence[Object]]) -> Sequence[Object] | None:
@@ -64,7 +64,7 @@ def observe(client: ApiClient, cluster: Object, *, lag: bool = True) -> Observat
         snapshots=attempt("snapshots", partial(list_dependents, client, cluster, "snapshots")),
         notes=tuple(notes),
     )
-    return _add_gauges(client, seen) if lag else seen
+    return _add_gauges(client, seen, patience) if lag else seen
 
 
 def list_dependents(client: ApiClient, cluster: Object, plural: str) -> list[Object]:
@@ -76,7 +76,7 @@ def list_dependents(client: ApiClient, cluster: Object, plural: str) -> list[Obj
     return [each for each in found if clusters.belongs_to(each, cluster)]
 
 
-def _add_gauges(client: ApiClient, seen: Observation) -> Observation:
+def _add_gauges(client: ApiClient, seen: Observation, patience: float) -> Observation:
     """Ask the pods that may answer. Instances come first, so a copy never seems to lack log that is newer than it."""
     left_out = {each["name"] for each in seen.storage_nodes if each.get("state") in SILENT or each.get("pagesOnly")}
     statuses = (each.get("status") or {} for each in seen.instances or ())
@@ -91,7 +91,7 @@ def _add_gauges(client: ApiClient, seen: Observation) -> Observation:
         for component in ("instance", "storage"):
             asked = [pod for pod in running if pods.label(pod, pods.COMPONENT) == component]
             names = [pod["metadata"]["name"] for pod in asked]
-            answers.update(zip(names, pool.map(partial(_read_gauges, client), asked), strict=True))
+            answers.update(zip(names, pool.map(partial(_read_gauges, client, patience), asked), strict=True))
     gauges = {name: answer for name, answer in answers.items() if not isinstance(answer, CommandError)}
     if gauges or not answers or not seen.status.get("epoch"):
         return replace(seen, gauges=gauges)
@@ -104,9 +104,9 @@ def _is_forbidden(answer: object) -> bool:
     return isinstance(answer, RequestFailed) and answer.status == 403
 
 
-def _read_gauges(client: ApiClient, pod: Object) -> Gauges | CommandError:
+def _read_gauges(client: ApiClient, patience: float, pod: Object) -> Gauges | CommandError:
     try:
-        samples = (line.split() for line in pods.read_metrics(client, pod) if line.startswith("borealis_"))
+        samples = (line.split() for line in pods.read_metrics(client, pod, patience) if line.startswith("borealis_"))
         return {words[0]: float(words[1]) for words in samples if "{" not in words[0]}
     except CommandError as error:
         return error

@@ -62,7 +62,11 @@ def decide_state(facts: Facts, agenda: Agenda, field: str) -> UpgradeState | Non
 def _advance(facts: Facts, agenda: Agenda, field: str, state: UpgradeState) -> UpgradeState:
     if state.step is UpgradeStep.SCHEDULED:
         hold = _describe_hold(facts)
-        return replace(state, message=hold) if hold else _rehearse(facts, state, "the maintenance window has opened")
+        return (
+            replace(state, message=hold)
+            if hold
+            else _rehearse(facts, state, "the cut-over is due, so the rehearsal is repeated")
+        )
     assignment = find_assignment(facts)
     if assignment is None or assignment.field != field:
         return _rehearse(facts, state, "it waits until the cluster serves, and has no other use for the upgrader")

@@ -48,7 +48,9 @@ def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
     unheard = [p.name for p in (*facts.instance_pods, *list_upgraders(facts)) if p.ip and p.runs_unheard]
     if unheard:
         return Hold(reason=f"{unheard[0]} has not been heard yet", lost=False)
-    if busy := find_resyncing(facts) or _find_backtracking(facts) or find_leading_upgrader(facts):
+    if upgrader := find_leading_upgrader(facts):
+        return Hold(reason=f"{upgrader.name} changes the major version; `status.upgrade` has the expected downtime")
+    if busy := find_resyncing(facts) or _find_backtracking(facts):
         return Hold(reason=f"{busy.name} begins a new branch of the log")
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
     decision = decide_promotion(facts.instance_pods, tiers, asked=facts.memory.asked, due=due)

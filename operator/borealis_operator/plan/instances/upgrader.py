@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final
 
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.quantities import parse_quantity
@@ -20,6 +19,7 @@ from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.materializer import place_beside_instances, request_beside_instances
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
 from borealis_operator.plan.lifecycle.major_version import (
+    SILENT_S,
     Assignment,
     find_assignment,
     find_cutover_epoch,
@@ -30,8 +30,6 @@ from borealis_operator.plan.lifecycle.major_version import (
     list_upgraders,
 )
 from borealis_operator.render.upgrader import render_upgrader_pod
-
-SILENT_S: Final = 20.0  # the old version serves again much sooner
 
 
 def upgrader_steps(a: InstancesAssessment) -> Iterator[Action]:

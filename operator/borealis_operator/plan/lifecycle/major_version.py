@@ -9,7 +9,7 @@ from typing import Final
 from borealis_engine.contract.names import ENV_UPGRADER_TASK
 from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import Role
+from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.upgrade import DepartureStatus, UpgraderStage, UpgraderStatus, UpgraderTask
 from borealis_engine.contract.versions import Level
 
@@ -26,6 +26,7 @@ from borealis_operator.render.secrets import render_extensions
 from borealis_operator.render.upgrader import render_task
 
 NEAR: Final = 16 << 20  # bytes of WAL that a slot's consumer may lag when a cut-over begins
+SILENT_S: Final = 20.0  # after which an upgrader counts as lost; a busy one may be silent for seconds
 WITH_UPGRADER: Final = (UpgradeStep.REHEARSING, UpgradeStep.WAITING, UpgradeStep.SWITCHING)
 
 
@@ -142,8 +143,9 @@ def find_cutover_epoch(facts: Facts, assignment: Assignment) -> int | None:
 def find_leading_upgrader(facts: Facts) -> Pod | None:
     """Return the upgrader that leads the volume, or is about to. An election would make it begin again."""
     for pod in list_upgraders(facts):
-        status = pod.instance_status.upgrader if pod.instance_status else None
-        if status is not None and status.stage is UpgraderStage.SWITCHING:
+        last = pod.agent.status.upgrader if isinstance(pod.agent.status, InstanceStatus) else None
+        is_gone = pod.agent.suspect and (pod.agent.refused or pod.agent.silent_for > SILENT_S)
+        if last is not None and last.stage is UpgraderStage.SWITCHING and not is_gone:
             return pod
     assignment = find_assignment(facts)
     is_due = assignment is not None and find_cutover_epoch(facts, assignment) is not None

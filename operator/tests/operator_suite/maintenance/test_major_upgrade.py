@@ -142,6 +142,19 @@ async def test_the_old_version_serves_again_if_the_upgrader_is_lost_and_three_lo
     assert "3 cut-overs were interrupted" in shop.status["upgrade"]["message"]
 
 
+async def test_a_cut_over_outlasts_a_short_silence_of_the_upgrader(shop: Stage) -> None:
+    shop.world.upgrades.switches = False
+    await upgrade(shop)
+    [uid] = [shop.pod(name)["metadata"]["uid"] for name in shop.named("Pod") if "upgrader" in name]
+    shop.world.unplug(uid, silent_for=5)
+    await shop.settle()
+    assert (shop.status["upgrade"]["step"], shop.world.writers()) == ("switching", [])
+    shop.world.upgrades.prepares = False
+    shop.world.unplug(uid, silent_for=25)
+    await shop.settle()
+    assert (shop.status["upgrade"]["step"], len(shop.world.writers())) == ("rehearsing", 1)
+
+
 async def test_a_lower_version_in_the_spec_undoes_nothing(shop: Stage) -> None:
     await upgrade(shop)
     change(shop, engineVersion="17")

@@ -1,0 +1,1 @@
+"""The actions of the console: a form, then a plan, then the progress."""

@@ -1,0 +1,305 @@
+"""The actions that change a cluster: its settings, its writer, its version, and whether it runs or exists."""
+
+import hashlib
+import json
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from borealis_manage.console.forms.form import (
+    ConsoleAction,
+    Field,
+    Plan,
+    Ticket,
+    Values,
+    parse_number,
+    require,
+    spell_command,
+)
+from borealis_manage.console.forms.settings import SETTINGS, fill_in, find_changes
+from borealis_manage.console.forms.time_travel import judge_backtrack, plan_going_back
+from borealis_manage.console.visit import Visit
+from borealis_manage.errors import InvalidState, Superseded
+from borealis_manage.kube.client import Object
+from borealis_manage.operations import clusters, creation, deletion, failovers, lifecycle, scaling
+from borealis_manage.operations.maintenance import restarts, stopping, upgrades
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict
+from borealis_manage.phrases import Argument
+
+RETENTIONS: Final = ("backtrackWindow", "backupRetentionPeriod")  # a lower one gives up earlier times
+
+
+def _discard(_: object) -> Ticket:
+    return {}
+
+
+def _digest_settings(cluster: Object) -> str:
+    shown = [each.value for each in fill_in(SETTINGS, cluster)]
+    return hashlib.sha256(json.dumps(shown).encode()).hexdigest()[:16]
+
+
+def _ask_for_settings(visit: Visit) -> list[Field]:
+    before = Field(name="before", label="", kind="hidden", value=_digest_settings(visit.cluster))
+    return [*fill_in(SETTINGS, visit.cluster), before]
+
+
+def _plan_settings(visit: Visit, values: Values) -> Plan:
+    if values["before"] != _digest_settings(visit.cluster):  # the form would set them back
+        again = "open this form again"
+        raise Superseded(f"somebody has changed the settings of {visit.name} since this form was opened", remedy=again)
+    patch = find_changes(SETTINGS, values, visit.cluster)
+    if not patch:
+        raise InvalidState("no setting differs from the cluster's")
+    if "readers" in patch:
+        scaling.require_manual(visit.cluster)
+    clusters.change_cluster(visit.client, visit.cluster, dry_run=True, spec=patch)
+    effects = [f"Changes {', '.join(f'spec.{field}' for field in patch)} of {visit.name}."]
+    if {"instance", "parameters"} & patch.keys():
+        effects.append("If that needs a restart, the instances restart one after the other, in the maintenance window.")
+    if ends_backup := "backup" in patch and patch["backup"] is None:
+        effects.append("The backup ends, so later commits cannot be restored from it.")
+    words = ("patch", "dbcluster", visit.name, "--type=merge", "--patch", json.dumps({"spec": patch}))
+    return Plan(
+        effects=effects,
+        command=spell_command(visit, *words, program="kubectl"),
+        manifest={"spec": patch},
+        carry_out=lambda: _discard(clusters.change_spec(visit.client, visit.cluster, patch)),
+        loses_data=ends_backup or any(_is_lowered(visit.cluster, patch, each) for each in RETENTIONS),
+    )
+
+
+def _is_lowered(cluster: Object, patch: Object, field: str) -> bool:
+    return field in patch and bool((patch[field] or 0) < cluster["spec"].get(field, 0))
+
+
+def _judge_settings(visit: Visit, _: Ticket) -> Verdict:
+    if not clusters.is_observed(cluster := visit.cluster):
+        return Pending(FOR_THE_OPERATOR)
+    creation.require_hope(cluster)
+    if operation := lifecycle.read_operation(cluster):
+        return Pending(f"{operation.kind}: {operation.step}")
+    return (
+        DONE
+        if clusters.is_available(cluster) or clusters.is_stopped(cluster)
+        else Pending(creation.describe_wait(cluster))
+    )
+
+
+def _list_readers(visit: Visit) -> tuple[Field]:
+    names = (each["name"] for each in (visit.cluster.get("status") or {}).get("instanceEndpoints") or ())
+    return (Field(name="to", label="New writer", choices=("", *names), help="Empty: the operator chooses a reader."),)
+
+
+def _plan_switchover(visit: Visit, values: Values) -> Plan:
+    if (request := failovers.plan_failover(visit.client, visit.cluster, values["to"])) is None:
+        raise InvalidState(f"{values['to']} is the writer already", field=Argument("to"))
+
+    def carry_out() -> Ticket:
+        failovers.request_failover(visit.client, visit.cluster, request)
+        return {"epoch": str(request["epoch"]), "to": request.get("to", "")}
+
+    return Plan(
+        effects=[
+            f"{values['to'] or 'A reader'} becomes the writer. No commit is lost, and the writer's clients reconnect."
+        ],
+        command=spell_command(visit, "failover", visit.name, to=values["to"]),
+        manifest={"spec": {"failover": request}},
+        carry_out=carry_out,
+    )
+
+
+def _judge_switchover(visit: Visit, ticket: Ticket) -> Verdict:
+    request = {"epoch": parse_number(ticket, "epoch") or 0, **({"to": ticket["to"]} if ticket["to"] else {})}
+    return failovers.failover_progress(visit.cluster, request=request)
+
+
+def _plan_stop(stopped: bool, visit: Visit, _: Values) -> Plan:
+    effect = "All pods end, and the disks stay. No commit is lost." if stopped else "The pods start on the same disks."
+    return Plan(
+        effects=[effect],
+        command=spell_command(visit, "stop" if stopped else "start", visit.name),
+        manifest={"spec": {"stopped": stopped}},
+        carry_out=lambda: _discard(stopping.set_stopped(visit.client, visit.cluster, stopped=stopped)),
+    )
+
+
+def _list_later(cluster: Object) -> list[str]:
+    versions, running = clusters.engine_of(cluster).versions, (cluster.get("status") or {}).get("engineVersion")
+    return list(versions[versions.index(running) + 1 :]) if running in versions else []
+
+
+def _ask_for_version(visit: Visit) -> tuple[Field, ...]:
+    return (
+        Field(name="to", label="Version", choices=_list_later(visit.cluster)[::-1]),
+        Field(
+            name="check", label="Only rehearse it", kind="checkbox", help="Reports obstacles and the expected downtime."
+        ),
+        Field(name="now", label="Do not wait for the maintenance window", kind="checkbox"),
+    )
+
+
+def _plan_upgrade(visit: Visit, values: Values) -> Plan:
+    client, cluster, to, is_check = visit.client, visit.cluster, require(values, "to"), bool(values["check"])
+    if not upgrades.plan_upgrade(cluster, to):
+        raise InvalidState(f"{visit.name} runs {to} already", field=Argument("to"))
+    now = bool(values["now"]) and not is_check
+
+    def carry_out() -> Ticket:
+        if is_check:
+            return {"field": upgrades.CHECK, "request": upgrades.request_check(client, cluster, to)}
+        return {"field": upgrades.UPGRADE, "request": upgrades.request_upgrade(client, cluster, to, now=now)}
+
+    effects = [f"Rehearses the upgrade to {to} while the cluster serves."]
+    effects += (
+        [] if is_check else ["If that finds no obstacle, all connections but those of the proxy end for the cut-over."]
+    )
+    return Plan(
+        effects=effects,
+        command=spell_command(visit, "upgrade", visit.name, to=to, check=is_check, now=now),
+        manifest=None if is_check else {"spec": {"engineVersion": to}},
+        carry_out=carry_out,
+    )
+
+
+def _judge_upgrade(visit: Visit, ticket: Ticket) -> Verdict:
+    field = upgrades.CHECK if ticket["field"] == upgrades.CHECK else upgrades.UPGRADE
+    return upgrades.upgrade_progress(field, ticket["request"], visit.cluster)
+
+
+def _conclude_upgrade(visit: Visit, ticket: Ticket) -> str:
+    state = visit.cluster["status"][upgrades.CHECK if ticket["field"] == upgrades.CHECK else upgrades.UPGRADE]
+    expected = (
+        [] if state["step"] == "completed" else [f"the expected downtime is {state['expectedDowntimeSeconds']} s"]
+    )
+    return "; ".join([state["message"], *expected, *state["notes"]])
+
+
+def _plan_undo(visit: Visit, _: Values) -> Plan:
+    change = upgrades.plan_undo(visit.client, visit.cluster)
+    effects = [
+        f"Takes {visit.name} back from version {change['to']} to {change['from']}, in place.",
+        f"All commits since {change['time']} are left behind, and kept in a Snapshot.",
+    ]
+    return plan_going_back(
+        visit, {"undoUpgrade": True}, effects, spell_command(visit, "upgrade", visit.name, undo=True)
+    )
+
+
+def _was_upgraded(cluster: Object) -> bool:
+    change = (cluster.get("status") or {}).get("lastVersionChange") or {}
+    return bool(change.get("from", "") < change.get("to", ""))
+
+
+def _plan_maintenance(visit: Visit, _: Values) -> Plan:
+    return Plan(
+        effects=[f"Now: {each['description']}." for each in restarts.list_pending(visit.cluster)]
+        or ["Nothing is pending."],
+        command=spell_command(visit, "maintenance", "apply", visit.name),
+        manifest=None,
+        carry_out=lambda: _discard(restarts.request_maintenance(visit.client, visit.cluster)),
+    )
+
+
+def _plan_deletion(visit: Visit, values: Values) -> Plan:
+    planned = replace(deletion.plan_deletion(visit.client, visit.name), cluster=visit.cluster)
+    lifts, with_snapshots = bool(values["disable-protection"]), bool(values["with-snapshots"])
+    deletion.check_deletion(planned, deletion.list_holds(planned, with_snapshots=with_snapshots), lift_protection=lifts)
+    kept = "Its backup is completed first, and stays." if visit.cluster["spec"].get("backup") else "It has no backup."
+    effects = [f"Deletes {visit.name} and its disks. This cannot be undone.", kept]
+    effects += [f"Deletes {planned.snapshot_names}."] if planned.snapshots else []
+    begin = partial(deletion.begin_deletion, lift_protection=lifts, with_snapshots=with_snapshots)
+    return Plan(
+        effects=effects,
+        command=spell_command(visit, "delete", visit.name, disable_protection=lifts, with_snapshots=with_snapshots),
+        manifest=None,
+        carry_out=lambda: _discard(begin(visit.client, planned)),
+        loses_data=True,
+    )
+
+
+def _judge_deletion(visit: Visit, ticket: Ticket) -> Verdict:
+    live = visit.client.find(clusters.cluster_path(visit.client.namespace, visit.name))
+    return deletion.deletion_progress(live, uid=ticket["uid"])
+
+
+def _runs(cluster: Object) -> bool:
+    return not clusters.is_stopped(cluster)
+
+
+ACTIONS: Final = (
+    ConsoleAction(
+        name="modify",
+        title="Modify",
+        description="Instance class, readers, backup, parameters and the maintenance window.",
+        fields=_ask_for_settings,
+        plan=_plan_settings,
+        judge=_judge_settings,
+    ),
+    ConsoleAction(
+        name="switchover",
+        title="Switch over",
+        description="Makes a reader the writer.",
+        fields=_list_readers,
+        plan=_plan_switchover,
+        judge=_judge_switchover,
+        is_offered=lambda cluster: _runs(cluster) and not clusters.is_secondary(cluster),
+    ),
+    ConsoleAction(
+        name="maintenance",
+        title="Apply maintenance",
+        description="Does the pending restarts now, and not in the maintenance window.",
+        plan=_plan_maintenance,
+        judge=lambda visit, _: restarts.maintenance_progress(visit.cluster),
+        is_offered=lambda cluster: _runs(cluster) and bool(restarts.list_pending(cluster)),
+    ),
+    ConsoleAction(
+        name="upgrade",
+        title="Upgrade",
+        description="Rehearses a later major version, and changes to it in place.",
+        fields=_ask_for_version,
+        plan=_plan_upgrade,
+        judge=_judge_upgrade,
+        conclude=_conclude_upgrade,
+        is_offered=lambda cluster: _runs(cluster) and bool(_list_later(cluster)),
+    ),
+    ConsoleAction(
+        name="undo-upgrade",
+        title="Undo the upgrade",
+        description="Goes back to the last commit before the major upgrade.",
+        plan=_plan_undo,
+        judge=judge_backtrack,
+        is_offered=lambda cluster: _runs(cluster) and _was_upgraded(cluster),
+    ),
+    ConsoleAction(
+        name="stop",
+        title="Stop",
+        description="Ends all pods, and keeps the disks.",
+        plan=partial(_plan_stop, True),
+        judge=lambda visit, _: stopping.stop_progress(visit.cluster),
+        is_offered=_runs,
+    ),
+    ConsoleAction(
+        name="start",
+        title="Start",
+        description="Starts the stopped cluster.",
+        plan=partial(_plan_stop, False),
+        judge=lambda visit, _: stopping.start_progress(visit.cluster),
+        is_offered=clusters.is_stopped,
+    ),
+    ConsoleAction(
+        name="delete",
+        title="Delete",
+        description="Deletes the cluster and its disks.",
+        fields=lambda _: (
+            Field(name="with-snapshots", label="Also delete the Snapshots that only its disks keep", kind="checkbox"),
+            Field(
+                name="disable-protection",
+                label="Lift the deletion protection",
+                kind="checkbox",
+                path=deletion.PROTECTION,
+            ),
+        ),
+        plan=_plan_deletion,
+        judge=_judge_deletion,
+    ),
+)

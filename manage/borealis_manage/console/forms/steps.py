@@ -1,0 +1,104 @@
+"""Leads through an action: its form, its plan, the confirmation, and its progress.
+
+Invariant: only the confirmation changes anything, and only for the DBCluster whose uid the form was made for.
+"""
+
+from collections.abc import Sequence
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import urlencode
+
+import yaml
+
+from borealis_manage.console.forms import changes, creating, time_travel
+from borealis_manage.console.forms.form import ConsoleAction, Field, Plan, Values
+from borealis_manage.console.rendering import word
+from borealis_manage.console.visit import Answer, Page, Redirect, Visit
+from borealis_manage.errors import CommandError, InvalidArgument, NotFound, RequestFailed, Superseded, Unreachable
+from borealis_manage.operations.waiting import Pending
+from borealis_manage.phrases import Argument
+
+OF_CLUSTERS: Final = {each.name: each for each in (*changes.ACTIONS, *time_travel.ACTIONS, *creating.DECLARATIONS)}
+OF_NAMESPACES: Final = {creating.CREATE.name: creating.CREATE}
+CONFIRMATION: Final = "confirmation"  # the field in which the user types the cluster's name
+
+
+def list_actions(visit: Visit) -> Page:
+    """Show the changes that suit the cluster now."""
+    return Page("manage.html", {"actions": [each for each in changes.ACTIONS if each.is_offered(visit.cluster)]})
+
+
+def take_step(visit: Visit) -> Answer:
+    """Show the form. For a POST, show the plan, or carry it out if that was confirmed."""
+    action, given = _find_action(visit), visit.given
+    fields, uid = action.fields(visit), visit.cluster["metadata"]["uid"] if visit.name else ""
+    values = {each.name: given.get(each.name, "" if visit.is_post else each.value).strip() for each in fields}
+    shown = {"action": action, "fields": fields, "entered": values, "uid": uid, "plan": None, "faults": {}}
+    if given.get("step") == "edit" or (fields and not visit.is_post):
+        return Page("action.html", shown)
+    try:
+        if visit.is_post and given.get("uid", "") != uid:
+            raise Superseded(f"{visit.name} was deleted and recreated since this form was opened", remedy="review it")
+        plan = action.plan(visit, values)
+        shown |= {"plan": plan, "entered": {**values, **plan.fixed}, "manifest": _render_manifest(plan)}
+        if not visit.is_post or given.get("step") != "confirm":
+            return Page("action.html", shown)
+        if plan.loses_data and given.get(CONFIRMATION, "").strip() != visit.name:
+            raise InvalidArgument(f"type {visit.name} to confirm", field=Argument(CONFIRMATION))
+        ticket = {"uid": uid, **plan.carry_out()}
+    except CommandError as error:
+        if isinstance(error, RequestFailed) and error.status == HTTPStatus.UNAUTHORIZED:
+            raise
+        faults = _place_fault(error, fields)
+        back = {} if CONFIRMATION in faults else {"plan": None}
+        return Page("action.html", {**shown, **back, "faults": faults}, HTTPStatus.UNPROCESSABLE_ENTITY)
+    place = visit.locate() if visit.name else f"{visit.base}/namespaces/{visit.client.namespace}"
+    return Redirect(f"{place}/actions/{action.name}/progress?{urlencode(ticket)}")
+
+
+def show_progress(visit: Visit) -> Page:
+    """Show how far a request is. The page asks again, so no request of a browser waits."""
+    action = _find_action(visit)
+    try:
+        verdict = action.judge(visit, ticket := _Ticket(visit.given))
+        state, message = (
+            ("running", word(verdict.message))
+            if isinstance(verdict, Pending)
+            else ("done", action.conclude(visit, ticket))
+        )
+    except (RequestFailed, Unreachable):
+        raise
+    except CommandError as error:
+        state, message = "failed", word(error)
+    result = "" if action.name == "delete" and state == "done" else visit.given.get("cluster") or visit.name
+    return Page("progress.html", {"action": action, "state": state, "message": message, "result": result})
+
+
+class _Ticket(dict[str, str]):
+    """The query of a page of progress, which a user may have cut short."""
+
+    def __missing__(self, key: str) -> str:
+        raise NotFound("this link is incomplete", remedy="the cluster's overview shows what is under way")
+
+
+def _find_action(visit: Visit) -> ConsoleAction:
+    if (action := (OF_CLUSTERS if visit.name else OF_NAMESPACES).get(visit.action)) is None:
+        raise NotFound(f'there is no action "{visit.action}"')
+    return action
+
+
+def _render_manifest(plan: Plan) -> str:
+    return yaml.safe_dump(plan.manifest, sort_keys=False, allow_unicode=True).rstrip() if plan.manifest else ""
+
+
+def _place_fault(error: CommandError, fields: Sequence[Field]) -> Values:
+    """Return the message by the name of its field, or by "" if it has none in this form."""
+    labels = {each.name: each.label for each in fields}
+    if isinstance(error.field, Argument) and error.field.name in (*labels, CONFIRMATION):
+        name, error.field = error.field.name, ""
+    else:
+        path = f"{error.field}."
+        name = next(
+            (each.name for each in fields if each.path and path.replace("[", ".").startswith(f"{each.path}.")), ""
+        )
+    return {name: word(error, labels)}

@@ -1,0 +1,149 @@
+"""The actions of the time line: Snapshots, backtracks, clones and restores."""
+
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import Final
+
+from borealis_manage.console.forms.creating import NEW_NAME, judge_creation, plan_creation, read_object
+from borealis_manage.console.forms.form import ConsoleAction, Field, Plan, Ticket, Values, require, spell_command
+from borealis_manage.console.visit import Visit
+from borealis_manage.errors import AlreadyExists, CommandError, InvalidArgument
+from borealis_manage.operations import backtracks, clusters, creation, snapshots
+from borealis_manage.operations.times import parse_point
+from borealis_manage.operations.waiting import Verdict
+from borealis_manage.phrases import Argument
+
+TO: Final = Field(name="to", label="Moment", help="A time with its zone, such as 2026-03-01T14:30:00Z, or -5m.")
+SNAPSHOT: Final = Field(name="snapshot", label="Snapshot", help="Its name, instead of a moment.")
+
+
+def _parse_point(values: Values) -> dict[str, str]:
+    if values["to"] and values.get("snapshot"):
+        raise InvalidArgument("give a moment or a Snapshot, but not both", field=Argument("snapshot"))
+    if not values["to"]:
+        return {"snapshot": values["snapshot"]} if values.get("snapshot") else {}
+    try:
+        return parse_point(values["to"], datetime.now(UTC))
+    except CommandError as error:
+        error.field = Argument("to")
+        raise
+
+
+def _spell_point(point: Values) -> dict[str, str]:
+    return {"snapshot" if field == "snapshot" else "to": value for field, value in point.items()}
+
+
+def _describe_point(point: Values) -> str:
+    return next((f"Snapshot {value}" if field == "snapshot" else value for field, value in point.items()), "now")
+
+
+def plan_going_back(
+    visit: Visit, target: Mapping[str, object], effects: Sequence[str], command: str, **fixed: str
+) -> Plan:
+    """Return the plan for a Backtrack, once the API server has accepted a dry run."""
+    begin = partial(backtracks.begin_backtrack, visit.client, visit.client.namespace, visit.name, target)
+    begin(dry_run=True)
+    return Plan(
+        effects=effects,
+        command=command,
+        manifest=clusters.render_object("Backtrack", f"{visit.name}-back", {"clusterName": visit.name, **target}),
+        carry_out=lambda: {"object": begin().rpartition("/")[2]},
+        loses_data=True,
+        fixed=fixed,
+    )
+
+
+def judge_backtrack(visit: Visit, ticket: Ticket) -> Verdict:
+    """Judge the Backtrack that a ticket names."""
+    return backtracks.backtrack_progress(read_object(visit, "backtracks", ticket))
+
+
+def _plan_backtrack(visit: Visit, values: Values) -> Plan:
+    if not (point := _parse_point(values)):
+        require(values, "to")
+    target = backtracks.plan_backtrack(visit.client, visit.cluster, point)
+    effects = [
+        f"Takes all databases of {visit.name} back to {_describe_point(point)}, in place. Clients see a failover.",
+        "Later commits are left behind. Another backtrack can reach them until the backtrack window has passed.",
+    ]
+    options = _spell_point(point)
+    return plan_going_back(visit, target, effects, spell_command(visit, "backtrack", visit.name, **options), **options)
+
+
+def _plan_clone(visit: Visit, values: Values) -> Plan:
+    name, point, shares = require(values, "name"), _parse_point(values), bool(values["copy-on-write"])
+    planned = creation.plan_clone(visit.client, visit.cluster, name, point, copy_on_write=shares)
+    options = _spell_point(point)
+    command = spell_command(visit, "clone", visit.name, name, copy_on_write=shares, **options)
+    effects = [f"Creates DBCluster {name} with the data of {visit.name} as of {_describe_point(point)}."]
+    return plan_creation(visit, planned, effects, command, **options)
+
+
+def _plan_restore(visit: Visit, values: Values) -> Plan:
+    name, point = require(values, "name"), _parse_point(values)
+    planned, options = creation.plan_own_restore(visit.client, visit.cluster, name, point), _spell_point(point)
+    effects = [f"Creates DBCluster {name} from the backup of {visit.name}, as of {_describe_point(point)}."]
+    command = spell_command(visit, "backup", "restore", visit.name, name, **options)
+    return plan_creation(visit, planned, effects, command, **options)
+
+
+def _plan_snapshot(visit: Visit, values: Values) -> Plan:
+    name = values["name"] or snapshots.invent_name(visit.name)
+    begin = partial(snapshots.begin_snapshot, visit.client, visit.cluster, name)
+    checked, is_new = begin(dry_run=True)
+    if not is_new:
+        raise AlreadyExists(f"Snapshot {name} exists already", field=Argument("name"))
+    return Plan(
+        effects=[f"Keeps the present state of {visit.name} as Snapshot {name}, until you delete it."],
+        command=spell_command(visit, "snapshot", "create", visit.name, name),
+        manifest=clusters.render_object("Snapshot", name, checked["spec"]),
+        carry_out=lambda: {"object": begin()[0]["metadata"]["name"]},
+        fixed={"name": name},
+    )
+
+
+ACTIONS: Final = (
+    ConsoleAction(
+        name="backtrack",
+        title="Backtrack",
+        description="Takes the running cluster back in time, in place.",
+        fields=lambda _: (TO, SNAPSHOT),
+        plan=_plan_backtrack,
+        judge=judge_backtrack,
+    ),
+    ConsoleAction(
+        name="clone",
+        title="Clone",
+        description="Creates another cluster with this one's data. Without a moment, it has the present ones.",
+        fields=lambda _: (
+            NEW_NAME,
+            TO,
+            SNAPSHOT,
+            Field(
+                name="copy-on-write",
+                label="Copy on write",
+                kind="checkbox",
+                help="The clone stores only what changes, and needs its source.",
+            ),
+        ),
+        plan=_plan_clone,
+        judge=judge_creation,
+    ),
+    ConsoleAction(
+        name="restore",
+        title="Restore",
+        description="Creates another cluster from the backup. Without a moment, it has the last commit in the store.",
+        fields=lambda _: (NEW_NAME, TO),
+        plan=_plan_restore,
+        judge=judge_creation,
+    ),
+    ConsoleAction(
+        name="snapshot",
+        title="Take a Snapshot",
+        description="A Snapshot copies nothing, and is ready within seconds.",
+        fields=lambda _: (Field(name="name", label="Name", path="metadata.name", help="Empty: one with the time."),),
+        plan=_plan_snapshot,
+        judge=lambda visit, ticket: snapshots.snapshot_progress(read_object(visit, "snapshots", ticket)),
+    ),
+)

@@ -1,0 +1,57 @@
+"""`borealis-console`: the console that the chart runs for many users. It has no credentials of its own."""
+
+import argparse
+import sys
+from functools import partial
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+import urllib3
+from aiohttp import web
+
+from borealis_manage.console.logins import TokenLogins
+from borealis_manage.console.server import Console, share_connections
+from borealis_manage.kube.client import ApiClient
+from borealis_manage.kube.contexts import DEFAULT_NAMESPACE
+
+PORT: Final = 7403
+
+
+def make_shared_console(server: str, authority: Path, urls: list[str], prometheus: str = "") -> Console:
+    """Return a console for an API server whose certificate `authority` has signed."""
+    client = ApiClient(
+        place="Kubernetes",
+        namespace=DEFAULT_NAMESPACE,
+        server=server.rstrip("/"),
+        local=False,
+        open_pool=partial(urllib3.PoolManager, ca_certs=str(authority)),
+        credentials=dict,
+    )
+    logins = TokenLogins(share_connections(client), is_secure=all(url.startswith("https:") for url in urls))
+    return Console(logins, urls, prometheus=prometheus)
+
+
+def parse_origin(url: str) -> str:
+    """Return a URL as browsers send it in `Origin`."""
+    parts = urlsplit(url.lower())
+    if parts.scheme not in ("http", "https") or not parts.hostname or parts.path.strip("/"):
+        raise argparse.ArgumentTypeError(f"{url!r}: give a URL without a path, such as https://console.example.com")
+    return f"{parts.scheme}://{parts.netloc.removesuffix(':443' if parts.scheme == 'https' else ':80')}"
+
+
+def main() -> None:
+    """Run the program `borealis-console`."""
+    parser = argparse.ArgumentParser(prog="borealis-console", description="Serves the console to users with tokens.")
+    parser.add_argument("--ca-file", type=Path, required=True, help="the authority of the API server's certificate")
+    parser.add_argument("--server", default="https://kubernetes.default.svc", help="URL of the API server")
+    parser.add_argument("--url", type=parse_origin, action="append", help="under which browsers reach it; repeatable")
+    parser.add_argument("--prometheus-url", default="", help="for charts of more than the last minutes")
+    parser.add_argument("--address", help="on which it listens; default: all")
+    parser.add_argument("--port", type=int, default=PORT)
+    given = parser.parse_args()
+    if not given.ca_file.is_file():
+        sys.exit(f"borealis-console: --ca-file: there is no file {given.ca_file}")
+    urls = given.url or [f"http://{host}:{given.port}" for host in ("localhost", "127.0.0.1")]
+    console = make_shared_console(given.server, given.ca_file, urls, given.prometheus_url)
+    web.run_app(console.make_application(), host=given.address, port=given.port, access_log=None, shutdown_timeout=2)

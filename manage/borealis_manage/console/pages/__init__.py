@@ -1,0 +1,1 @@
+"""The pages that only show. Each is a blocking function of a `Visit`."""

@@ -1,0 +1,88 @@
+"""How to connect. The password is read only for a POST, so no link and no refresh ever shows it."""
+
+import shlex
+from collections.abc import Mapping
+from typing import Final
+from urllib.parse import quote
+
+import yaml
+from borealis_engine.contract.engines import POSTGRESQL
+
+from borealis_manage.console.visit import Page, Visit
+from borealis_manage.errors import NotFound, Unavailable
+from borealis_manage.kube.client import Object
+from borealis_manage.operations import access, clusters, declarations
+
+PASSWORD: Final = "DB_PASSWORD"  # the variable from which the snippets take it
+
+
+def show_connect(visit: Visit) -> Page:
+    """Show the snippets for the chosen endpoint, database and role."""
+    client, cluster, given = visit.client, visit.cluster, visit.given
+    engine, spec, status = clusters.engine_of(cluster), cluster["spec"], cluster.get("status") or {}
+    master = spec.get("masterUsername", "borealis")
+    secrets = {master: (status.get("masterUserSecret") or {}).get("name") or f"{visit.name}-master"}
+    for role in declarations.list_declared(client, declarations.ROLE, visit.name):
+        if name := (role.get("status") or {}).get("secretName"):
+            secrets[declarations.name_in_sql(role)] = name
+    declared = map(declarations.name_in_sql, declarations.list_declared(client, declarations.DATABASE, visit.name))
+    databases = list(dict.fromkeys([spec.get("databaseName") or engine.default_database, *declared]))
+    endpoints = _list_endpoints(cluster)
+    choices = {"endpoint": list(endpoints), "database": databases, "role": list(secrets)}
+    chosen = {name: given[name] if given.get(name) in known else known[0] for name, known in choices.items()}
+    host, secret = endpoints[chosen["endpoint"]], secrets[chosen["role"]]
+    login = access.Login(
+        host=_find_host(visit, host),
+        port=engine.port,
+        user=chosen["role"],
+        password="",
+        database=chosen["database"],
+        engine=engine,
+    )
+    password = ""
+    if visit.is_post:
+        if "password" not in (values := access.read_secret(client, client.namespace, secret) or {}):
+            raise NotFound(f"Secret {secret} has no password yet", remedy="wait until the cluster is available")
+        password = values["password"].decode(errors="replace")
+    shown = {"choices": choices, "chosen": chosen, "login": login, "secret": secret, "password": password}
+    return Page("connect.html", {**shown, "snippets": render_snippets(login, secret)})
+
+
+def _list_endpoints(cluster: Object) -> dict[str, str]:
+    status = cluster.get("status") or {}
+    return {
+        **({} if clusters.is_secondary(cluster) else {"writer": access.endpoint_name(cluster, reader=False)}),
+        "readers": access.endpoint_name(cluster, reader=True),
+        **({"proxy": status["proxyEndpoint"]} if status.get("proxyEndpoint") else {}),
+        **{f"custom: {each['name']}": each["endpoint"] for each in status.get("customEndpoints") or ()},
+    }
+
+
+def _find_host(visit: Visit, name: str) -> str:
+    """Local mode has no DNS, so it needs the address of the Service."""
+    try:
+        return access.find_address(visit.client, visit.cluster, name) if visit.client.local else name
+    except Unavailable:  # the cluster is being created
+        return name
+
+
+def render_snippets(login: access.Login, secret: str) -> Mapping[str, str]:
+    """Return a way to connect for each kind of client, by its title."""
+    host, port, user, database = login.host, login.port, login.user, login.database
+    place = f"host={host!r}, port={port}, user={user!r}"
+    if login.engine is POSTGRESQL:
+        shell = {"psql": shlex.join(["psql", "-h", host, "-p", str(port), "-U", user, "-d", database])}
+        python, options = f"psycopg.connect({place}, dbname={database!r}", "&sslmode=require"
+    else:
+        shell = {"mysql": shlex.join(filter(None, ["mysql", "-h", host, "-P", str(port), "-u", user, "-p", database]))}
+        python, options = f"pymysql.connect({place}, database={database or None!r}", "&sslMode=REQUIRED"
+    variables = {"DB_HOST": host, "DB_PORT": str(port), "DB_NAME": database, "DB_USER": user}
+    environment: list[Object] = [{"name": name, "value": value} for name, value in variables.items()]
+    environment.append({"name": PASSWORD, "valueFrom": {"secretKeyRef": {"name": secret, "key": "password"}}})
+    return {
+        **shell,
+        "JDBC": f"jdbc:{login.engine.scheme}://{host}:{port}/{quote(database)}?user={quote(user)}{options}",
+        "Python": f"import os\nimport {python.partition('.')[0]}\n\n"
+        f"connection = {python}, password=os.environ[{PASSWORD!r}])",
+        "A pod's environment": yaml.safe_dump({"env": environment}, sort_keys=False).rstrip(),
+    }

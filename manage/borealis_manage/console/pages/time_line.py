@@ -1,0 +1,50 @@
+"""One time line with all that a cluster can be taken back to."""
+
+from datetime import UTC, datetime
+from typing import Final
+
+from borealis_manage.console.charts import label_times, place
+from borealis_manage.console.visit import Page, Visit
+from borealis_manage.operations.status.assembly import assemble
+from borealis_manage.operations.status.history import list_marks
+from borealis_manage.operations.status.observation import Observation
+from borealis_manage.operations.status.overview import Restorable
+from borealis_manage.operations.times import render_time
+
+ALL: Final = "all"
+SPANS: Final = {"15 minutes": 900, "1 hour": 3600, "24 hours": 86400, ALL: 0}
+SIGNS: Final = {"snapshot": "◆", "failover": "▲", "backtrack": "↺", "upgrade": "⇧"}
+
+
+def show_time_line(visit: Visit) -> Page:
+    """Show the restorable ranges and the marks, and let the user pick a moment."""
+    now, marks = datetime.now(UTC).replace(microsecond=0), list_marks(visit.client, visit.cluster)
+    overview = assemble(Observation(now=now, cluster=visit.cluster))
+    ranges = {"Backtrack": overview.backtrack, "Backup": overview.backup}
+    starts = [_parse(each.earliest) for each in ranges.values() if each and each.earliest]
+    starts += [each.time.timestamp() for each in marks]
+    end = now.timestamp()
+    chosen = visit.given["span"] if visit.given.get("span") in SPANS else ALL
+    first = min(starts, default=_parse(visit.cluster["metadata"]["creationTimestamp"]))
+    span = (end - SPANS[chosen] if SPANS[chosen] else min(int(first), end - 10), end)
+    values = {
+        "spans": SPANS,
+        "chosen": chosen,
+        "span": span,
+        "times": label_times(span),
+        "lanes": [(name, each, _place_range(each, span)) for name, each in ranges.items()],
+        "marks": [(each, place(each.time.timestamp(), span), render_time(each.time)) for each in reversed(marks)],
+        "signs": SIGNS,
+    }
+    return Page("time_line.html", values)
+
+
+def _place_range(restorable: Restorable | None, span: tuple[float, float]) -> tuple[float, float] | None:
+    if restorable is None or not restorable.earliest:
+        return None
+    left = place(_parse(restorable.earliest), span)
+    return left, max(0.5, (place(_parse(restorable.latest), span) if restorable.latest else 100) - left)
+
+
+def _parse(time: str) -> float:
+    return datetime.fromisoformat(time).timestamp()

@@ -1,0 +1,71 @@
+"""What has happened to a cluster: its events, and the marks on its time line."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+from urllib.parse import urlencode
+
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations.status.observation import list_dependents
+
+FAILOVERS: Final = ("FailoverStarted", "SwitchoverStarted", "GlobalFailover")  # reasons of events
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Happening:
+    """Something that has happened at one time."""
+
+    time: datetime
+    kind: str  # the reason of an event; or `snapshot`, `failover`, `backtrack` or `upgrade`
+    text: str
+    is_warning: bool = False
+    snapshot: str = ""  # its name, if it is one
+
+
+def list_events(client: ApiClient, cluster: Object) -> list[Happening]:
+    """Return the events of a DBCluster that Kubernetes still has, the oldest first."""
+    own = cluster["metadata"]
+    query = urlencode({"fieldSelector": f"involvedObject.name={own['name']}"})
+    found = (
+        Happening(
+            time=datetime.fromisoformat(each.get("lastTimestamp") or each["metadata"]["creationTimestamp"]),
+            kind=each.get("reason", ""),
+            text=each.get("message", ""),
+            is_warning=each.get("type") == "Warning",
+        )
+        for each in client.items(f"/api/v1/namespaces/{own['namespace']}/events?{query}")
+        if each["involvedObject"].get("uid") == own["uid"]
+    )
+    return sorted(found, key=lambda each: each.time)
+
+
+def list_marks(client: ApiClient, cluster: Object) -> list[Happening]:
+    """Return Snapshots, failovers, backtracks and the last upgrade, the oldest first."""
+    marks = [*_list_in_status(cluster.get("status") or {})]
+    last = next((each.time for each in marks if each.kind == "failover"), None)
+    for event in list_events(client, cluster):
+        if event.kind in FAILOVERS and (last is None or (last - event.time).total_seconds() > 2):
+            marks.append(Happening(time=event.time, kind="failover", text=event.text))
+    for each in list_dependents(client, cluster, "snapshots"):
+        name, status = each["metadata"]["name"], each.get("status") or {}
+        if status.get("status") == "available" and status.get("time"):
+            marks.append(
+                Happening(time=datetime.fromisoformat(status["time"]), kind="snapshot", text=name, snapshot=name)
+            )
+    for each in list_dependents(client, cluster, "backtracks"):
+        if left := (status := each.get("status") or {}).get("leftTime"):
+            marks.append(
+                Happening(time=datetime.fromisoformat(left), kind="backtrack", text=f"to {status.get('point')}")
+            )
+    return sorted(marks, key=lambda each: each.time)
+
+
+def _list_in_status(status: Object) -> Iterator[Happening]:
+    """Events last an hour, and the status keeps the last of each kind."""
+    if (failover := status.get("lastFailover") or {}).get("startTime"):
+        text = f"from {failover.get('oldWriter') or 'no writer'} to {failover.get('newWriter') or 'no writer yet'}"
+        yield Happening(time=datetime.fromisoformat(failover["startTime"]), kind="failover", text=text)
+    if (change := status.get("lastVersionChange") or {}).get("time"):
+        text = f"from version {change.get('from')} to {change.get('to')}"
+        yield Happening(time=datetime.fromisoformat(change["time"]), kind="upgrade", text=text)

@@ -1,0 +1,120 @@
+"""What the pages show of statuses that the tests write."""
+
+import base64
+import re
+from datetime import UTC, datetime
+
+import pytest
+from borealis_engine.contract.load import Load, LoadReport
+from borealis_manage.console.charts import draw_line, draw_stack
+from borealis_manage.console.samples import KEPT_S, Samples
+from borealis_manage.operations import logs, pods
+from borealis_manage.operations.status import vitals
+from borealis_manage.operations.status.assembly import assemble
+
+from tests.console import list_paths, read_text
+
+pytestmark = pytest.mark.slow
+MARKUP = "<img src=x onerror=alert(1)>"
+SINCE = "2026-03-01T12:00:00Z"
+
+
+def complain(home, name, kind, message):
+    said = {"type": kind, "status": "False", "reason": "NoWriter", "message": message, "lastTransitionTime": SINCE}
+    home.report("DBCluster", name, status="failing-over", epoch=2, conditions=[said])
+
+
+@pytest.mark.parametrize("engine", ["postgresql", "mysql"])
+def test_every_page_is_shown_before_an_operator_has_acted(browser, home, engine):
+    home.put("DBCluster", "new", engine=engine)
+    for path, _ in list_paths(home.name, "new"):
+        page = browser.open(path)
+        assert (page.status_code < 500, "</html>" in page.text) == (True, True), path
+
+
+def test_the_list_has_the_worst_first_and_one_odd_cluster_spoils_only_its_row(browser, home, shop, monkeypatch):
+    for name in ("wiki", "odd"):
+        home.put("DBCluster", name)
+    complain(home, "wiki", "Ready", "no instance is the writer")
+
+    def fail_for_odd(seen):
+        return assemble(seen) if seen.cluster["metadata"]["name"] != "odd" else seen.status["of a later release"]
+
+    monkeypatch.setattr("borealis_manage.console.pages.clusters.assemble", fail_for_odd)
+    page = browser.open("/", params={"namespace": home.name})
+    assert re.findall(r"/clusters/(\w+)", page.text) == ["wiki", "odd", "shop"]
+    assert "cannot read its status" in page.text
+    found = browser.open("/", params={"search": f"{home.name} failing"})
+    assert re.findall(r"/clusters/(\w+)", found.text) == ["wiki"]
+    assert "Create the first one" in browser.open("/?namespace=empty").text
+
+
+def test_markup_stays_text(browser, home, shop, monkeypatch):
+    complain(home, "shop", "Ready", f"`{MARKUP}` {MARKUP}")
+    home.put("DatabaseRole", "web", clusterName="shop")
+    home.report(
+        "DatabaseRole",
+        "web",
+        conditions=[
+            {"type": "Ready", "status": "False", "reason": "No", "message": MARKUP, "lastTransitionTime": SINCE}
+        ],
+    )
+    labels = {pods.COMPONENT: "instance", pods.INSTANCE: "shop-instance-1"}
+    pod = {
+        "metadata": {"name": "shop-instance-1-abcde", "labels": labels},
+        "spec": {"containers": [{"name": "instance"}]},
+    }
+    report = LoadReport(recent=Load(total=1, statements={MARKUP: 1}), history=({MARKUP: 1.0},))
+    line = logs.LogLine(source="shop-instance-1", time=datetime.now(UTC), text=MARKUP, entry=None)
+    monkeypatch.setattr(pods, "list_pods", lambda *_: [pod])
+    monkeypatch.setattr(pods, "read_probe", lambda _, __, path, *___: [report.to_json()] * (path != "/metrics"))
+    monkeypatch.setattr(logs, "read_logs", lambda *_: [line])
+    monkeypatch.setattr(pods, "pod_path", lambda _: "")
+    typed = f"{shop}/actions/clone?name=%22%3E{MARKUP}"
+    for path in (f"/?namespace={home.name}", shop, f"{shop}/databases", f"{shop}/performance", f"{shop}/logs", typed):
+        text = browser.open(path).text
+        assert ("&lt;img src=x" in text, "<img src=x" in text) == (True, False), path
+
+
+def test_the_password_is_shown_only_on_request(browser, home, shop):
+    data = {"password": base64.b64encode(b"opensesame").decode()}
+    home.client.apply(
+        {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "shop-master"}, "data": data}, home.name
+    )
+    page = browser.open(f"{shop}/connect?endpoint=readers")
+    assert f"psql -h shop-ro.{home.name}.svc -p 5432 -U borealis" in page.text
+    assert ("opensesame" in page.text, browser.send_form(f"{shop}/connect").text.count("opensesame")) == (False, 1)
+
+
+def test_the_time_line_has_ranges_and_marks(browser, home, shop):
+    home.put("DBCluster", "shop", backtrackWindow=2)
+    change = {"from": "16", "to": "17", "time": SINCE}
+    home.report("DBCluster", "shop", volume={"earliestRestorableTime": SINCE}, lastVersionChange=change)
+    home.put("Snapshot", "before", {"status": "available", "time": SINCE}, clusterName="shop")
+    page = browser.open(f"{shop}/time-travel")
+    assert "Backtrack: from 2026-03-01 12:00:00 UTC" in page.text
+    assert ("Upgrade from version 16 to 17" in read_text(page), "backtrack?snapshot=before" in page.text) == (
+        True,
+        True,
+    )
+
+
+def sample(at, **counts):
+    return vitals.Vitals(
+        time=at, metrics={vitals.COUNT: counts, vitals.SUM: {pod: n / 500 for pod, n in counts.items()}}
+    )
+
+
+def test_rates_outlast_a_failover_and_old_samples_go():
+    samples, series = Samples(), {}
+    for each in (sample(0, a=100), sample(1, a=0), sample(10, a=600, b=0), sample(20, a=0, b=200)):
+        series = vitals.derive_series(samples.add("uid", each))
+    assert (series["commits"], series["latency"]) == ([(10, 50), (20, 20)], [(10, 0.002), (20, 0.002)])
+    assert len(samples.add("uid", sample(15 + KEPT_S))) == 2
+
+
+def test_a_line_is_broken_where_samples_are_missing_and_a_stack_adds_up():
+    line = draw_line("", [(0, 0), (2, 15), (50, 5)], (0, 100), "{:g}".format, 10)
+    assert (line.path, line.ticks) == ("M0.00 100.00h0L2.00 25.00M50.00 75.00h0", ["20", "10", "0"])
+    [column] = draw_stack("", {10: {str(wait): 1.0 for wait in range(8)}}, (0, 10), 5).columns
+    assert (column.parts[-1], sum(height for *_, height in column.parts)) == ((6, 0, 37.5), 100)
