@@ -39,7 +39,7 @@ def word(text: Phrase | CommandError, labels: Mapping[str, str] | None = None) -
             argument = render_phrase((reference.argument,), _spell_flag)
             return f"`{' '.join(filter(None, ('borealis', reference.name, reference.subject, argument)))}`"
         label = (labels or {}).get(reference.name)
-        return f"“{label}” {reference.value}".rstrip() if label else reference.name
+        return f"“{label}” {reference.value}".rstrip() if label else f"the command's option `{_spell_flag(reference)}`"
 
     return text.describe(spell) if isinstance(text, CommandError) else render_phrase(text, spell)
 

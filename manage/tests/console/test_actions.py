@@ -60,11 +60,54 @@ def test_a_change_has_only_the_edited_fields(browser, home, shop):
     browser.submit(plan, "confirm")
     assert home.specs("dbclusters")["shop"]["parameters"] == {"work_mem": "8MB", "jit": 0}
     assert "somebody has changed the settings" in browser.submit(form, "confirm", retention="9").text
-    assert "to confirm" in browser.submit(browser.open(f"{shop}/actions/modify"), "plan", backtrack_window="").text
+    plan = browser.submit(browser.open(f"{shop}/actions/modify"), "plan", backtrack_window="1")
+    assert ("more than 1 hours old" in plan.text, "to confirm" in plan.text) == (True, True)
+
+
+def test_a_plan_names_the_upgrade_that_it_would_set_off(browser, home, shop):
+    home.put("DBCluster", "shop", preferredMaintenanceWindow="sun:03:00-sun:04:00")
+    assert "has no pending maintenance" in browser.open(f"{shop}/actions/maintenance").text
+    entry = {"action": "major-upgrade", "description": "PostgreSQL 18", "state": "scheduled"}
+    home.report("DBCluster", "shop", pendingMaintenance=[entry])
+    cleared = browser.submit(browser.open(f"{shop}/actions/modify"), "plan", window="")
+    for plan in (cleared, browser.open(f"{shop}/actions/maintenance")):
+        assert "the major upgrade to PostgreSQL 18" in plan.text
+
+
+def test_a_refused_parameter_is_not_called_done(browser, home, shop):
+    said = {
+        "type": "ParametersApplied",
+        "status": "False",
+        "reason": "ParameterRefused",
+        "message": "no such parameter",
+    }
+    home.report("DBCluster", "shop", conditions=[said | {"lastTransitionTime": "2026-03-01T12:00:00Z"}])
+    assert "Failed no such parameter" in read_text(browser.open(f"{shop}/actions/modify/progress"))
+
+
+def test_a_confirmation_switches_over_once(browser, home, shop):
+    for number in (1, 2):
+        home.put("DBInstance", f"shop-instance-{number}", clusterName="shop")
+    plan = browser.submit(browser.open(f"{shop}/actions/switchover"), "plan")
+    browser.submit(plan, "confirm")
+    home.report("DBCluster", "shop", epoch=3)
+    assert "the writer has changed" in browser.submit(plan, "confirm").text
+    assert home.specs("dbclusters")["shop"]["failover"] == {"epoch": 2}
+
+
+@pytest.mark.parametrize("moment", ["2999-01-01T00:00:00Z", "2020-01-01T00:00:00Z"])
+def test_a_moment_outside_the_clusters_life_is_refused(browser, shop, moment):
+    page = browser.submit(browser.open(f"{shop}/actions/clone"), "plan", name="copy", to=moment)
+    assert "has no such moment" in read_fault(page, "to")
+
+
+@pytest.mark.parametrize("link", ["delete/progress?uid=12", "switchover/progress?epoch=&to=", "backtrack/progress"])
+def test_an_incomplete_link_gives_no_verdict(browser, shop, link):
+    assert browser.open(f"{shop}/actions/{link}").status_code == 404
 
 
 def test_a_loss_of_data_needs_the_name_and_the_moment_does_not_move(browser, home, shop):
-    plan = browser.submit(browser.open(f"{shop}/actions/backtrack?to=-5m"), "plan")
+    plan = browser.submit(browser.open(f"{shop}/actions/backtrack?to=-0.001s"), "plan")
     refused = browser.submit(plan, "confirm", confirmation="shoe")
     assert (read_fault(refused, "confirmation"), home.specs("backtracks")) == ("type shop to confirm", {})
     progress = browser.submit(refused, "confirm", confirmation="shop")

@@ -78,8 +78,7 @@ def test_a_large_body_is_refused_before_it_is_sent(browser, shop):
     ],
 )
 def test_no_name_is_passed_on_as_a_path(browser, path):
-    page = browser.open(path)
-    assert page.status_code == 404 or "was deleted" in page.text
+    assert browser.open(path).status_code == 404
 
 
 def test_two_users_share_no_credentials(shared, shop):

@@ -2,9 +2,12 @@
 
 import hashlib
 import json
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from typing import Final
+
+from borealis_engine.contract.operations import Operation
 
 from borealis_manage.console.forms.form import (
     ConsoleAction,
@@ -19,14 +22,14 @@ from borealis_manage.console.forms.form import (
 from borealis_manage.console.forms.settings import SETTINGS, fill_in, find_changes
 from borealis_manage.console.forms.time_travel import judge_backtrack, plan_going_back
 from borealis_manage.console.visit import Visit
-from borealis_manage.errors import InvalidState, Superseded
+from borealis_manage.errors import InvalidState, NotFound, Refused, Superseded
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, creation, deletion, failovers, lifecycle, scaling
 from borealis_manage.operations.maintenance import restarts, stopping, upgrades
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, conditions_of
 from borealis_manage.phrases import Argument
 
-RETENTIONS: Final = ("backtrackWindow", "backupRetentionPeriod")  # a lower one gives up earlier times
+REFUSALS: Final = ("ConfigInvalid", "ParameterRefused", "ParameterReserved")  # reasons of conditions
 
 
 def _discard(_: object) -> Ticket:
@@ -44,53 +47,91 @@ def _ask_for_settings(visit: Visit) -> list[Field]:
 
 
 def _plan_settings(visit: Visit, values: Values) -> Plan:
-    if values["before"] != _digest_settings(visit.cluster):  # the form would set them back
+    cluster = visit.cluster
+    if not (patch := find_changes(SETTINGS, values, cluster)):
+        raise InvalidState("no setting differs from the cluster's")
+    if values["before"] != _digest_settings(cluster):  # the form would set them back
         again = "open this form again"
         raise Superseded(f"somebody has changed the settings of {visit.name} since this form was opened", remedy=again)
-    patch = find_changes(SETTINGS, values, visit.cluster)
-    if not patch:
-        raise InvalidState("no setting differs from the cluster's")
     if "readers" in patch:
-        scaling.require_manual(visit.cluster)
-    clusters.change_cluster(visit.client, visit.cluster, dry_run=True, spec=patch)
-    effects = [f"Changes {', '.join(f'spec.{field}' for field in patch)} of {visit.name}."]
+        scaling.require_manual(cluster)
+    after = clusters.change_cluster(visit.client, cluster, dry_run=True, spec=patch)
+    pairs = zip(fill_in(SETTINGS, cluster), fill_in(SETTINGS, after), strict=True)
+    effects = [_describe_change(old, new) for old, new in pairs if old.value != new.value]
     if {"instance", "parameters"} & patch.keys():
         effects.append("If that needs a restart, the instances restart one after the other, in the maintenance window.")
-    if ends_backup := "backup" in patch and patch["backup"] is None:
-        effects.append("The backup ends, so later commits cannot be restored from it.")
+    if "preferredMaintenanceWindow" in patch:
+        effects += [f"This may then begin at once: {each}." for each in _describe_pending(cluster)]
+    losses = list(_list_losses(cluster["spec"], after["spec"]))
     words = ("patch", "dbcluster", visit.name, "--type=merge", "--patch", json.dumps({"spec": patch}))
     return Plan(
-        effects=effects,
+        effects=[*effects, *losses],
         command=spell_command(visit, *words, program="kubectl"),
         manifest={"spec": patch},
-        carry_out=lambda: _discard(clusters.change_spec(visit.client, visit.cluster, patch)),
-        loses_data=ends_backup or any(_is_lowered(visit.cluster, patch, each) for each in RETENTIONS),
+        carry_out=lambda: _discard(clusters.change_spec(visit.client, cluster, patch)),
+        loses_data=bool(losses),
     )
 
 
-def _is_lowered(cluster: Object, patch: Object, field: str) -> bool:
-    return field in patch and bool((patch[field] or 0) < cluster["spec"].get(field, 0))
+def _describe_change(old: Field, new: Field) -> str:
+    before, after = (", ".join(each.value.splitlines()) or "none" for each in (old, new))
+    return f"{old.label}: from {before} to {after}."
+
+
+def _list_losses(old: Object, new: Object) -> Iterator[str]:
+    if (hours := new.get("backtrackWindow", 0)) < old.get("backtrackWindow", 0):
+        yield f"A backtrack can no longer reach any moment that is more than {hours} hours old."
+    if old.get("backup") and (days := new.get("backupRetentionPeriod", 0)) < old.get("backupRetentionPeriod", 0):
+        yield f"The backup gives up each moment that is more than {days} days old."
+    if (url := old.get("backup", {}).get("url")) not in (None, new.get("backup", {}).get("url")):
+        yield f"The backup at {url} ends, and only `borealis backup restore --url` can restore from it."
+        if old.get("audit") and not old.get("logStore"):
+            yield "The audit log is no longer written there either."
+
+
+def _describe_pending(cluster: Object) -> list[str]:
+    return [
+        f"the major upgrade to {each['description']}, which ends all connections but those of the proxy"
+        if each.get("action") == Operation.MAJOR_UPGRADE
+        else f"a restart for {each['description']}"
+        for each in restarts.list_pending(cluster)
+    ]
 
 
 def _judge_settings(visit: Visit, _: Ticket) -> Verdict:
     if not clusters.is_observed(cluster := visit.cluster):
         return Pending(FOR_THE_OPERATOR)
-    creation.require_hope(cluster)
+    for each in conditions_of(cluster).values():
+        if each.get("reason") in REFUSALS:
+            raise Refused(each["message"], remedy="modify the cluster again")
     if operation := lifecycle.read_operation(cluster):
         return Pending(f"{operation.kind}: {operation.step}")
+    if clusters.is_stopped(cluster):
+        return DONE
+    if (parameters := conditions_of(cluster).get("ParametersApplied", {})).get("reason") == "Pending":
+        return Pending(parameters["message"])
+    return DONE if clusters.is_available(cluster) else Pending(creation.describe_wait(cluster))
+
+
+def _conclude_settings(visit: Visit, _: Ticket) -> str:
+    pending = "; ".join(_describe_pending(visit.cluster))
+    return pending and f"Still pending, for the maintenance window or for Apply maintenance: {pending}."
+
+
+def _ask_for_successor(visit: Visit) -> tuple[Field, ...]:
+    status = visit.cluster.get("status") or {}
+    names = (each["name"] for each in status.get("instanceEndpoints") or ())
     return (
-        DONE
-        if clusters.is_available(cluster) or clusters.is_stopped(cluster)
-        else Pending(creation.describe_wait(cluster))
+        Field(name="to", label="New writer", choices=("", *names), help="Empty: the operator chooses a reader."),
+        Field(name="epoch", label="", kind="hidden", value=str(status.get("epoch", ""))),
     )
 
 
-def _list_readers(visit: Visit) -> tuple[Field]:
-    names = (each["name"] for each in (visit.cluster.get("status") or {}).get("instanceEndpoints") or ())
-    return (Field(name="to", label="New writer", choices=("", *names), help="Empty: the operator chooses a reader."),)
-
-
 def _plan_switchover(visit: Visit, values: Values) -> Plan:
+    if values["epoch"] != str((visit.cluster.get("status") or {}).get("epoch", "")):
+        raise Superseded(
+            "the writer has changed since this form was opened", remedy="open it again if you still want to"
+        )
     if (request := failovers.plan_failover(visit.client, visit.cluster, values["to"])) is None:
         raise InvalidState(f"{values['to']} is the writer already", field=Argument("to"))
 
@@ -109,7 +150,7 @@ def _plan_switchover(visit: Visit, values: Values) -> Plan:
 
 
 def _judge_switchover(visit: Visit, ticket: Ticket) -> Verdict:
-    request = {"epoch": parse_number(ticket, "epoch") or 0, **({"to": ticket["to"]} if ticket["to"] else {})}
+    request = {"epoch": parse_number(ticket, "epoch") or 0, **({"to": ticket["to"]} if "to" in ticket else {})}
     return failovers.failover_progress(visit.cluster, request=request)
 
 
@@ -139,6 +180,8 @@ def _ask_for_version(visit: Visit) -> tuple[Field, ...]:
 
 
 def _plan_upgrade(visit: Visit, values: Values) -> Plan:
+    if not _list_later(visit.cluster):
+        raise InvalidState(f"{visit.name} has no later version to upgrade to")
     client, cluster, to, is_check = visit.client, visit.cluster, require(values, "to"), bool(values["check"])
     if not upgrades.plan_upgrade(cluster, to):
         raise InvalidState(f"{visit.name} runs {to} already", field=Argument("to"))
@@ -153,6 +196,8 @@ def _plan_upgrade(visit: Visit, values: Values) -> Plan:
     effects += (
         [] if is_check else ["If that finds no obstacle, all connections but those of the proxy end for the cut-over."]
     )
+    if (window := cluster["spec"].get("preferredMaintenanceWindow")) and not is_check:
+        effects.append("Pending restarts are done now too." if now else f"The cut-over waits for the window {window}.")
     return Plan(
         effects=effects,
         command=spell_command(visit, "upgrade", visit.name, to=to, check=is_check, now=now),
@@ -191,9 +236,10 @@ def _was_upgraded(cluster: Object) -> bool:
 
 
 def _plan_maintenance(visit: Visit, _: Values) -> Plan:
+    if not (pending := _describe_pending(visit.cluster)):
+        raise InvalidState(f"{visit.name} has no pending maintenance")
     return Plan(
-        effects=[f"Now: {each['description']}." for each in restarts.list_pending(visit.cluster)]
-        or ["Nothing is pending."],
+        effects=[f"Begins now: {each}." for each in pending],
         command=spell_command(visit, "maintenance", "apply", visit.name),
         manifest=None,
         carry_out=lambda: _discard(restarts.request_maintenance(visit.client, visit.cluster)),
@@ -219,6 +265,8 @@ def _plan_deletion(visit: Visit, values: Values) -> Plan:
 
 def _judge_deletion(visit: Visit, ticket: Ticket) -> Verdict:
     live = visit.client.find(clusters.cluster_path(visit.client.namespace, visit.name))
+    if live is not None and not clusters.is_deleted(live):
+        raise NotFound(f"the present DBCluster {visit.name} is not being deleted")
     return deletion.deletion_progress(live, uid=ticket["uid"])
 
 
@@ -234,12 +282,13 @@ ACTIONS: Final = (
         fields=_ask_for_settings,
         plan=_plan_settings,
         judge=_judge_settings,
+        conclude=_conclude_settings,
     ),
     ConsoleAction(
         name="switchover",
         title="Switch over",
         description="Makes a reader the writer.",
-        fields=_list_readers,
+        fields=_ask_for_successor,
         plan=_plan_switchover,
         judge=_judge_switchover,
         is_offered=lambda cluster: _runs(cluster) and not clusters.is_secondary(cluster),
@@ -247,7 +296,7 @@ ACTIONS: Final = (
     ConsoleAction(
         name="maintenance",
         title="Apply maintenance",
-        description="Does the pending restarts now, and not in the maintenance window.",
+        description="Does the pending restarts and upgrades now, and not in the maintenance window.",
         plan=_plan_maintenance,
         judge=lambda visit, _: restarts.maintenance_progress(visit.cluster),
         is_offered=lambda cluster: _runs(cluster) and bool(restarts.list_pending(cluster)),

@@ -60,13 +60,13 @@ def show_progress(visit: Visit) -> Page:
     """Show how far a request is. The page asks again, so no request of a browser waits."""
     action = _find_action(visit)
     try:
-        verdict = action.judge(visit, ticket := _Ticket(visit.given))
+        verdict = action.judge(visit, ticket := _Ticket({key: value for key, value in visit.given.items() if value}))
         state, message = (
             ("running", word(verdict.message))
             if isinstance(verdict, Pending)
             else ("done", action.conclude(visit, ticket))
         )
-    except (RequestFailed, Unreachable):
+    except (NotFound, RequestFailed, Unreachable):
         raise
     except CommandError as error:
         state, message = "failed", word(error)

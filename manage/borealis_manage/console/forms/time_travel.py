@@ -18,16 +18,20 @@ TO: Final = Field(name="to", label="Moment", help="A time with its zone, such as
 SNAPSHOT: Final = Field(name="snapshot", label="Snapshot", help="Its name, instead of a moment.")
 
 
-def _parse_point(values: Values) -> dict[str, str]:
+def _parse_point(visit: Visit, values: Values) -> dict[str, str]:
     if values["to"] and values.get("snapshot"):
         raise InvalidArgument("give a moment or a Snapshot, but not both", field=Argument("snapshot"))
     if not values["to"]:
         return {"snapshot": values["snapshot"]} if values.get("snapshot") else {}
+    now, created = datetime.now(UTC), visit.cluster["metadata"]["creationTimestamp"]
     try:
-        return parse_point(values["to"], datetime.now(UTC))
+        point = parse_point(values["to"], now)
+        if "time" in point and not datetime.fromisoformat(created) <= datetime.fromisoformat(point["time"]) <= now:
+            raise InvalidArgument(f"{visit.name} has no such moment", remedy=f"give one from {created} until now")
     except CommandError as error:
         error.field = Argument("to")
         raise
+    return point
 
 
 def _spell_point(point: Values) -> dict[str, str]:
@@ -60,7 +64,7 @@ def judge_backtrack(visit: Visit, ticket: Ticket) -> Verdict:
 
 
 def _plan_backtrack(visit: Visit, values: Values) -> Plan:
-    if not (point := _parse_point(values)):
+    if not (point := _parse_point(visit, values)):
         require(values, "to")
     target = backtracks.plan_backtrack(visit.client, visit.cluster, point)
     effects = [
@@ -72,7 +76,7 @@ def _plan_backtrack(visit: Visit, values: Values) -> Plan:
 
 
 def _plan_clone(visit: Visit, values: Values) -> Plan:
-    name, point, shares = require(values, "name"), _parse_point(values), bool(values["copy-on-write"])
+    name, point, shares = require(values, "name"), _parse_point(visit, values), bool(values["copy-on-write"])
     planned = creation.plan_clone(visit.client, visit.cluster, name, point, copy_on_write=shares)
     options = _spell_point(point)
     command = spell_command(visit, "clone", visit.name, name, copy_on_write=shares, **options)
@@ -81,9 +85,10 @@ def _plan_clone(visit: Visit, values: Values) -> Plan:
 
 
 def _plan_restore(visit: Visit, values: Values) -> Plan:
-    name, point = require(values, "name"), _parse_point(values)
+    name, point = require(values, "name"), _parse_point(visit, values)
     planned, options = creation.plan_own_restore(visit.client, visit.cluster, name, point), _spell_point(point)
-    effects = [f"Creates DBCluster {name} from the backup of {visit.name}, as of {_describe_point(point)}."]
+    moment = _describe_point(point) if point else "the last commit in the store"
+    effects = [f"Creates DBCluster {name} from the backup of {visit.name}, as of {moment}."]
     command = spell_command(visit, "backup", "restore", visit.name, name, **options)
     return plan_creation(visit, planned, effects, command, **options)
 

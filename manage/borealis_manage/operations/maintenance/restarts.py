@@ -53,6 +53,8 @@ def maintenance_progress(cluster: Object) -> Verdict:
     running = lifecycle.read_operation(cluster)
     if (wait := lifecycle.find_wait(cluster, *kinds)) and running and running.kind not in kinds:
         return wait
+    if running and running.kind == Operation.MAJOR_UPGRADE:
+        return Pending(f"{cluster['metadata']['name']}: the major upgrade is {running.step}")
     unmet = [conditions[kind] for kind in SHOWN if conditions.get(kind, {}).get("status") == "False"]
     begun = [each["message"] for each in unmet if each["reason"] not in IDLE]
     noticed = bool(begun) or any(each["state"] == "applying" for each in list_pending(cluster))

@@ -66,6 +66,8 @@ def _list_in_status(status: Object) -> Iterator[Happening]:
     if (failover := status.get("lastFailover") or {}).get("startTime"):
         text = f"from {failover.get('oldWriter') or 'no writer'} to {failover.get('newWriter') or 'no writer yet'}"
         yield Happening(time=datetime.fromisoformat(failover["startTime"]), kind="failover", text=text)
-    if (change := status.get("lastVersionChange") or {}).get("time"):
+    if (change := status.get("lastVersionChange") or {}).get("time") and change["from"] < change[
+        "to"
+    ]:  # else it is a backtrack
         text = f"from version {change.get('from')} to {change.get('to')}"
         yield Happening(time=datetime.fromisoformat(change["time"]), kind="upgrade", text=text)
