@@ -18,7 +18,7 @@ def main() -> None:
         local = LocalCluster(state=scratch / "state", scratch=scratch, name="shop")
         try:
             start_cluster(local, {"readers": 2, "databaseName": "app"}, encrypted=False)
-            with local.ledger(), open_console(local, viewport={"width": 1200, "height": 660}) as page:
+            with local.ledger(), open_console(local, viewport={"width": 1200, "height": 630}) as page:
                 page.get_by_role("link", name="shop", exact=True).click()
                 page.locator("#status .ok").wait_for()
                 page.screenshot(path=PICTURE)

@@ -126,10 +126,12 @@ class LocalCluster:
         return "\n".join([json.dumps(status, indent=1), *logs])
 
     @contextmanager
-    def console(self) -> Iterator[tuple[str, int]]:
+    def console(self, *words: str) -> Iterator[tuple[str, int]]:
         """Run `borealis console` during the block. Yield the link that logs in, and its process id."""
         command = [str(Path(sys.executable).with_name("borealis")), "console", "--state", str(self.state)]
-        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as process:
+        with subprocess.Popen(
+            [*command, *words], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True
+        ) as process:
             try:
                 assert process.stdout is not None
                 yield process.stdout.readline().strip(), process.pid

@@ -10,6 +10,8 @@ from borealis_engine.testing.programs import find_programs
 from borealis_local import sessions
 from borealis_local.local_cluster import LocalCluster
 
+from tests.console import Browser
+from tests.prometheus import scraping
 from tools.browser import open_console
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
@@ -114,3 +116,20 @@ def test_a_page_says_when_it_is_out_of_date(local: LocalCluster) -> None:
         assert "Out of date" in page.get_by_role("alert").inner_text()
         page.context.set_offline(False)
         page.get_by_role("alert").wait_for(state="detached")
+
+
+def test_longer_charts_come_from_prometheus(local: LocalCluster, tmp_path: Path) -> None:
+    local.borealis("create", local.name)
+    with (
+        local.ledger(),
+        scraping(local, tmp_path) as prometheus,
+        local.console(f"--prometheus-url=http://{prometheus.address}") as (link, _),
+        Browser(link.partition("/login")[0]) as browser,
+    ):
+        browser.get(link)
+
+        def has_all_charts() -> bool:
+            text = browser.open(f"/namespaces/default/clusters/{local.name}/performance?span=1+hour").text
+            return '"true">1 hour' in text and "No sample yet" not in text
+
+        local.until(has_all_charts, "a chart stays empty")
