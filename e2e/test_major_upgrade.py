@@ -13,6 +13,12 @@ from e2e.workload import ClientPod, Ledger
 
 TARGET = "18"
 VERSION = "select current_setting('server_version_num')::int / 10000"
+# conda-forge's 18.6 is an earlier release than Debian's 17.12, which gives each column an option that 18.6 refuses
+FOR_AN_EARLIER_RELEASE = """do $$ declare it record; begin
+    for it in select attrelid::regclass as relation, attname from pg_attribute
+        where attrelid in ('notes'::regclass, 'borealis_ledger'::regclass) and attnum > 0
+    loop execute format('alter table %s alter %I reset (pg_attver)', it.relation, it.attname); end loop;
+end $$"""
 HELD_S = 120.0  # the proxy's limit for a client that waits
 
 
@@ -35,6 +41,7 @@ def test_clients_of_the_proxy_see_no_error(
         database.wait_for_condition("ProxyReady", "True", "Ready", timeout=180)
         proxy = database.url(database.status()["proxyEndpoint"])
         with Ledger(client=client, url=proxy, name="major-upgrade", deadline=HELD_S) as ledger:
+            client.ask(database.url(), FOR_AN_EARLIER_RELEASE, "select 1")
             scenario.figures["seconds_to_upgrade"] = user.time("upgrade", database.name, "--to", TARGET)
             ledger.wait_for_commits(50, timeout=60)
         ledger.audit(scenario)
