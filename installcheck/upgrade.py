@@ -49,6 +49,8 @@ OBSTACLES: Final = """
     from pg_attribute join pg_class c on c.oid = attrelid
     where c.oid >= 16384 and relkind = 'r' and atttypid in ('aclitem'::regtype, 'aclitem[]'::regtype)
 """
+# The WAL has each sequence up to 32 values ahead of its page, and Borealis upgrades what the WAL has
+LOG_SEQUENCES: Final = "select setval(format('%I.%I', schemaname, sequencename), last_value) from pg_sequences where last_value is not null"
 
 
 def compare_upgrades(place: Path, old: Binaries) -> tuple[int, int]:
@@ -91,6 +93,7 @@ def _copy_upgradable(local: LocalCluster, copy: Path) -> None:
         for (statement,) in connection.execute(OBSTACLES).fetchall():
             with suppress(psycopg.errors.UndefinedObject):  # the type of an argument has gone with another routine
                 connection.execute(str(statement).encode())
+        connection.execute(LOG_SEQUENCES)
         connection.execute("checkpoint")
         [(data,)] = connection.execute("show data_directory").fetchall()
     make_private(copy.parent, choose_account())
