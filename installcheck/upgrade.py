@@ -50,7 +50,9 @@ OBSTACLES: Final = """
     where c.oid >= 16384 and relkind = 'r' and atttypid in ('aclitem'::regtype, 'aclitem[]'::regtype)
 """
 # The WAL has each sequence up to 32 values ahead of its page, and Borealis upgrades what the WAL has
-LOG_SEQUENCES: Final = "select setval(format('%I.%I', schemaname, sequencename), last_value) from pg_sequences where last_value is not null"
+LOG_SEQUENCES: Final = """
+    select setval(format('%I.%I', schemaname, sequencename), last_value) from pg_sequences where last_value is not null
+"""
 
 
 def compare_upgrades(place: Path, old: Binaries) -> tuple[int, int]:

@@ -187,17 +187,17 @@ async def test_a_wrong_address_or_certificate_names_field_and_remedy(eu: Region,
     ("theirs", "words"),
     [
         (replace(REPORT, region="ap"), "is region ap, not eu: correct spec.global.peers"),
-        (replace(REPORT, major="16"), "again with the same spec.engineVersion"),
         (replace(REPORT, engine="mysql"), "again with the same spec.engine and spec.engineVersion"),
         (replace(REPORT, architecture="aarch64"), "choose equal nodes with spec.instance.nodeSelector"),
         (replace(REPORT, system_identifier=2), "another database: a secondary must be a new DBCluster"),
     ],
-    ids=["region", "version", "engine", "processor", "database"],
+    ids=["region", "engine", "processor", "database"],
 )
 def test_a_report_of_another_database_names_field_and_remedy(theirs: RegionReport, words: str) -> None:
     own, peer = replace(REPORT, region="us"), PeerRegion(name="eu", address="eu:7403", certificate="")
     assert words in find_mismatch(own, peer, theirs)
     assert not find_mismatch(own, peer, REPORT)
+    assert not find_mismatch(own, peer, replace(REPORT, major="16")), "a secondary follows a major upgrade"
     assert not find_mismatch(own, peer, replace(REPORT, system_identifier=0))
 
 

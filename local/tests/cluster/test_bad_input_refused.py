@@ -160,12 +160,6 @@ def test_parameters_of_borealis_are_refused_by_name(client: ApiClient) -> None:
             id="engine",
         ),
         pytest.param(
-            {"engineVersion": "17"},
-            'spec: Invalid value: "object": spec.engineVersion: cannot change, because major version upgrades are not '
-            "available in this release; keep the old value",
-            id="version",
-        ),
-        pytest.param(
             {"storage": {"className": "slow"}},
             'spec.storage: Invalid value: "object": spec.storage.className: cannot change; make a new cluster',
             id="storage class",

@@ -14,7 +14,7 @@ from borealis_engine.testing.backups import FakeBackup
 from borealis_manage.operations.clusters import object_path
 from borealis_manage.operations.object_stores import mount_keys
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("images_of_16")]
 OLD, NEW, NEWER = (bytes([number]) * 32 for number in range(3))
 
 

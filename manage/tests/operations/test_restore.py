@@ -4,7 +4,6 @@ import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.backup.store.contents import ABOUT
@@ -14,11 +13,7 @@ from borealis_manage.operations.backups import find_restored_spec
 from borealis_manage.operations.copy_keys import AskedKey, change_key
 from borealis_manage.operations.object_stores import StoreAccess
 
-
-@pytest.fixture(autouse=True)
-def images_before_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The images of a FakeBackup have no manifests to read."""
-    monkeypatch.setattr("borealis_manage.operations.backups.read_major", AsyncMock(return_value="16"))
+pytestmark = pytest.mark.usefixtures("images_of_16")
 
 
 async def test_the_spec_is_that_of_the_backup_with_the_uid(tmp_path: Path) -> None:

@@ -46,6 +46,7 @@ CustomEndpointsReady   T       T         T       T         ?           ?      - 
 ParametersApplied      T       T         T       T         ?           ?      -       -       -
 ExtensionsReady        T       ?         ?       F         F           F      -       -       -
 CollationsCurrent      -       -         -       -         -           -      -       -       -
+EngineVersionCurrent   -       -         -       -         -           -      -       -       -
 TablesHaveKeys         -       -         -       -         -           -      -       -       -
 SlotsHealthy           -       -         -       -         -           -      -       -       -
 UpgradeHealthy         -       -         -       -         -           -      -       -       -
