@@ -1,5 +1,7 @@
 """A major upgrade between two images, of a cluster that the last release has made."""
 
+from borealis_engine.contract.names import ENV_RUN_DIR, SUPERUSER
+
 from e2e import last_release
 from e2e.conftest import READERS
 from e2e.database import Database
@@ -14,11 +16,9 @@ from e2e.workload import ClientPod, Ledger
 TARGET = "18"
 VERSION = "select current_setting('server_version_num')::int / 10000"
 # conda-forge's 18.6 is an earlier release than Debian's 17.12, which gives each column an option that 18.6 refuses
-FOR_AN_EARLIER_RELEASE = """do $$ declare it record; begin
-    for it in select attrelid::regclass as relation, attname from pg_attribute
-        where attrelid in ('notes'::regclass, 'borealis_ledger'::regclass) and attnum > 0
-    loop execute format('alter table %s alter %I reset (pg_attver)', it.relation, it.attname); end loop;
-end $$"""
+FOR_AN_EARLIER_RELEASE = f"""for name in app postgres template1; do
+    psql -h "${ENV_RUN_DIR}" -U {SUPERUSER} -c "update pg_attribute set attoptions = null where attrelid >= 16384" $name
+done"""
 HELD_S = 120.0  # the proxy's limit for a client that waits
 
 
@@ -41,7 +41,7 @@ def test_clients_of_the_proxy_see_no_error(
         database.wait_for_condition("ProxyReady", "True", "Ready", timeout=180)
         proxy = database.url(database.status()["proxyEndpoint"])
         with Ledger(client=client, url=proxy, name="major-upgrade", deadline=HELD_S) as ledger:
-            client.ask(database.url(), FOR_AN_EARLIER_RELEASE, "select 1")
+            cluster.kubectl("exec", database.status()["writer"], "--", "sh", "-ec", FOR_AN_EARLIER_RELEASE)
             scenario.figures["seconds_to_upgrade"] = user.time("upgrade", database.name, "--to", TARGET)
             ledger.wait_for_commits(50, timeout=60)
         ledger.audit(scenario)
