@@ -56,6 +56,7 @@ def run_quickstart(kind: Kind, today: Images, release: Release, database: Databa
         assert find_images(database) == {images.engine}
         yield
     finally:
+        kind.kubectl("delete", "snapshots", "--all", "--wait=false", check=False)  # they would hold the deletion
         kind.kubectl("delete", "dbcluster", database.name, "--timeout=120s", timeout=130, check=False)
 
 
