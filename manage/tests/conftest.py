@@ -11,5 +11,5 @@ __all__ = ["borealis", "served"]
 
 @pytest.fixture
 def images_of_16(monkeypatch):
-    """Give the images of a FakeBackup, which have no manifests, the version from before an upgrade."""
+    """Let the images of a FakeBackup, which have no manifests, be of the version before an upgrade."""
     monkeypatch.setattr("borealis_manage.operations.backups.read_major", AsyncMock(return_value="16"))
