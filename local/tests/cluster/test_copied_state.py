@@ -23,13 +23,14 @@ def test_a_copy_and_its_moved_original_go_their_own_ways(scratch):
     try:
         first.borealis("local", "up", "--file", str(manifest))
         first.ask("create table t as select 'both' word")
-        uri = first.uri()
+        uri, first_epoch = first.uri(), first.status()["epoch"]
         first.borealis("local", "down")
         subprocess.run(["cp", "-a", first.state, copy.state], check=True)
         first.state.rename(original.state)
         original.borealis("local", "up")
         assert original.uri() == uri
         original.ask("insert into t values ('original')")
+        original.until(lambda: original.status()["epoch"] > first_epoch, "the status has the epoch before the stop")
         epoch = original.status()["epoch"]
         copy.borealis("local", "up")
         copy.ask("insert into t values ('copy')")
