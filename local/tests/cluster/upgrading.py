@@ -101,7 +101,9 @@ def find_sockets(local: LocalCluster, cluster: str = "") -> str:
 def run_as_superuser(local: LocalCluster, program: str, *words: str, cluster: str = "") -> str:
     """Return the output of one of the newest client programs, which has to succeed."""
     where = ["--host", find_sockets(local, cluster), "--username", SUPERUSER]
-    done = subprocess.run([programs("18") / program, *where, *words], capture_output=True, text=True, check=False)
+    env = os.environ | {"PGOPTIONS": "-c role=none -c statement_timeout=0"}  # overrides the settings of a database
+    command = [programs("18") / program, *where, *words]
+    done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
