@@ -31,7 +31,8 @@ OPTIONS = {
 }
 FILLER = {  # 16 MB of log
     "postgresql": "select count(pg_logical_emit_message(false, 'x', repeat('x', 1000000))) from generate_series(1, 16)",
-    "mysql": f"drop procedure if exists filler /* {'x' * 16_000_000} */",
+    # Row events, because Debezium parses a statement of this size for longer than its keepalive interval.
+    "mysql": "update filler set body = repeat(char(ascii(body) + 1), 1000000)",
 }
 
 
@@ -165,6 +166,9 @@ def test_no_row_is_missing_or_invented(engine, request, tmp_path):
             shop.ask("insert into events values (0)")
             if engine == "postgresql":
                 allow_capture(shop)
+            else:
+                shop.ask("create table filler (id int primary key, body mediumblob)")
+                shop.ask("insert into filler values " + ", ".join(f"({n}, repeat('a', 1000000))" for n in range(8)))
             consumer = Consumer(engine, shop.uri(), tmp_path)
             try:
                 consumer.catch_up(shop)
