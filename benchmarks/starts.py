@@ -54,10 +54,18 @@ def add_reader(cluster: Cluster) -> tuple[Database, float]:
     reader = cluster.instance(pod)
 
     def has_replayed() -> bool:
-        """Ask in one session: a login for each question would take a third of a processor from the reader."""
+        """Ask in one session: a login for each question would take a third of a processor from the reader.
+
+        An error ends the session, as a conflict with recovery may do, and the caller opens another one.
+        """
         with reader.connect() as session:
             question = f"SELECT pg_last_wal_replay_lsn() - '0/0' >= {end}".encode()
-            _await(cluster, lambda: session.execute(question).fetchone() == (True,))
+            cluster.until(
+                lambda: session.execute(question).fetchone() == (True,),
+                "the new reader does not catch up",
+                seconds=LIMIT_S,
+                every=ASK_S,
+            )
         return True
 
     _await(cluster, has_replayed)
