@@ -84,13 +84,15 @@ def change_cluster(client: ApiClient, cluster: Object, *, dry_run: bool = False,
 
 
 def belongs_to(obj: Object, cluster: Object) -> bool:
-    """Return whether a Snapshot or Backtrack is of this DBCluster, and not of an earlier one of its name."""
+    """Return whether a Snapshot or Backtrack is of this DBCluster's volume, and not of an earlier one of its name."""
     own = cluster["metadata"]
     if obj["spec"]["clusterName"] != own["name"]:
         return False
     if uid := (obj.get("status") or {}).get("clusterUid"):
         return bool(uid == volume_id(cluster))
-    return bool(obj["metadata"]["creationTimestamp"] >= own["creationTimestamp"])
+    is_restored = "backupUid" in _adoption(cluster)  # then a position that was recorded earlier may mean other data
+    since = own["creationTimestamp"] if is_restored else volume_created(cluster)
+    return bool(obj["metadata"]["creationTimestamp"] >= since)
 
 
 def engine_of(cluster: Mapping[str, Any]) -> EngineProfile:

@@ -113,6 +113,16 @@ def test_without_a_uid_what_is_older_than_the_cluster_is_not_its_own(made, own):
     assert belongs_to({"metadata": {"creationTimestamp": made}, "spec": {"clusterName": "shop"}}, cluster) is own
 
 
+@pytest.mark.parametrize(
+    ("since", "restored", "own"), [("2020", {}, True), ("2020", {"backupUid": "new"}, False), ("2022", {}, False)]
+)
+def test_a_backtrack_is_its_own_after_the_adoption_of_the_original_disks(since, restored, own):
+    adoption = {"volumeId": "earlier", "volumeCreateTime": f"{since}-01-01T00:00:00Z", **restored}
+    metadata = {"name": "shop", "uid": "u", "creationTimestamp": "2026-02-01T00:00:00Z"}
+    backtrack = {"metadata": {"creationTimestamp": "2021-01-01T00:00:00Z"}, "spec": {"clusterName": "shop"}}
+    assert belongs_to(backtrack, {"metadata": metadata, "status": {"adoption": adoption}}) is own
+
+
 @pytest.fixture
 def store(staging, tmp_path, images_of_16):
     """Return the URL of a store with backups of the live `shop` and of a drill of that name; both reach `-1d12h`."""

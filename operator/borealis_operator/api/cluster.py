@@ -240,6 +240,11 @@ class Cluster:
         return self.adoption.volume_created if self.adoption else self.created
 
     @property
+    def history_start(self) -> float:
+        """Since when the positions that Backtracks recorded are valid. On restored disks, they may mean other data."""
+        return self.created if self.adoption and self.adoption.backup_owner else self.volume_created
+
+    @property
     def name(self) -> str:
         """The name from which those of all its objects derive."""
         return self.key.name

@@ -132,7 +132,7 @@ def _find_point(backtrack: Backtrack, facts: Facts) -> str:
     if name := target.get("snapshot"):
         return _find_snapshot(str(name), facts)
     if name := target.get("undo"):
-        own = (b for b in facts.backtracks if b.created >= facts.cluster.created)  # not of an earlier one of the name
+        own = (b for b in facts.backtracks if b.created >= facts.cluster.history_start)
         left = next((b.status.get("leftLsn") for b in own if b.name == name), None)
         if not left:
             raise ConfigInvalid("spec.undo", f"{name!r} is not a completed Backtrack of this cluster", "name one")

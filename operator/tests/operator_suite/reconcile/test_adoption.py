@@ -312,6 +312,24 @@ async def test_a_restored_backtrack_is_not_carried_out(running: Stage) -> None:
     assert (outcome(running, "old")[0], running.world.backtracks) == ("failed", [])
 
 
+@pytest.mark.parametrize(("restored", "phase"), [(False, "applying"), (True, "failed")])
+async def test_an_earlier_backtrack_is_undone_only_on_the_original_disks(running: Stage, restored, phase) -> None:
+    change(running, backtrackWindow=1)
+    await running.settle()
+    made = running.kube.objects[CLUSTER]["metadata"]["creationTimestamp"]
+    restore(running) if restored else recreate(running, orphan(running))
+    running.kube.objects[CLUSTER]["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
+    if restored:
+        await start_disks(running)
+    await (elect(running) if restored else running.settle())
+    metadata = {"name": "old", "namespace": KEY.namespace, "creationTimestamp": made}
+    status = {"status": "completed", "leftLsn": "0/500", "leftTime": made}
+    running.kube.put({"kind": "Backtrack", "metadata": metadata, "spec": {"clusterName": KEY.name}, "status": status})
+    await ask(running, "again", made=rfc3339(running.now + 1), undo="old")
+    assert outcome(running, "again")[0] == phase
+    assert ("spec.undo" in outcome(running, "again")[1]) == restored
+
+
 async def test_a_copy_in_another_namespace_is_refused(running: Stage) -> None:
     restore(running)
     data = running.kube.objects[RECORD]["data"]
