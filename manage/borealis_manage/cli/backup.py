@@ -232,7 +232,7 @@ def restore(
     elif wait:
         _say_restored(made, f"{cluster} as of {point}", store.url)
     else:
-        say_created(target, name, name)
+        say_created(target, name)
 
 
 def _say_restored(made: Object, content: str, url: str) -> None:

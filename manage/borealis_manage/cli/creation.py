@@ -84,12 +84,12 @@ def create_cluster(target: Target, name: str, spec: SpecOptions, how: CreationOp
     elif how.wait:
         _say_how_to_connect(target, name, made)
     else:
-        say_created(target, name, name)
+        say_created(target, name)
 
 
-def say_created(target: Target, what: str, cluster: str) -> None:
+def say_created(target: Target, cluster: str) -> None:
     """Print the last line of a command with --no-wait."""
-    output.say(f"{what} is created; `{target.spell(f'status {cluster}')}` shows the progress")
+    output.say(f"{cluster} is created; `{target.spell(f'status {cluster}')}` shows the progress")
 
 
 def carry_out(

@@ -5,7 +5,7 @@ import inspect
 import os
 import shlex
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from importlib import import_module
 from pathlib import Path
@@ -95,6 +95,13 @@ class Target:
     def spell(self, words: str) -> str:
         """Return a command line for the user to run next, which leads to the same place."""
         return f"{output.program_name()} {words} {self.flags}".rstrip()
+
+    def spell_get(self, client: ApiClient, words: str) -> str:
+        """Return a `kubectl get` for the same place, or `local get` if no kubeconfig has led `client` there."""
+        is_local = self.state or (client.local and not os.environ.get("KUBECONFIG"))
+        if is_local and not self.context and not self.kubeconfig:
+            return self.spell(f"local get {words}")
+        return f"kubectl get {words} {replace(self, state=None).flags}".rstrip()
 
     @property
     def flags(self) -> str:

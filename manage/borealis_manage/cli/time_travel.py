@@ -90,7 +90,9 @@ def backtrack(
     if form:
         output.show(done, form)
     elif not wait:
-        say_created(target, f"Backtrack {done['metadata']['name']}", cluster)
+        name = done["metadata"]["name"]  # the cluster's status does not show that a Backtrack has failed
+        showing = target.spell_get(client, f"backtrack {name} -o wide")
+        output.say(f"Backtrack {name} is created; `{showing}` shows the progress and the result")
     else:
         undoing = target.spell(f"backtrack {cluster} --undo")
         output.say(
@@ -146,7 +148,7 @@ def clone(
     if form:
         output.show(made, form)
     elif not wait:
-        say_created(target, name, name)
+        say_created(target, name)
     else:
         age = " already exists, and" if plan.exists else ""
         output.say(f"{name}{age} serves at {made['status']['endpoint']}; Secret {name}-master has its password")

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import pty
+import shlex
 import shutil
 import subprocess
 import sys
@@ -44,6 +45,17 @@ def test_a_backtrack_is_made_in_the_namespace_of_the_context(borealis, staging):
     told = borealis("backtrack", "shop", "--to", "01.03.2026 14:30:00 CET", *NO_WAIT, code=1).stderr
     assert told.startswith(f"taking DBCluster shop in namespace {staging.name} of context stage")
     assert [*staging.specs("backtracks").values()] == [{"clusterName": "shop", "time": "2026-03-01T13:30:00Z"}]
+
+
+@pytest.mark.parametrize("is_local", [False, True])
+def test_no_wait_names_a_command_that_shows_a_failed_backtrack(borealis, served, staging, is_local):
+    place = ["-n", staging.name, *(["--state", str(served.kubeconfig.parent)] if is_local else [])]
+    words = shlex.split(borealis("backtrack", "shop", "--to", "-5h", "--no-wait", *place).stdout.split("`")[1])
+    (name,) = staging.specs("backtracks")
+    program = ["borealis", "local"] if is_local else ["kubectl"]
+    assert words == [*program, "get", "backtrack", name, "-o", "wide", *place]
+    if is_local:
+        assert name in borealis(*words[1:]).stdout
 
 
 def test_options_come_before_the_context(borealis, served, staging):
