@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from borealis_local.local_cluster import LocalCluster
+from borealis_local.node.shim import descendants
 from borealis_local.soak.startup import ENCRYPTED, start_cluster
 from borealis_local.statuses import StatusReader
 from borealis_manage.operations.clusters import cluster_path, object_path, render_object
@@ -61,7 +62,8 @@ def copy_disk(local: LocalCluster, name: str) -> None:
     client = local.client()
     claim = client.request("GET", f"{collection(local, 'persistentvolumeclaims')}/{name}")
     volume = client.request("GET", f"/api/v1/persistentvolumes/{claim['spec']['volumeName']}")
-    (pid,) = client.request("POST", "/local/processes", {"namespace": "default", "name": name})["processes"]
+    (shim,) = client.request("POST", "/local/processes", {"namespace": "default", "name": name})["processes"]
+    pid = descendants(shim)[0]  # the storage node
     os.kill(pid, signal.SIGSTOP)
     try:
         subprocess.run(["cp", "-a", volume["spec"]["hostPath"]["path"], str(local.scratch / name)], check=True)
