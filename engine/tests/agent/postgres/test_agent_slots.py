@@ -219,6 +219,8 @@ async def test_no_change_is_decoded_before_it_is_durable(pods):
     writer, _, _ = pods
     async with await writer.connect(SPEC) as inserting, await writer.connect(SPEC) as consuming:
         waits = writer.dialect.waits_for_volume
+        # The first read may save the slot, which waits for the volume and cannot be cancelled.
+        assert await ask(writer, SPEC, INSERTS) == []
         async with writer.nodes.frozen(0, 1, 2):
             commit = asyncio.create_task(inserting.execute("insert into t values (1)"))
 
