@@ -242,7 +242,7 @@ def test_the_command_shows_the_first_failure(capsys: pytest.CaptureFixture[str])
     output = capsys.readouterr()
     assert "SEED=0: Violation: D is on four disks" in output.err
     assert "again with: make sim SEED=0" in output.out
-    assert "failures=3" in output.out
+    assert "failures=4" in output.out  # seed 0 also has a development volume, and several regions
 
 
 @pytest.mark.slow
@@ -263,7 +263,7 @@ def test_mutants_are_counted(capsys: pytest.CaptureFixture[str], monkeypatch: py
     monkeypatch.setattr(mutation, "REGION_SCRIPTS", [])
     monkeypatch.setattr(mutation, "MUTANTS", (EVERYWHERE,))
     assert mutation.main(["--seeds", "3", "--jobs", "1"]) == 0
-    assert "caught by    4 seeds, first 0     D on three; by script: old generation" in capsys.readouterr().out
+    assert "caught by    5 seeds, first 0     D on three; by script: old generation" in capsys.readouterr().out
     monkeypatch.setattr(mutation, "MUTANTS", (EVERYWHERE, harmless))
     assert mutation.main(["--seeds", "3", "--jobs", "1"]) == 1
     output = capsys.readouterr().out
