@@ -25,7 +25,8 @@ from .unreplayable import backtrack_alone, break_replay, resync
 pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.mark.long]
 REST_S = 3.0
 RESTS = dict.fromkeys(("agent.travel.resync.REST_S", "agent.travel.resync.LONGEST_REST_S"), REST_S)
-RESTING = {ENV_CONSTANTS: json.dumps(HURRIED | RESTS)}
+COLD = {"images.lazy.hot_pages.FIRST_S": 3600.0}  # all of this database would be hot, and no instance stay sparse
+RESTING = {ENV_CONSTANTS: json.dumps(HURRIED | RESTS | COLD)}
 
 
 @dataclass
@@ -58,6 +59,7 @@ async def pods(folder, engine, monkeypatch, request):
     With the parameter "sparse", instances fetch only the pages that they read.
     """
     monkeypatch.setenv(names.ENV_HASTY_IMAGES, "true")  # storage nodes drop unused blobs within seconds
+    monkeypatch.setenv(ENV_CONSTANTS, json.dumps(HURRIED | COLD))
     nodes = StorageNodes(folder, cluster="shop", lease_s=6.0).encrypt()
     nodes.config = replace(nodes.config, copy_on_write=getattr(request, "param", "") == "sparse")
     async with writing(nodes) as first:
