@@ -13,6 +13,7 @@
 #include <sys/sendfile.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -105,6 +106,18 @@ static void *work(void *number) {
   return NULL;
 }
 
+/* A socket that is not the clients' port works as without the library. test_handover.py covers that port. */
+static void accepts(void) {
+  struct sockaddr_un place = {.sun_family = AF_UNIX, .sun_path = "listener"};
+  int listener = socket(AF_UNIX, SOCK_STREAM, 0), client = socket(AF_UNIX, SOCK_STREAM, 0);
+  assert(!bind(listener, (struct sockaddr *)&place, sizeof place) && !listen(listener, 1));
+  assert(!connect(client, (struct sockaddr *)&place, sizeof place) && send(client, "x", 1, 0) == 1);
+  char byte;
+  int served = accept(listener, NULL, NULL);
+  assert(read(served, &byte, 1) == 1 && byte == 'x');
+  assert(!close(served) && !close(client) && !close(listener));
+}
+
 static int count_descriptors(void) {
   int count = 0;
   DIR *folder = opendir("/proc/self/fd");
@@ -124,8 +137,8 @@ static int work_in_threads(long first) {
 }
 
 int main(void) {
-  int pair[2], status;
-  assert(!socketpair(AF_UNIX, SOCK_STREAM, 0, pair) && send(pair[0], "x", 1, 0) == 1);
+  int status;
+  accepts();
   assert(has(open("0", O_RDONLY), 0, 1, 1)); /* the children inherit a connection to the agent */
   for (int at = 0; at < PROCESSES; at++)
     if (!fork()) return work_in_threads(1 + at * THREADS);
