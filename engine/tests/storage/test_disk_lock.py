@@ -21,7 +21,7 @@ MAIN = "borealis_engine.main.storage:main"
 
 @pytest.fixture
 async def nodes(tmp_path: Path) -> AsyncIterator[StorageNodes]:
-    async with StorageNodes(tmp_path, lease_s=1.0) as running:
+    async with StorageNodes(tmp_path, lease_s=6.0) as running:
         yield running
 
 
