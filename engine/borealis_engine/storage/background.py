@@ -99,6 +99,10 @@ class Background:
                     raise Stopped
         self._since = time.monotonic()
 
+    def begin_step(self) -> None:
+        """Have the next `pause` disregard the time until now."""
+        self._since = time.monotonic()
+
     def rest(self, seconds: float) -> None:
         """Wait so long, or until `wake`; Stopped if it is to end."""
         self._allow(seconds + STEP_S)

@@ -152,6 +152,7 @@ class Scrubber:
             if self._shell.failure is not None and not isinstance(self._shell.failure, DiskCorrupt):
                 return
             self._attempt(subject)
+            self._thread.begin_step()  # a repair mostly waits for other members, and a long pause would delay the next
         if self.damaged:
             self._due = time.monotonic() + self._thread.pace.retry_s
 
