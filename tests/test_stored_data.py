@@ -44,7 +44,7 @@ def runs_release(region: Region, tree: Path) -> bool:
     for pid in descendants(region.supervisor):
         with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has ended, or is a server's
             loaded.update(re.findall(r"/.*/libborealis\.so", Path(f"/proc/{pid}/maps").read_text()))
-    return loaded == {f"{tree}/engine/borealis_engine/fastpath/libborealis.so"}
+    return loaded == {f"{tree.resolve()}/engine/borealis_engine/fastpath/libborealis.so"}
 
 
 def read_audit_log(region: Region) -> list[dict[str, Any]]:
