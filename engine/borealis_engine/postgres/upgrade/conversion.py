@@ -26,7 +26,7 @@ from borealis_engine.postgres.extensions.parameters import list_replay_libraries
 from borealis_engine.postgres.formats.checkpoint import find_landing
 from borealis_engine.postgres.initdb import run_initdb
 from borealis_engine.postgres.limits import MOST_SLOTS, SLOTS
-from borealis_engine.postgres.postmaster import LAUNCHER, START_S, Postmaster, is_ready
+from borealis_engine.postgres.postmaster import START_S, Postmaster, is_ready
 from borealis_engine.postgres.server import PostgresServer
 from borealis_engine.postgres.settings import (
     BUFFERS,
@@ -39,7 +39,7 @@ from borealis_engine.postgres.settings import (
 from borealis_engine.postgres.sql.replication import OPTIONS_SINCE
 from borealis_engine.postgres.sql.session import OWN_AGAIN, POLL_S, SqlAddress, rows, session, sql_errors
 from borealis_engine.postgres.upgrade import carrying
-from borealis_engine.postgres.upgrade.pg_upgrade import run_pg_upgrade
+from borealis_engine.postgres.upgrade.pg_upgrade import prepare_template, run_pg_upgrade
 from borealis_engine.postgres.upgrade.slot_transfer import create_slots, store_slots
 from borealis_engine.postgres.upgrade.statistics import mark_incomplete
 from borealis_engine.postgres.upgrade.survey import ServerSurvey, list_obstacles, take_survey
@@ -111,9 +111,7 @@ class PostgresUpgrade:
         data, account = conversion.new, self._setup.account
         run_initdb(self._new, data, account, segment_mib=conversion.alignment // MIB)
         if used := {text for each in survey.databases.values() for text, is_used in each.functions.items() if is_used}:
-            script = "".join(text.strip().replace("\n", "\\\n") + "\n" for text in used)  # a statement is one line
-            command = [self._new.path("postgres"), "--single", "-D", str(data), "-c", "exit_on_error=on", "template0"]
-            LAUNCHER.run(command, account, cwd=data.parent, stdin=script.encode())
+            prepare_template(self._new, data, account, used)
 
     def _choose_settings(self, survey: ServerSurvey) -> Mapping[str, str]:
         """Return the parameters of the new server under pg_upgrade."""

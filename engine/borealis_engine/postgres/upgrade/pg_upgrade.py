@@ -4,7 +4,7 @@ import asyncio
 import os
 import re
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -33,6 +33,16 @@ _CHATTER: Final = re.compile(
 )
 _BYSTANDER: Final = "terminating connection due to administrator command"  # of a parallel job
 _ERROR: Final = re.compile(r"\b(error|ERROR|FATAL|PANIC|DETAIL|HINT):")
+
+
+def prepare_template(new: Binaries, data: Path, account: Account | None, statements: Iterable[str]) -> None:
+    """Run statements in template0 of a new directory, and freeze what they have written. This blocks.
+
+    pg_upgrade replaces pg_xact with that of the old directory, and freezes all databases first, except for template0.
+    """
+    lines = (text.strip().replace("\n", "\\\n") + "\n" for text in (*statements, "vacuum freeze"))  # one for each
+    command = [new.path("postgres"), "--single", "-D", str(data), "-c", "exit_on_error=on", "template0"]
+    LAUNCHER.run(command, account, cwd=data.parent, stdin="".join(lines).encode())
 
 
 async def run_pg_upgrade(
