@@ -40,7 +40,7 @@ def prepare_template(new: Binaries, data: Path, account: Account | None, stateme
 
     pg_upgrade replaces pg_xact with that of the old directory, and freezes all databases first, except for template0.
     """
-    lines = (text.strip().replace("\n", "\\\n") + "\n" for text in (*statements, "vacuum freeze"))  # one for each
+    lines = (text.replace("\n", " ") + "\n" for text in (*statements, "vacuum freeze"))  # a newline ends a statement
     command = [new.path("postgres"), "--single", "-D", str(data), "-c", "exit_on_error=on", "template0"]
     LAUNCHER.run(command, account, cwd=data.parent, stdin="".join(lines).encode())
 
