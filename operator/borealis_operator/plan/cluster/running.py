@@ -17,7 +17,7 @@ from borealis_operator.plan.instances.architecture import describe_mismatch
 from borealis_operator.plan.storage.zones import describe_misplacement
 
 YOUNG_S: Final = 10.0
-STARTING_S: Final = 120.0  # a container that is being made for longer lacks something
+STARTING_S: Final = 120.0  # the status of a pod does not tell a slow image pull from a volume that fails to mount
 PROVISIONING_S: Final = 120.0  # a cloud may need a minute to create a disk
 PROVISIONER: Final = "volume.kubernetes.io/storage-provisioner"  # on a claim whose class exists, by Kubernetes
 CRASHES: Final = 3  # restarts after which a container that the kubelet holds back is no accident
@@ -135,8 +135,15 @@ def _containers(pod: Manifest, facts: Facts) -> Iterator[PodAilment]:
             cause = f"its container has exited {container['restartCount']} times, last with exit code {code}"
             remedy = f"read why: kubectl -n {namespace} logs {name} --previous"
             yield PodAilment(pod=name, reason="CrashLooping", cause=cause, remedy=remedy)
-        elif (reason not in (*USUAL, "CrashLoopBackOff")) or _stuck(pod, container, reason, facts.now):
-            cause = f"its container does not start ({reason or 'waiting'}{': ' if message else ''}{message})"
+        elif _stuck(pod, container, reason, facts.now):
+            cause = (
+                f"its container has not started yet ({reason or 'waiting'}: "
+                f"{message or 'the image may still be downloading, or a volume may not be mounted'})"
+            )
+            remedy = f"see its events: kubectl -n {namespace} describe pod {name}"
+            yield PodAilment(pod=name, reason="NotStarting", cause=cause, remedy=remedy)
+        elif reason not in (*USUAL, "CrashLoopBackOff"):
+            cause = f"its container does not start ({reason}{': ' if message else ''}{message})"
             remedy = f"read why: kubectl -n {namespace} describe pod {name}"
             yield PodAilment(pod=name, reason="NotStarting", cause=cause, remedy=remedy)
 

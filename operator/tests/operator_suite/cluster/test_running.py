@@ -123,7 +123,8 @@ def test_a_container_that_crashes_between_its_runs_is_still_told() -> None:
 
 def test_a_container_that_is_being_made_for_long_is_told() -> None:
     slow = placed(waiting("ContainerCreating"))
-    assert pods_condition(facts_of(slow, now=NOW + 100))["reason"] == "NotStarting"
+    reported = pods_condition(facts_of(slow, now=NOW + 100))
+    assert (reported["reason"], "the image may still be downloading" in reported["message"]) == ("NotStarting", True)
 
 
 @pytest.mark.parametrize(
