@@ -125,8 +125,8 @@ def verify(
     """Read everything that a restore needs, and verify the checksums.
 
     This includes the backups from before each rebuild. The command also tests a key in a Secret, and with
-    --kms-key-id or --kms-secret a key in a KMS. The exit status is 1 for corruption or a refused key, and 2 if the
-    object store cannot be read.
+    --kms-key-id or --kms-secret a key in a KMS. The exit status is 1 for corruption or a refused key. It is 2 if
+    the object store cannot be read, or if one of those options is given and the key cannot be tested.
 
     \b
     Examples:
@@ -150,6 +150,8 @@ def verify(
         output.say("\n".join(render_checked(checked)))
     if checked.faults:
         raise typer.Exit(DAMAGED)
+    if checked.unopened and (kms_key_id or kms_secret):
+        raise typer.Exit(UNREADABLE)
 
 
 @app.command()

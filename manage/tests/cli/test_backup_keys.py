@@ -65,6 +65,7 @@ def test_another_name_of_the_key_is_tested_in_its_place(borealis, home, abandone
     home.client.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "replica"}, "data": data}, home.name)
     assert wrap(OLD).version in verify("secret://shop-key", 1).stdout
     assert "all good" in verify("secret://replica", 0).stdout
+    assert "secret://missing cannot be tried" in verify("secret://missing", 2).stderr
     assert "--kms-key-id" in verify("arn:aws", 1).stderr
 
 
