@@ -97,7 +97,7 @@ class Background:
             while self._busy() and time.monotonic() < patience:
                 if self._stop.wait(LOOK_S):
                     raise Stopped
-        self._since = time.monotonic()
+        self.begin_step()
 
     def begin_step(self) -> None:
         """Have the next `pause` disregard the time until now."""
@@ -110,7 +110,7 @@ class Background:
         if self._stop.is_set():
             raise Stopped
         self._wake.clear()
-        self._since = time.monotonic()
+        self.begin_step()
 
     def ask(self, question: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the event loop and return its result. After `stop`, cancel it and raise Stopped."""
