@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from e2e import evidence
 from e2e.database import Database
 from e2e.kind import Kind
 from e2e.process import wait_until
@@ -28,6 +29,9 @@ def database(cluster: Kind, like: Database, name: str, *, readers: int, **storag
     try:
         made.wait_until_whole(readers, timeout=300)
         yield made
+    except Exception:
+        evidence.collect(cluster, f"database {name}")  # the logs of its pods are about to be deleted
+        raise
     finally:
         cluster.kubectl("delete", "dbcluster", name, "--timeout=120s", timeout=130)
         wait_until(f"no pod of {name} is left", lambda: not made.pods(), timeout=60)
