@@ -24,7 +24,7 @@ from borealis_operator.plan.compatibility import find_incompatible
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.architecture import choose_architecture
 from borealis_operator.plan.instances.assessment import InstancesAssessment
-from borealis_operator.plan.instances.placement import choose_instance_zone
+from borealis_operator.plan.instances.placement import choose_instance_zone, divide_hosts
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
 from borealis_operator.plan.instances.quota import find_wrong_fields
 from borealis_operator.plan.restarts import await_storage, describe_hold, describe_upgrade, image_of
@@ -131,15 +131,14 @@ def _render(facts: Facts, config: VolumeConfig, *, lost: list[Pod]) -> dict[str,
 
 def place_beside_instances(facts: Facts, config: VolumeConfig, *, lost: list[Pod]) -> PodPosition:
     """Return a zone where a pod disturbs few instances, and that did not fail to take the last one."""
+    hosts, avoid = divide_hosts(facts, {pod.node for pod in lost if pod.agent.suspect})
     zone = choose_instance_zone(
         [member.zone for member in config.members],
-        facts.instance_hosts,
+        hosts,
         [pod.zone for pod in facts.instance_pods if not pod.terminating],
         writer_zone=facts.writer.zone if facts.writer else "",
         full={pod.zone for pod in lost if pod.unschedulable},
     )
-    away = {pod.node for pod in lost if pod.agent.suspect}
-    avoid = frozenset(node.hostname for node in facts.nodes if node.name in away)
     return PodPosition(zone=zone, pinned=not is_stand_in(zone), avoid=avoid, architecture=choose_architecture(facts))
 
 

@@ -35,6 +35,17 @@ def find_silent_zones(storage_pods: Sequence[Pod]) -> set[str]:
     return {p.zone for p in silent} - {p.zone for p in storage_pods if p not in silent}
 
 
+def divide_hosts(facts: Facts, silent: Collection[str]) -> tuple[tuple[Node, ...], frozenset[str]]:
+    """Return the nodes for the successor of a pod that did not answer, and the host names that it must avoid.
+
+    It avoids the `silent` nodes only if another node can take it. Otherwise it would remain Pending.
+    """
+    others = tuple(node for node in facts.instance_hosts if node.name not in silent)
+    if not any(node.ready and node.schedulable for node in others):
+        return facts.instance_hosts, frozenset()
+    return others, frozenset(node.hostname for node in facts.nodes if node.name in silent)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ground:
     """Where the new pods of one pass may go."""
@@ -49,10 +60,11 @@ class Ground:
     @classmethod
     def survey(cls, facts: Facts, config: VolumeConfig, plan: PodReplacement, lost: Collection[str]) -> "Ground":
         """Find where new pods may go; `lost` are names of pods that this pass deletes."""
+        nodes, avoid = divide_hosts(facts, plan.avoid)
         return cls(
             zones=tuple(m.zone for m in config.members),
-            nodes=tuple(n for n in facts.instance_hosts if n.name not in plan.avoid),
-            avoid=frozenset(n.hostname for n in facts.nodes if n.name in plan.avoid),
+            nodes=nodes,
+            avoid=avoid,
             full=plan.full | find_silent_zones(facts.storage_pods),
             writer_zone=facts.writer.zone if facts.writer else "",
             placed=[p.zone for p in facts.instance_pods if p.name not in lost and not p.terminating],

@@ -15,6 +15,7 @@ from ..stage import KEY, Stage, change
 from .placed import pods, start
 
 INBOUND = "traffic.sidecar.istio.io/excludeInboundPorts"
+ZONE = "topology.kubernetes.io/zone"
 PROXIED = {"proxy": {"enabled": True}}
 
 
@@ -30,6 +31,26 @@ async def test_a_successor_keeps_off_a_node_without_naming_it(stage: Stage, comp
     affinity = json.dumps(stage.pod(fresh)["spec"]["affinity"]["nodeAffinity"])
     assert "hostname" not in affinity
     assert "matchFields" not in affinity
+
+
+@pytest.mark.parametrize("component", ["instance", "materializer", "proxy"])
+@pytest.mark.parametrize("only_node_of", ["zone", "cluster"])
+async def test_a_successor_has_a_node_to_go_to(stage: Stage, component: str, only_node_of: str) -> None:
+    await start(stage, **PROXIED)
+    old = pods(stage, component)[0]
+    nodes = {name: node for (kind, _, name), node in stage.kube.objects.items() if kind == "Node"}
+    host = old["spec"]["nodeName"]
+    zones = {name: node["metadata"]["labels"][ZONE] for name, node in nodes.items()}
+    cordoned = {name for name in nodes if name != host and (only_node_of == "cluster" or zones[name] == zones[host])}
+    for name in cordoned:
+        nodes[name].setdefault("spec", {})["unschedulable"] = True
+    await stage.settle()
+    before = set(stage.named("Pod"))
+    stage.world.unplug(old["metadata"]["uid"], silent_for=600.0)
+    await stage.reconciler.once(KEY)
+    (fresh,) = set(stage.named("Pod")) - before
+    affinity = json.dumps(stage.pod(fresh)["spec"]["affinity"]["nodeAffinity"])
+    assert any(json.dumps(zones[name]) in affinity for name in set(nodes) - cordoned - barred_nodes(stage, fresh))
 
 
 async def test_pods_spread_without_anti_affinity(stage: Stage) -> None:

@@ -13,7 +13,7 @@ from borealis_operator.plan.actions import Action, Announce, Create, Delete, InO
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.architecture import choose_architecture
-from borealis_operator.plan.instances.placement import choose_instance_zone, find_silent_zones
+from borealis_operator.plan.instances.placement import choose_instance_zone, divide_hosts, find_silent_zones
 from borealis_operator.plan.instances.pod_replacement import pod_suffix
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.budgets import LABEL_EVICTABLE
@@ -64,9 +64,7 @@ def _retire_pods(facts: Facts, roster: Roster) -> Iterator[Action]:
 def _make_pods(facts: Facts, roster: Roster, config: VolumeConfig) -> Iterator[Create]:
     """Make the missing pods, each in a zone of its own, and away from what has just failed another one."""
     lost = [pod for pod, _ in roster.deleted]
-    silent = {pod.node for pod in lost if pod.agent.suspect and not pod.agent.refused}
-    avoid = frozenset(node.hostname for node in facts.nodes if node.name in silent)
-    hosts = [node for node in facts.instance_hosts if node.name not in silent]
+    hosts, avoid = divide_hosts(facts, {pod.node for pod in lost if pod.agent.suspect and not pod.agent.refused})
     full = {pod.zone for pod in lost if pod.unschedulable} | find_silent_zones(facts.storage_pods)
     taken = [pod.zone for pod in roster.staying]
     for number in range(len(taken), PROXY_PODS):
