@@ -217,14 +217,16 @@ with psycopg.connect(sys.argv[1], connect_timeout=10) as connection:
     print(connection.execute("SELECT count(*) FROM behind").fetchone()[0])
 """
 
-# Argument: URI of the writer endpoint. Writes 700 MB in one transaction and prints its error; `state` is empty if none.
+# Argument: URI of the writer endpoint. Writes 1 GB in one transaction and prints its error; `state` is empty if none.
+# The rows are random: page images compress others, and so make room while the transaction runs.
 FILL = """
 import json, sys, time
 import psycopg
 began, state, said = time.monotonic(), "", ""
 try:
     with psycopg.connect(sys.argv[1], autocommit=True) as connection:
-        connection.execute("CREATE TABLE wide AS SELECT n, repeat('x', 1000) AS line FROM generate_series(1, 700000) n")
+        connection.execute("CREATE EXTENSION IF NOT EXISTS pgcrypto")
+        connection.execute("CREATE TABLE wide AS SELECT gen_random_bytes(1000) FROM generate_series(1, 1000000)")
 except psycopg.Error as error:
     state, said = error.sqlstate or type(error).__name__, str(error).strip()
 print(json.dumps({"state": state, "said": said, "seconds": round(time.monotonic() - began, 1)}))
