@@ -8,6 +8,7 @@ from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.plan.facts import Facts, Node, Pod
 from borealis_operator.plan.instances.pod_replacement import PodReplacement
+from borealis_operator.plan.storage.hosts import name_hosts
 from borealis_operator.plan.storage.zones import STAND_INS, real_zones
 
 
@@ -43,7 +44,7 @@ def divide_hosts(facts: Facts, silent: Collection[str]) -> tuple[tuple[Node, ...
     others = tuple(node for node in facts.instance_hosts if node.name not in silent)
     if not any(node.ready and node.schedulable for node in others):
         return facts.instance_hosts, frozenset()
-    return others, frozenset(node.hostname for node in facts.nodes if node.name in silent)
+    return others, name_hosts(facts, silent)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

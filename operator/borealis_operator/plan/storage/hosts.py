@@ -31,7 +31,7 @@ def must_move(facts: Facts, old: MemberHealth) -> bool:
 
 def barred_hosts(facts: Facts, old: MemberHealth) -> frozenset[str]:
     """Return the host names that the successor of `old` must never go to."""
-    return _name_hosts(facts, {old.node} if must_move(facts, old) else ())
+    return name_hosts(facts, {old.node} if must_move(facts, old) else ())
 
 
 def occupied_hosts(facts: Facts, members: Sequence[MemberHealth], old: MemberHealth) -> frozenset[str]:
@@ -39,12 +39,13 @@ def occupied_hosts(facts: Facts, members: Sequence[MemberHealth], old: MemberHea
 
     The node of `old` itself counts only if its disk has failed.
     """
-    return _name_hosts(facts, {m.node for m in members if m.failed or m.member.id != old.member.id})
+    return name_hosts(facts, {m.node for m in members if m.failed or m.member.id != old.member.id})
 
 
 def _list_open(facts: Facts, zone: str) -> list[Node]:
     return [n for n in facts.storage_hosts if n.ready and n.schedulable and (is_stand_in(zone) or n.zone == zone)]
 
 
-def _name_hosts(facts: Facts, names: Collection[str]) -> frozenset[str]:
+def name_hosts(facts: Facts, names: Collection[str]) -> frozenset[str]:
+    """Return the host names of the Kubernetes nodes with these names."""
     return frozenset(n.hostname for n in facts.nodes if n.name in names)

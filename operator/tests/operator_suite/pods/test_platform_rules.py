@@ -7,6 +7,7 @@ import pytest
 from borealis_operator.api.catalogue import parse_cluster_domain
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.live import read_secret
+from borealis_operator.api.names import LABEL_ZONE
 from cryptography import x509
 
 from ..access.test_services import service
@@ -15,7 +16,6 @@ from ..stage import KEY, Stage, change
 from .placed import pods, start
 
 INBOUND = "traffic.sidecar.istio.io/excludeInboundPorts"
-ZONE = "topology.kubernetes.io/zone"
 PROXIED = {"proxy": {"enabled": True}}
 
 
@@ -40,7 +40,7 @@ async def test_a_successor_has_a_node_to_go_to(stage: Stage, component: str, onl
     old = pods(stage, component)[0]
     nodes = {name: node for (kind, _, name), node in stage.kube.objects.items() if kind == "Node"}
     host = old["spec"]["nodeName"]
-    zones = {name: node["metadata"]["labels"][ZONE] for name, node in nodes.items()}
+    zones = {name: node["metadata"]["labels"][LABEL_ZONE] for name, node in nodes.items()}
     cordoned = {name for name in nodes if name != host and (only_node_of == "cluster" or zones[name] == zones[host])}
     for name in cordoned:
         nodes[name].setdefault("spec", {})["unschedulable"] = True
