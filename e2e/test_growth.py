@@ -19,14 +19,14 @@ FILL = """
 import sys, time
 import psycopg
 url, megabytes = sys.argv[1], int(sys.argv[2])
-row = "decode((select string_agg(md5(random()::text || n || part), '') from generate_series(1, 100) part), 'hex')"
 done, until = 0, time.monotonic() + 220
 while done < megabytes and time.monotonic() < until:
     try:
         with psycopg.connect(url, autocommit=True, connect_timeout=5) as connection:
+            connection.execute("create extension if not exists pgcrypto")
             connection.execute("create table if not exists filled (content bytea)")
             while done < megabytes:
-                connection.execute(f"insert into filled select {row} from generate_series(1, 6250) n")
+                connection.execute("insert into filled select gen_random_bytes(1000) from generate_series(1, 10000)")
                 done += 10
     except psycopg.Error:
         time.sleep(1)
