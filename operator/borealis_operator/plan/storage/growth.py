@@ -145,8 +145,9 @@ def _describe_few_nodes(facts: Facts, config: VolumeConfig, disks: Sequence[Disk
         return "a development cluster gets no further storage nodes"
     if all(count_nodes(config, zone) >= limit for zone in {member.zone for member in config.members}):
         return f"spec.storage.maxNodesPerZone ({limit}) is reached"
-    pages = sum(disk.status.page_bytes for disk in disks if disk.status)
-    return "the transaction log fills them, not pages" if pages * 2 < sum(disk.used for disk in disks) else ""
+    if 2 * sum(disk.retained for disk in disks) > sum(disk.used for disk in disks):
+        return "the transaction log fills them, not pages (status.volume shows what retains it)"
+    return ""
 
 
 def _limit(facts: Facts) -> int | None:

@@ -5,12 +5,12 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from borealis_engine.contract.status import StorageState
+from borealis_engine.contract.status import ImageStatus, StorageState
 from borealis_engine.contract.volume import VolumeConfig
 from borealis_operator.kube.testing import Crash
 
 from ..stage import KEY, Stage, change, told
-from .growing import allow_growth, fill, hold, page_nodes, sizes
+from .growing import GIB, allow_growth, fill, hold, page_nodes, sizes
 from .lost_member import PVC, a_while, config, entry
 
 pytestmark = pytest.mark.long
@@ -79,9 +79,33 @@ async def test_the_next_ones_wait_until_the_last_ones_have_their_blobs(stage: St
     assert len(page_nodes(stage)) == 6
 
 
+def with_log(*, imaged, complete=True):
+    """Say that a node holds 6 GiB of log, and knows an image of its first `imaged` GiB."""
+    lsn = imaged * GIB
+    image = ImageStatus(name="a" * 64, redo_lsn=lsn, end_lsn=lsn, made_at=1.0, size=GIB, complete=complete)
+    return {"used": 7.9, "pages": 0.24, "flush_lsn": 6 * GIB, "durable_lsn": 6 * GIB, "images": (image,)}
+
+
+WAITING = {
+    "no image is made yet": with_log(imaged=0) | {"images": ()},
+    "the newest image is old": with_log(imaged=1),
+    "an image is half published": with_log(imaged=6, complete=False),
+}
+
+
+@pytest.mark.parametrize("held", WAITING.values(), ids=WAITING)
+async def test_log_that_waits_for_an_image_gets_page_nodes(stage: Stage, held: dict[str, Any]) -> None:
+    """Only an image frees that log, and without page nodes it may never find space."""
+    await declare(stage)
+    fill(stage, **held)
+    await a_while(stage, 30)
+    assert page_nodes(stage) == THREE
+
+
 NONE: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "there is room": ({}, {"used": 6.5}),
     "log fills them": ({}, {"used": 7.9, "pages": 0.3}),
+    "log is retained behind an image": ({}, with_log(imaged=5)),
     "users allow none": ({"maxNodesPerZone": 2}, {"used": 7.9}),
     "claims can grow": ({"className": "fast"}, {"used": 7.9}),
 }
