@@ -24,7 +24,7 @@ from borealis_engine.client.errors import BlobsLost, ImageVoid
 from borealis_engine.client.page_requests import has_blob, publish, put_blob
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
 from borealis_engine.core.messages import Reason
-from borealis_engine.core.placement import ZONES, places
+from borealis_engine.core.placement import places
 from borealis_engine.core.quorum import elects, sixes
 from borealis_engine.proto.manifest import parse_manifest
 from borealis_engine.transport.errors import NetError, RequestRefused
@@ -268,7 +268,7 @@ class Publication:
 
 def count_whole_zones(config: VolumeConfig, whole: Collection[MemberId]) -> int:
     """Return in how many zones every blob of an image lies on one of the nodes `whole`, which lack none of theirs."""
-    copies, nodes = max(1, config.page_copies // ZONES), Counter(member.zone for member in config.page_keepers)
+    copies, nodes = config.zone_copies, Counter(member.zone for member in config.page_keepers)
     lacking = Counter(member.zone for member in config.page_keepers if member.id not in whole)
     return sum(lacking[zone] < min(copies, count) for zone, count in nodes.items())
 

@@ -225,6 +225,11 @@ class VolumeConfig:
         return (*self.next_members, *(node for node in self.page_nodes if node.weight))
 
     @property
+    def zone_copies(self) -> int:
+        """How many storage nodes of each of the three zones keep a blob."""
+        return max(1, self.page_copies // 3)
+
+    @property
     def everyone(self) -> tuple[Member, ...]:
         """The members, and the joining one if there is any."""
         return self.members if self.joining is None else (*self.members, self.joining.member)

@@ -13,7 +13,6 @@ from typing import Final
 
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
 
-ZONES: Final = 3
 MIB: Final = 1 << 20
 LEAST_BLOB: Final = 4 * MIB
 LARGEST_BLOB: Final = 256 * MIB
@@ -21,8 +20,7 @@ LARGEST_BLOB: Final = 256 * MIB
 
 def places(blob: str, config: VolumeConfig) -> tuple[Member, ...]:
     """Return the storage nodes that keep `blob`, by zone; the best one of each zone comes first."""
-    wanted = max(1, config.page_copies // ZONES)
-    return tuple(member for ranked in _draw_lots(blob, config).values() for member in ranked[:wanted])
+    return tuple(member for ranked in _draw_lots(blob, config).values() for member in ranked[: config.zone_copies])
 
 
 def keeps(node: MemberId, config: VolumeConfig) -> Callable[[str], bool]:
@@ -33,7 +31,7 @@ def keeps(node: MemberId, config: VolumeConfig) -> Callable[[str], bool]:
     drawing = list(keys(config))
     zone = next((member.zone for _, member in drawing if member.id == node), None)
     rivals = [(key, member.weight, member.id) for key, member in drawing if member.zone == zone]
-    wanted = max(1, config.page_copies // ZONES)
+    wanted = config.zone_copies
 
     def belongs(blob: str) -> bool:
         drawn = sorted(((draw(blob, key, weight), key, id) for key, weight, id in rivals), reverse=True)

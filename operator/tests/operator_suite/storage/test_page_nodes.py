@@ -188,6 +188,20 @@ async def test_none_is_emptied_while_the_others_of_its_zone_have_no_room(grown: 
     assert "orders-storage-7" not in page_nodes(grown)
 
 
+async def test_none_is_emptied_while_the_next_image_needs_its_room(grown: Stage) -> None:
+    fill(grown, 4.6)
+    for member in config(grown).members:
+        hold(grown, member.name, 4.6, pages=0.3, flush_lsn=3 * GIB, durable_lsn=3 * GIB)
+    mark(grown, "orders-storage-7")
+    await a_while(grown, 20)
+    assert [node.weight for node in config(grown).page_nodes] == [10, 10, 10]
+    assert "have room for its pages" in entry(grown, "orders-storage-7")["message"]
+    for member in config(grown).members:
+        hold(grown, member.name, 4.6, log_start=3 * GIB)
+    await grown.settle()
+    assert "orders-storage-7" not in page_nodes(grown)
+
+
 async def test_fewer_nodes_for_each_zone_remove_the_newest(stage: Stage) -> None:
     await declare(stage, maxNodesPerZone=4)
     for _ in range(2):
