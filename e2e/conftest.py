@@ -119,7 +119,10 @@ def user(cluster: kind.Kind, preparations: Preparations, tmp_path_factory: pytes
 @pytest.fixture(scope="session")
 def release(cluster: kind.Kind) -> Release:
     """Return the Helm release; the first scenario installs it."""
-    return Release(kind=cluster)
+    made = Release(kind=cluster)
+    if made.pods():  # with REUSE, they run the images of an earlier working tree
+        made.uninstall()
+    return made
 
 
 @pytest.fixture(scope="session")

@@ -14,7 +14,7 @@ import yaml
 from e2e.database import Database
 from e2e.images import MAJOR, Images, publish_image
 from e2e.kind import Kind
-from e2e.process import ROOT, run, wait_until
+from e2e.process import ROOT, run
 from e2e.release import Release
 from tests.releases import LAST, extract, list_packages
 
@@ -70,7 +70,6 @@ def _remove_all(kind: Kind, release: Release) -> None:
     if release.pods():
         kind.kubectl("delete", "dbclusters", "--all", "--all-namespaces", "--timeout=120s", timeout=130)
         release.uninstall()
-        wait_until("no operator is left", lambda: not release.pods(), timeout=60)
     kind.kubectl("delete", "-f", "crds", "--ignore-not-found")
 
 

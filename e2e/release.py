@@ -44,6 +44,7 @@ class Release:
         """Uninstall the chart and wait until the operator is gone."""
         words = ("uninstall", "borealis", "--namespace", NAMESPACE, "--wait", "--timeout", "90s")
         run("helm", "--kubeconfig", str(self.kind.kubeconfig), *words, timeout=120)
+        wait_until("no operator is left", lambda: not self.pods(), timeout=60)  # helm does not wait for the pods
 
     @contextmanager
     def stopped(self) -> Iterator[None]:

@@ -81,7 +81,6 @@ def test_uninstall(
     with Ledger(client=client, url=quickstart.url(), name="uninstall") as ledger:
         try:
             release.uninstall()
-            wait_until("no operator is left", lambda: not release.pods(), timeout=60)
             ledger.wait_for_commits(200, timeout=60)
             reader = client.python(scripts.ONE, quickstart.reader_url()).strip()
             start = time.monotonic()
