@@ -73,7 +73,7 @@ def _record(state: DurableState, chance: random.Random) -> Record:
 def _given_up(state: DurableState, chance: random.Random) -> Record:
     if chance.random() < 0.8:
         return Trimmed(floor=Lsn(chance.randint(state.start, state.flush)))
-    end = Lsn(state.flush + chance.randint(0, 5000))
+    end = Lsn(state.flush + chance.randint(1, 5000))  # a log is only given up for one that begins after its end
     begun = EpochStart(epoch=Epoch(state.history[-1].epoch + 1), start=end)
     return Entered(history=(*state.history, begun), end=end, anew=True)
 
