@@ -28,19 +28,6 @@ class Disk:
         return self.status.bytes_used if self.status else 0
 
     @property
-    def waiting(self) -> int:
-        """Bytes of log after the newest page image. The next image frees them, but needs space for its pages first."""
-        if (status := self.status) is None:
-            return 0
-        imaged = max([status.log_start, *(image.redo_lsn for image in status.images if image.complete)])
-        return max(0, status.flush_lsn - imaged)
-
-    @property
-    def retained(self) -> int:
-        """Bytes of log before the newest page image, such as those of the backtrack window."""
-        return max(0, self.used - self.status.page_bytes - self.waiting) if self.status else 0
-
-    @property
     def growing(self) -> bool:
         """Whether the claim asks for more than it has, and may still get it."""
         return self.claim.bytes < self.claim.asked_bytes and not self.failure

@@ -15,6 +15,7 @@ from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
 
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.disks import Disk, read_disks, share_used
+from borealis_operator.plan.storage.pages import judge_pages
 
 GROW_AT: Final = 0.75  # of its claim that the fullest storage node uses when the claims are enlarged
 AIM: Final = 0.6  # of the new claim that it uses then, at most: some providers enlarge a disk only once in six hours
@@ -145,7 +146,9 @@ def _describe_few_nodes(facts: Facts, config: VolumeConfig, disks: Sequence[Disk
         return "a development cluster gets no further storage nodes"
     if all(count_nodes(config, zone) >= limit for zone in {member.zone for member in config.members}):
         return f"spec.storage.maxNodesPerZone ({limit}) is reached"
-    if 2 * sum(disk.retained for disk in disks) > sum(disk.used for disk in disks):
+    backlog = judge_pages(facts).backlog  # the next image frees it, but needs space for its pages first
+    retained = sum(max(0, disk.used - disk.status.page_bytes - backlog) for disk in disks if disk.status)
+    if 2 * retained > sum(disk.used for disk in disks):
         return "the transaction log fills them, not pages (status.volume shows what retains it)"
     return ""
 

@@ -21,6 +21,7 @@ from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.disks import Disk, read_disks
 from borealis_operator.plan.storage.growth import GROW_AT, Growth, has_counted, read_newcomers
 from borealis_operator.plan.storage.member_health import Fate, MemberHealth
+from borealis_operator.plan.storage.pages import judge_pages
 from borealis_operator.plan.storage.replacement import is_due
 
 Health = Mapping[MemberId, MemberHealth]
@@ -118,7 +119,7 @@ def has_room_without(facts: Facts, config: VolumeConfig, node: Member) -> bool:
     others = [disk for disk in disks if disk.node.id != node.id and disk.node.weight]
     if own is None or any(disk.status is None for disk in others):
         return False
-    next_image = max(disk.waiting for disk in disks) * config.zone_copies
+    next_image = judge_pages(facts).backlog * config.zone_copies
     needed = sum(disk.used for disk in others) + own.page_bytes + next_image
     return needed < GROW_AT * sum(disk.claim.bytes for disk in others)
 

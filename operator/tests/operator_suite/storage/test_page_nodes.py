@@ -83,7 +83,7 @@ def with_log(*, imaged, complete=True):
     """Say that a node holds 6 GiB of log, and knows an image of its first `imaged` GiB."""
     lsn = imaged * GIB
     image = ImageStatus(name="a" * 64, redo_lsn=lsn, end_lsn=lsn, made_at=1.0, size=GIB, complete=complete)
-    return {"used": 7.9, "pages": 0.24, "flush_lsn": 6 * GIB, "durable_lsn": 6 * GIB, "images": (image,)}
+    return {"used": 7.9, "pages": 0.24, "log_start": 1, "durable_lsn": 6 * GIB, "images": (image,)}
 
 
 WAITING = {
@@ -191,7 +191,7 @@ async def test_none_is_emptied_while_the_others_of_its_zone_have_no_room(grown: 
 async def test_none_is_emptied_while_the_next_image_needs_its_room(grown: Stage) -> None:
     fill(grown, 4.6)
     for member in config(grown).members:
-        hold(grown, member.name, 4.6, pages=0.3, flush_lsn=3 * GIB, durable_lsn=3 * GIB)
+        hold(grown, member.name, 4.6, pages=0.3, log_start=1, durable_lsn=3 * GIB)
     mark(grown, "orders-storage-7")
     await a_while(grown, 20)
     assert [node.weight for node in config(grown).page_nodes] == [10, 10, 10]
