@@ -3329,7 +3329,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
 spec:
   podSelector:
@@ -3350,7 +3350,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
 spec:
   minAvailable: 1
@@ -3368,7 +3368,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
 ---
 # Source: borealis/templates/rbac.yaml
@@ -3379,7 +3379,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
 rules:
   - apiGroups: [""]
@@ -3456,7 +3456,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
@@ -3470,7 +3470,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -3486,7 +3486,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: borealis-operator}
 subjects:
@@ -3501,7 +3501,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -3517,7 +3517,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: borealis-operator-lease}
 subjects:
@@ -3532,7 +3532,7 @@ metadata:
   labels:
     app.kubernetes.io/name: borealis-operator
     app.kubernetes.io/instance: borealis
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/part-of: borealis
 spec:
   replicas: 2
@@ -3545,7 +3545,7 @@ spec:
       labels:
         app.kubernetes.io/name: borealis-operator
         app.kubernetes.io/instance: borealis
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
         app.kubernetes.io/part-of: borealis
       annotations:
         prometheus.io/scrape: "true"
@@ -3565,7 +3565,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: operator
-          image: borealis/operator:0.3.0
+          image: borealis/operator:0.4.0
           imagePullPolicy: IfNotPresent
           command: ["borealis-operator"]
           args:
@@ -3582,7 +3582,7 @@ spec:
             timeoutSeconds: 3
           env:
             - name: BOREALIS_ENGINE_IMAGES
-              value: "{\"15\":\"borealis/engine:15-0.3.0\",\"16\":\"borealis/engine:16-0.3.0\",\"17\":\"borealis/engine:17-0.3.0\",\"17-postgis\":\"borealis/engine-postgis:17-0.3.0\",\"18\":\"borealis/engine:18-0.3.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.3.0\"}"
+              value: "{\"15\":\"borealis/engine:15-0.4.0\",\"16\":\"borealis/engine:16-0.4.0\",\"17\":\"borealis/engine:17-0.4.0\",\"17-postgis\":\"borealis/engine-postgis:17-0.4.0\",\"18\":\"borealis/engine:18-0.4.0\",\"8.4\":\"borealis/engine-mysql:8.4-0.4.0\"}"
             - name: BOREALIS_DEFAULT_ENGINE_VERSION
               value: "17"
             # The operator's namespace and labels, for the NetworkPolicies of clusters; without them clusters get none.

@@ -23,6 +23,7 @@ class Level(IntEnum):
     REASON_CODES = 5  # sends codes with its messages, and keeps the master password when its region takes over
     RECOVERY = 6  # gets past log that cannot be replayed: by a resynchronization, or by a backtrack without a writer
     MAJOR_UPGRADE = 7  # reports the version of the data, and makes way for an upgrader
+    SAFEGUARDS = 8  # has the features of 0.4.0
 
 
 _UNREPORTED: Final = {Level.FIRST: (3,), Level.TIME_TRAVEL: (6,)}  # log versions of the releases that report none
