@@ -113,7 +113,7 @@ spec:
                   description: Manage the role even if it already exists.
                   type: boolean
                 deletionPolicy:
-                  description: Whether the deletion of this object drops the role. The default is Retain.
+                  description: Whether the deletion of this object drops the role, unless another object declares it. The default is Retain.
                   type: string
                   enum: [Retain, Delete]
             status:
@@ -124,6 +124,9 @@ spec:
                   description: Generation of the spec that this status describes.
                   type: integer
                   format: int64
+                clusterName:
+                  description: The DBCluster that this status describes. A deletion drops the role in no other.
+                  type: string
                 name:
                   description: Name of the role in SQL.
                   type: string

@@ -541,6 +541,7 @@ conditions:
         Refused: The database server rejects a part of it. The message names the field and the remedy.
         ConfigInvalid: The spec is invalid. The message names the field and the remedy.
         NameTaken: An older Database manages the same database.
+        DropScheduled: The object was deleted. The message says when the database is dropped.
         ClusterNotFound: The DBCluster does not exist.
       unknown:
         NoEvidence: The cluster has no writer.
@@ -555,6 +556,7 @@ conditions:
         Refused: The database server rejects a part of it. The message names the field and the remedy.
         ConfigInvalid: The spec is invalid. The message names the field and the remedy.
         NameTaken: An older DatabaseRole manages the same role, or another Secret has the name of its Secret.
+        DropScheduled: The object was deleted. The message says when the role is dropped.
         PasswordUnusable: The password cannot be read or used. The last valid password stays in effect.
         ClusterNotFound: The DBCluster does not exist.
       unknown:

@@ -30,11 +30,12 @@ class Declaration:
     kind: str
     name: str  # of the object
     cluster: str
+    sql_name: str  # of the database or role, even if the spec has a fault
     status: Raw
     version: str = ""  # resourceVersion
     generation: int = 1
     created: float = 0.0  # seconds since 1970
-    deleting: bool = False
+    deleted: float | None = None  # when its deletion was requested
     finalizers: tuple[str, ...] = ()
     drops: bool = False  # its deletion drops the database or the role
     wanted: DeclaredDatabase | DeclaredRole | None = None  # without digest and password; None if the spec has a fault
@@ -42,6 +43,11 @@ class Declaration:
     extensions: tuple[str, ...] = ()  # of a Database
     password_secret: str = ""  # of a DatabaseRole; empty: the operator generates the password
     password_revision: int = 0
+
+    @property
+    def deleting(self) -> bool:
+        """Whether only finalizers keep the object."""
+        return self.deleted is not None
 
     @property
     def secret_name(self) -> str:
@@ -56,11 +62,12 @@ def read_declaration(kind: str, raw: Raw) -> Declaration:
         kind=kind,
         name=meta["name"],
         cluster=str(spec.get("clusterName", "")),
+        sql_name=str(spec.get("name") or meta["name"].replace("-", "_").replace(".", "_")),
         status=section(raw, "status"),
         version=str(meta.get("resourceVersion", "")),
         generation=int(meta.get("generation", 1)),
         created=timestamp(meta.get("creationTimestamp")),
-        deleting=bool(meta.get("deletionTimestamp")),
+        deleted=timestamp(meta["deletionTimestamp"]) if meta.get("deletionTimestamp") else None,
         finalizers=tuple(meta.get("finalizers") or ()),
         drops=spec.get("deletionPolicy") == "Delete",
     )
@@ -70,7 +77,7 @@ def parse_declaration(kind: str, raw: Raw, engine: EngineProfile) -> Declaration
     """Parse a live object, whatever is in its spec."""
     known, spec = read_declaration(kind, raw), section(raw, "spec")
     try:
-        name = _parse_name(spec.get("name") or known.name.replace("-", "_").replace(".", "_"), "spec.name", engine)
+        name = _parse_name(spec.get("name") or known.sql_name, "spec.name", engine)
         return (_parse_database if kind == DATABASE else _parse_role)(known, spec, name, engine)
     except ConfigInvalid as fault:
         return replace(known, fault=str(fault))

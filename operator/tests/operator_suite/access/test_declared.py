@@ -4,6 +4,7 @@ import base64
 
 import pytest
 from borealis_operator.api.declared import DROPS, LABEL_CONSENT
+from borealis_operator.plan.access.declared.drops import GRACE_S
 from borealis_operator.reconcile.orphans import report_left_declarations
 from borealis_operator.render.objects import rfc3339
 
@@ -130,7 +131,7 @@ async def test_a_deletion_waits_for_the_drop_and_says_why(running: Stage, end: s
     await running.settle()
     assert [live(running, "Database", it)["metadata"].get("finalizers") for it in ("kept", "shop")] == [None, [DROPS]]
     running.world.refused_names["shop"] = "spec.deletionPolicy: a lock is held"
-    live(running, "Database", "shop")["metadata"]["deletionTimestamp"] = rfc3339(running.now)
+    live(running, "Database", "shop")["metadata"]["deletionTimestamp"] = rfc3339(running.now - GRACE_S)
     await running.settle()
     assert {each.name: each.drop for each in running.world.database.databases} == {"kept": False, "shop": True}
     assert "a lock is held; to delete the object without" in ready(running, "Database", "shop")["message"]
@@ -155,9 +156,12 @@ async def test_a_wrong_edit_does_not_let_a_deletion_skip_the_drop(running: Stage
     await running.settle()
     live(running, "DatabaseRole", "web")["spec"].update(wrong)
     for name in ("web", "never"):
-        live(running, "DatabaseRole", name)["metadata"]["deletionTimestamp"] = rfc3339(running.now)
+        live(running, "DatabaseRole", name)["metadata"]["deletionTimestamp"] = rfc3339(running.now - GRACE_S)
     await running.settle()
-    assert [live(running, "DatabaseRole", it)["metadata"]["finalizers"] for it in ("web", "never")] == [[DROPS], []]
+    assert [live(running, "DatabaseRole", it)["metadata"].get("finalizers") for it in ("web", "never")] == [
+        [DROPS],
+        None,
+    ]
     assert ready(running, "DatabaseRole", "web")["message"].startswith("spec.grants:")
     live(running, "DatabaseRole", "web")["spec"]["grants"] = []
     await running.settle()

@@ -13,9 +13,12 @@ from typing import Final
 from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
 
 from borealis_operator.api.declared import DROPS, LABEL_CONSENT, Declaration
-from borealis_operator.api.fields import section
+from borealis_operator.api.fields import Object, section
+from borealis_operator.api.live import read_secret
+from borealis_operator.plan.access.declared.drops import find_drop_time
 from borealis_operator.plan.access.password import Flaw, read_password
 from borealis_operator.plan.facts import Facts
+from borealis_operator.render.objects import rfc3339
 from borealis_operator.render.secrets import ANNOTATION_REVISION
 
 INVALID: Final = "ConfigInvalid"
@@ -29,28 +32,45 @@ class Judged:
     entry: DeclaredDatabase | DeclaredRole | None = None  # for the writer; None: it leaves the database or role alone
     password: str = field(default="", repr=False)  # for the role's Secret; empty: the Secret is not written
     problem: tuple[str, str] | None = None  # reason and message of what the operator has found by itself
+    is_held: bool = False  # it needs the finalizer, because its deletion is to drop the database or role
 
 
 def judge_declarations(facts: Facts) -> Iterator[Judged]:
-    """Judge all objects. Of two that name the same database or role, the older one counts."""
-    owners: dict[tuple[str, str], str] = {}
-    for each in sorted(facts.declarations, key=lambda it: (it.created, it.name)):
+    """Judge all objects. Of two that name the same database or role, a live one counts, and then the older one."""
+    managers: dict[tuple[str, str], str] = {}
+    for each in sorted(facts.declarations, key=lambda it: (it.deleting, it.created, it.name)):
         if each.wanted is None:
-            yield Judged(declaration=each, problem=(INVALID, each.fault))
-        elif (owner := owners.setdefault((each.kind, each.wanted.name), each.name)) != each.name:
-            message = f"spec.name: {each.kind} {owner} manages {each.wanted.name} already; delete one of them"
+            yield _judge_invalid(facts, each)
+        elif (manager := managers.setdefault((each.kind, each.sql_name), each.name)) != each.name:
+            message = f"spec.name: {each.kind} {manager} manages {each.sql_name} already; delete one of them"
             yield Judged(declaration=each, problem=("NameTaken", message))
         elif conflict := _find_conflict(facts, each, each.wanted):
             yield Judged(declaration=each, problem=(INVALID, conflict))
         elif each.deleting:
-            is_due = each.drops and DROPS in each.finalizers
-            yield Judged(
-                declaration=each, entry=_seal(facts, each, replace(each.wanted, drop=True)) if is_due else None
-            )
+            yield _judge_deleted(facts, each, each.wanted)
         elif isinstance(each.wanted, DeclaredRole):
-            yield _judge_role(facts, each, each.wanted)
+            yield replace(_judge_role(facts, each, each.wanted), is_held=each.drops)
         else:
-            yield Judged(declaration=each, entry=_seal(facts, each, each.wanted))
+            yield Judged(declaration=each, entry=_seal(facts, each, each.wanted), is_held=each.drops)
+
+
+def _judge_invalid(facts: Facts, declaration: Declaration) -> Judged:
+    """An object keeps the finalizer from the time when its spec was valid, so that a mistake does not skip the drop."""
+    if declaration.deleting:
+        is_held = "name" in declaration.status and find_drop_time(facts, declaration) is not None
+    else:
+        is_held = declaration.drops and DROPS in declaration.finalizers
+    return Judged(declaration=declaration, problem=(INVALID, declaration.fault), is_held=is_held)
+
+
+def _judge_deleted(facts: Facts, declaration: Declaration, wanted: DeclaredDatabase | DeclaredRole) -> Judged:
+    due = find_drop_time(facts, declaration)
+    if due is None:
+        return Judged(declaration=declaration)
+    if facts.now < due:
+        message = f"{wanted.name} is dropped after {rfc3339(due)}, unless another {declaration.kind} declares it"
+        return Judged(declaration=declaration, problem=("DropScheduled", message), is_held=True)
+    return Judged(declaration=declaration, entry=_seal(facts, declaration, replace(wanted, drop=True)), is_held=True)
 
 
 def _find_conflict(facts: Facts, declaration: Declaration, wanted: DeclaredDatabase | DeclaredRole) -> str:
@@ -79,6 +99,8 @@ def _judge_role(facts: Facts, declaration: Declaration, role: DeclaredRole) -> J
     if declaration.password_secret:
         password, problem = _read_own_password(facts, declaration.password_secret)
         password = password or stored
+    elif live is None and (inherited := _inherit_password(facts, role.name)):
+        password = inherited
     elif section(live or {}, "metadata", "annotations").get(ANNOTATION_REVISION) != str(declaration.password_revision):
         random = hmac.digest(facts.entropy.encode(), f"password of {declaration.name}".encode(), "sha256")
         password = base64.urlsafe_b64encode(random[:24]).decode()
@@ -92,6 +114,23 @@ def _judge_role(facts: Facts, declaration: Declaration, role: DeclaredRole) -> J
         password=password,
         problem=("PasswordUnusable", problem) if problem else None,
     )
+
+
+def list_role_secrets(facts: Facts) -> dict[str, Object]:
+    """Return the Secrets that the operator has written for DatabaseRoles, by name."""
+    return {
+        name: live
+        for (kind, name), live in facts.objects.items()
+        if kind == "Secret" and ANNOTATION_REVISION in section(live, "metadata", "annotations")
+    }
+
+
+def _inherit_password(facts: Facts, role: str) -> str:
+    """Return the password that an earlier object has given to a role, since applications still use it; or nothing."""
+    for live in list_role_secrets(facts).values():
+        if read_secret(live, "username") == role and isinstance(password := read_password(live), str):
+            return password
+    return ""
 
 
 def _read_own_password(facts: Facts, name: str) -> tuple[str, str]:

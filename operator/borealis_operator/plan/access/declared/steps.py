@@ -9,15 +9,16 @@ from borealis_engine.contract.status import InstanceStatus
 
 from borealis_operator.api.declared import DROPS, ROLE, Declaration
 from borealis_operator.api.fields import section
+from borealis_operator.api.live import read_secret
 from borealis_operator.plan.access.assessment import AccessAssessment
-from borealis_operator.plan.access.declared.assessment import Judged
+from borealis_operator.plan.access.declared.assessment import Judged, list_role_secrets
 from borealis_operator.plan.access.instance_endpoints import find_published
 from borealis_operator.plan.actions import Action, Delete, Patch
 from borealis_operator.plan.conditions import NO_EVIDENCE, Condition, condition, stamp_conditions
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
 from borealis_operator.render.objects import rfc3339
-from borealis_operator.render.secrets import ANNOTATION_REVISION, PROXY_URI, render_role_secret
+from borealis_operator.render.secrets import PROXY_URI, render_role_secret
 
 READY: Final = "Ready"
 GIVE_UP: Final = "to delete the object without dropping anything, set spec.deletionPolicy to Retain"
@@ -42,25 +43,36 @@ def role_secret_steps(a: AccessAssessment) -> Iterator[Action]:
             yield from ensure_object(facts, wanted)
             if not a.proxy.host and PROXY_URI in section(facts.live("Secret", declaration.secret_name) or {}, "data"):
                 yield Patch(kind="Secret", name=declaration.secret_name, body={"data": {PROXY_URI: None}})
-    kept = {each.secret_name for each in facts.declarations if each.kind == ROLE}
-    for (kind, name), live in facts.objects.items():
-        if kind == "Secret" and name not in kept and ANNOTATION_REVISION in section(live, "metadata", "annotations"):
-            yield Delete(kind=kind, name=name, uid=live["metadata"]["uid"])
+    yield from _delete_unused_secrets(a)
+
+
+def _delete_unused_secrets(a: AccessAssessment) -> Iterator[Delete]:
+    """Delete the Secrets of objects that are gone, but only after a successor has stored the password in its own."""
+    secrets = list_role_secrets(a.facts)
+    kept = {each.secret_name for each in a.facts.declarations if each.kind == ROLE}
+    unstored = {
+        each.declaration.sql_name
+        for each in a.declared
+        if each.password and each.declaration.secret_name not in secrets
+    }
+    for name, live in secrets.items():
+        if name not in kept and read_secret(live, "username") not in unstored:
+            yield Delete(kind="Secret", name=name, uid=live["metadata"]["uid"])
 
 
 def declaration_steps(a: AccessAssessment) -> Iterator[Patch]:
     """Hold each object whose deletion has yet to drop something, and write the statuses."""
     for each in a.declared:
-        declaration, ready = each.declaration, _judge_readiness(a.facts, each)
-        is_spoiled = bool(declaration.fault and declaration.status.get("name"))  # its spec was valid before
-        is_over = (each.entry is None and not is_spoiled) or ready["status"] == "True"
-        holds = declaration.drops and not (declaration.deleting and is_over)
-        if holds != (DROPS in declaration.finalizers) and not (holds and declaration.deleting):
+        declaration = each.declaration
+        ready = _judge_readiness(a.facts, each)
+        is_dropped = declaration.deleting and ready["status"] == "True"
+        holds = each.is_held and not is_dropped
+        if holds != (DROPS in declaration.finalizers):
             yield _set_finalizer(declaration, present=holds)
-        elif holds and declaration.deleting:
-            yield from _write(declaration, {**ready, "message": f"{ready['message']}; {GIVE_UP}"}, now=a.facts.now)
         elif not declaration.deleting:
             yield from _write(declaration, ready, now=a.facts.now)
+        elif holds:
+            yield from _write(declaration, {**ready, "message": f"{ready['message']}; {GIVE_UP}"}, now=a.facts.now)
 
 
 def orphan_declaration_steps(declaration: Declaration, *, now: float) -> Iterator[Patch]:
@@ -109,6 +121,7 @@ def _write(declaration: Declaration, ready: Condition, *, now: float) -> Iterato
     before, generation = declaration.status.get("conditions") or (), declaration.generation
     status = {
         "observedGeneration": generation,
+        "clusterName": declaration.cluster,
         "conditions": stamp_conditions([ready], before, generation=generation, now=rfc3339(now)),
         **({"name": declaration.wanted.name} if declaration.wanted else {}),
         **({"secretName": declaration.secret_name} if declaration.kind == ROLE else {}),

@@ -1,0 +1,39 @@
+"""Decide whether the deletion of a Database or DatabaseRole drops anything.
+
+Invariant: nothing is dropped while a live object declares it. Renaming an object is a creation and a deletion in either
+order, so a drop also waits GRACE_S for a successor.
+"""
+
+from typing import Final
+
+from borealis_operator.api.declared import DROPS, Declaration
+from borealis_operator.plan.facts import Facts
+
+GRACE_S: Final = 20.0
+
+
+def find_drop_time(facts: Facts, declaration: Declaration) -> float | None:
+    """Return when the database or role of a deleted object is to be dropped; None if it is retained."""
+    if not (declaration.deleting and declaration.drops and DROPS in declaration.finalizers):
+        return None
+    if facts.is_secondary:  # the drop would otherwise wait for a failover, which may come months later
+        return None
+    if _is_redirected(declaration) or _has_successor(facts, declaration):
+        return None
+    return declaration.deleted + GRACE_S
+
+
+def _is_redirected(declaration: Declaration) -> bool:
+    """Return whether the spec names another cluster, database or role than the object has managed."""
+    managed_cluster = declaration.status.get("clusterName", declaration.cluster)
+    managed_name = declaration.status.get("name", declaration.sql_name)
+    return (managed_cluster, managed_name) != (declaration.cluster, declaration.sql_name)
+
+
+def _has_successor(facts: Facts, declaration: Declaration) -> bool:
+    """Return whether a live object has the same name in SQL. It counts even if its spec has a mistake."""
+    return any(
+        (each.kind, each.sql_name) == (declaration.kind, declaration.sql_name)
+        for each in facts.declarations
+        if not each.deleting
+    )
