@@ -284,7 +284,7 @@ spec:
                   description: Manage the role even if it already exists.
                   type: boolean
                 deletionPolicy:
-                  description: Whether the deletion of this object drops the role. The default is Retain.
+                  description: Whether the deletion of this object drops the role, unless another object declares it. The default is Retain.
                   type: string
                   enum: [Retain, Delete]
             status:
@@ -295,6 +295,9 @@ spec:
                   description: Generation of the spec that this status describes.
                   type: integer
                   format: int64
+                clusterName:
+                  description: The DBCluster that this status describes. A deletion drops the role in no other.
+                  type: string
                 name:
                   description: Name of the role in SQL.
                   type: string
@@ -435,7 +438,7 @@ spec:
                   description: Manage the database even if it already exists.
                   type: boolean
                 deletionPolicy:
-                  description: Whether the deletion of this object drops the database. The default is Retain.
+                  description: Whether the deletion of this object drops the database, unless another object declares it. The default is Retain.
                   type: string
                   enum: [Retain, Delete]
             status:
@@ -446,6 +449,9 @@ spec:
                   description: Generation of the spec that this status describes.
                   type: integer
                   format: int64
+                clusterName:
+                  description: The DBCluster that this status describes. A deletion drops the database in no other.
+                  type: string
                 name:
                   description: Name of the database in SQL.
                   type: string
