@@ -13,7 +13,7 @@ from typing import Final
 from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
 
 from borealis_operator.api.declared import DROPS, LABEL_CONSENT, Declaration
-from borealis_operator.api.fields import Object, section
+from borealis_operator.api.fields import Manifest, section
 from borealis_operator.api.live import read_secret
 from borealis_operator.plan.access.declared.drops import find_drop_time
 from borealis_operator.plan.access.password import Flaw, read_password
@@ -116,7 +116,7 @@ def _judge_role(facts: Facts, declaration: Declaration, role: DeclaredRole) -> J
     )
 
 
-def list_role_secrets(facts: Facts) -> dict[str, Object]:
+def list_role_secrets(facts: Facts) -> dict[str, Manifest]:
     """Return the Secrets that the operator has written for DatabaseRoles, by name."""
     return {
         name: live

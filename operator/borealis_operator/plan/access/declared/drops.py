@@ -14,7 +14,7 @@ GRACE_S: Final = 20.0
 
 def find_drop_time(facts: Facts, declaration: Declaration) -> float | None:
     """Return when the database or role of a deleted object is to be dropped; None if it is retained."""
-    if not (declaration.deleting and declaration.drops and DROPS in declaration.finalizers):
+    if declaration.deleted is None or not declaration.drops or DROPS not in declaration.finalizers:
         return None
     if facts.is_secondary:  # the drop would otherwise wait for a failover, which may come months later
         return None
