@@ -13,6 +13,7 @@ SECONDS: Final = ROOT / "tools/ci/seconds.json"
 UNMEASURED_S: Final = 60
 WHOLE_CLUSTER: Final = "local/tests/cluster/test_whole_cluster.py"
 SLOTS: Final = "engine/tests/agent/postgres/test_agent_slots.py"  # they depend on PostgreSQL's internals
+UNLOGGED: Final = "engine/tests/agent/postgres/test_agent_unlogged.py"  # as SLOTS
 CORE_TARGETS: Final = ("test", "soak MINUTES=1")
 POOL_TARGETS: Final = (
     "sim FIRST_SEED=300 SEEDS=200",
@@ -28,7 +29,7 @@ POOL_TARGETS: Final = (
         for part in ("clients", "go", "sqlalchemy", "django", "sqlalchemy-more", "django-more")
     ),
     *(f"test-files FILES={WHOLE_CLUSTER} PG_MAJOR={major}" for major in (15, 16, 17, 18)),
-    *(f"test-files FILES={SLOTS} PG_MAJOR={major}" for major in (15, 16, 18)),
+    *(f"test-files FILES={file} PG_MAJOR={major}" for file in (SLOTS, UNLOGGED) for major in (15, 16, 18)),
 )
 
 

@@ -2,7 +2,7 @@
 
 A file includes only lower layers, of which the last two are those of the other library:
 
-    answers | slots | page_checksums > layout_proof > internals > agent_request | lease > preload
+    answers | slots | sequences | page_checksums > layout_proof > internals > agent_request | lease > preload
 """
 
 from pathlib import Path

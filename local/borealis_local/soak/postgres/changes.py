@@ -14,8 +14,8 @@ from borealis_local.soak.changes import Changes
 SETUP: Final[LiteralString] = """
     create table if not exists soak_left (id bigserial primary key, number int not null, filler text not null);
     create table if not exists soak_right (id bigint primary key, number int not null, filler text not null);
-    create unlogged table if not exists soak_unlogged (number int, filler text);
-"""  # without a sequence: PostgreSQL 15 loses unlogged ones in a promotion (seq_redo does not flush the initial fork)
+    create unlogged table if not exists soak_unlogged (number int, filler text, id bigserial);
+"""
 _INSERT: Final[LiteralString] = """
     with new as (
       insert into soak_left (number, filler)
