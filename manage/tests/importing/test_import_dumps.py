@@ -12,7 +12,6 @@ from borealis_manage.importing.mysql.binlog import LoggedStatement
 from borealis_manage.importing.mysql.dump_file import DumpFile
 from borealis_manage.importing.mysql.dump_marks import DumpMarks
 from borealis_manage.importing.mysql.replay import concerns
-from borealis_manage.importing.mysql.sql_text import hide_comments
 from borealis_manage.mysql_script import ScriptSplitter
 from typer.testing import CliRunner
 
@@ -34,37 +33,6 @@ def test_statements_do_not_depend_on_where_blocks_end(size: int) -> None:
     data = io.BytesIO(SCRIPT)
     found = [(each.line, each.text) for each in ScriptSplitter().read(lambda _: data.read(size))]
     assert found == list(zip((3, 6, 8, 11), STATEMENTS, strict=True))
-
-
-def is_complete(script: bytes) -> bool:
-    splitter, marks = ScriptSplitter(), DumpMarks()
-    try:
-        for each in splitter.read(io.BytesIO(script).read):
-            marks.read_comments(each.comments, each.line)
-            marks.read_statement(hide_comments(each.text.decode(errors="replace")).strip())
-        marks.read_comments(splitter.comments, splitter.line)
-        return not marks.finish(splitter.line) and not splitter.rest
-    except CommandError as error:
-        return error.reason != "CutOff"
-
-
-@pytest.mark.parametrize("comments", [True, False])
-@pytest.mark.parametrize("file", ["mysql-5.7.sql", "mariadb-10.11.sql", "phpmyadmin-de.sql"])
-def test_a_dump_that_is_cut_off_anywhere_is_refused(file: str, comments: bool) -> None:
-    lines = (DUMPS / file).read_bytes().splitlines(keepends=True)
-    whole = b"".join(line for line in lines if comments or not line.startswith(b"--"))
-    assert is_complete(whole)
-    assert is_complete(whole * 2)
-    cuts = range(whole.index(b"CREATE"), whole.upper().rindex(b"ALTER" if "php" in file else b"CREATE"), 97)
-    assert [cut for cut in cuts if is_complete(whole[:cut])] == []
-    assert not comments or not is_complete(whole[: whole.rindex(b"\nINSERT")] + b"\n" + whole)
-
-
-def test_an_old_phpmyadmin_that_marks_no_end_gets_a_warning() -> None:
-    marks = DumpMarks()
-    marks.read_comments(b"-- phpMyAdmin SQL Dump\n-- version 3.4.5\n", 1)
-    marks.read_statement("SET @OLD_CHARACTER_SET_CLIENT=@@CHARACTER_SET_CLIENT")
-    assert "may be cut off" in marks.finish(9)[0]
 
 
 @pytest.mark.parametrize(

@@ -318,6 +318,33 @@ def test_a_file_of_phpmyadmin_keeps_its_collation_and_needs_its_keys(trial: Tria
     ]
 
 
+def test_a_file_of_phpmyadmin_without_comments_and_saved_settings_needs_its_commit(trial: Trial) -> None:
+    lines = (DUMPS / "phpmyadmin-de.sql").read_text(encoding="utf-8").splitlines(keepends=True)
+    whole = "".join(line for line in lines if not line.startswith(("--", "/*!")))
+    whole = whole.replace("'Masse'", "'Menge'")  # without the header, the collation is that of MySQL 8
+    whole = whole.replace("DEFAULT current_timestamp()", "")
+    assert "add `COMMIT;` there" in trial.load(whole[: whole.index("ALTER TABLE")], status=1)
+    assert "WARNING" not in trial.load(whole)
+
+
+def test_only_a_changed_value_gets_a_warning(trial: Trial) -> None:
+    kept = [
+        *("N'abc'", "n'é' 'b'", "_utf8'a'", "_utf8'a' collate utf8_bin", "_utf8mb3'a' collate utf8mb3_bin"),
+        *("_latin1 x'e9'", "_ucs2 x'0061'", "_binary'a'", "cast('a' as nchar)", "convert('a' using utf8)"),
+        *("date'2020.01.02'", "timestamp' 2020-01-02  03:04:05'", "),(".join(["N'a'"] * 2000)),
+    ]
+    changed = ["N'😀'", "_utf8'😀'", "_ascii'é'", f"N'{'a' * 21}'", "),(".join(["N'a'"] * 2000 + [f"'{'a' * 21}'"])]
+    script = "set sql_mode = '';\n"
+    for name, values in (("kept", kept), ("changed", changed)):
+        for number, value in enumerate(values):
+            script += f"create table {name}{number} (v varchar(20));\n"
+            script += f"insert delayed into {name}{number} values ({value});\n"
+    assert trial.run_client(script.encode()).stderr == b""
+    warned = re.findall(r"values of TABLE \w+\.(\w+) may have changed", trial.load(script))
+    assert sorted(set(warned)) == [f"changed{number}" for number in range(len(changed))]
+    trial.assert_same()
+
+
 def test_the_options_and_defaults_of_other_tools_are_accepted(trial: Trial) -> None:
     trial.load(
         """CREATE TABLE a (id int, KEY (id) KEY_BLOCK_SIZE=2048) ENGINE = MyISAM

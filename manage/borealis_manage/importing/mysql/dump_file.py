@@ -19,8 +19,8 @@ from borealis_manage.errors import CommandError, InvalidArgument
 from borealis_manage.importing.importer import FROM, SCHEMA, Phase, ServerAway
 from borealis_manage.importing.mysql import definitions
 from borealis_manage.importing.mysql.definitions import ACTIVE, PASSIVE
+from borealis_manage.importing.mysql.dump_end import explain_cut
 from borealis_manage.importing.mysql.dump_loader import DumpLoader
-from borealis_manage.importing.mysql.dump_marks import explain_cut
 from borealis_manage.importing.mysql.dump_session import DumpSession
 from borealis_manage.importing.mysql.record import ImportRecord, MysqlPlan
 from borealis_manage.importing.mysql.servers import ImportSession, MysqlServer

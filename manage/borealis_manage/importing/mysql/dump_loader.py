@@ -94,7 +94,7 @@ class DumpLoader:
         """Run one statement as a cluster needs it, or skip it."""
         self.line, self.title, data = statement.line, "", statement.text
         code = hide_comments(self._decode(data[:HEAD_BYTES])).strip()
-        self.marks.read_statement(code)
+        self.marks.end.read_statement(code, statement.line)
         if found := _INSERT.match(code):
             if table := self._approach("TABLE", found):
                 self._insert(data, table)
@@ -123,7 +123,7 @@ class DumpLoader:
 
     def require_complete(self, line: int) -> None:
         """Raise CommandError unless the file may end at a line."""
-        self._notes.update(self.marks.finish(line))
+        self._notes.update(self.marks.end.finish(line))
         self._session.finish(line)
         if not self._has_objects:
             remedy = ("give ", FROM, " a dump of MySQL or MariaDB")

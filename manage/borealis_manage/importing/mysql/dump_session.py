@@ -11,7 +11,7 @@ from typing import Final
 from borealis_engine.contract.mysql_names import quote_name
 
 from borealis_manage.errors import InvalidArgument
-from borealis_manage.importing.mysql.dump_marks import explain_cut
+from borealis_manage.importing.mysql.dump_end import explain_cut
 from borealis_manage.importing.mysql.servers import ImportSession, quote_text
 from borealis_manage.importing.mysql.sql_text import FLAGS
 from borealis_manage.mysql_script import SYNTAX_VARIABLES, Syntax, may_change_syntax
@@ -21,6 +21,19 @@ SPLIT_BYTES: Final = 64 << 20  # a larger transaction commits in parts, because 
 _COMMIT: Final = "commit and no chain no release"  # whatever the file's completion_type is
 _ENDS: Final = re.compile(r"(?:BEGIN|START\s+TRANSACTION|COMMIT|(ROLLBACK)(?!\s+(?:WORK\s+)?TO\b))\b", FLAGS)
 _CHANGES_NO_ROW: Final = re.compile(r"(?:SET|SELECT|SHOW|USE|DO|SAVEPOINT|RELEASE|PREPARE|DEALLOCATE)\b", FLAGS)
+_ABOUT_SPELLING: Final = frozenset(
+    {
+        1287,  # deprecated syntax, such as the introducer _utf8mb3
+        1300,  # binary values in the statement's text; a value that changes gets another warning too
+        1681,  # deprecated syntax without a replacement
+        3005,  # INSERT DELAYED
+        3719,  # the introducer _utf8
+        3720,  # N'text'
+        3778,  # a collation of utf8mb3
+        4095,  # an unusual delimiter in a date
+        4096,  # a superfluous one
+    }
+)
 _KEPT_BY_EVENTS: Final = ("sql_mode", "time_zone", "collation_connection", "character_set_client")
 
 
@@ -62,7 +75,7 @@ class DumpSession:
             self._session.run("begin")
             self._batching = True
         self._session.run(statement)
-        warnings = self._session.ask("show warnings") if self._session.warnings else []
+        warnings = self._read_warnings()
         self._open_bytes += len(statement)
         if not self._batching:
             self._changed_at = self._changed_at or line
@@ -71,8 +84,7 @@ class DumpSession:
         elif self._open_bytes > SPLIT_BYTES:
             self._session.run("commit and chain")
             self._open_bytes, self._split = 0, True
-        # 1300 is about binary values in the statement's text, and 1287 about deprecated syntax
-        return [text for _, code, text in warnings if code not in ("1287", "1300")]
+        return warnings
 
     def commit(self) -> None:
         """Commit in the place of a statement that would do so, and does not run."""
@@ -104,6 +116,15 @@ class DumpSession:
                 f"Nothing commits the changes from line {self._changed_at} on"
             )
         self.commit()
+
+    def _read_warnings(self) -> list[str]:
+        """Return the last statement's warnings, without those that concern only its spelling."""
+        count = self._session.warnings
+        listed = self._session.ask("show warnings") if count else []
+        warnings = [text for _, code, text in listed if int(code) not in _ABOUT_SPELLING]
+        if count > len(listed) and not warnings:  # the master user may not raise max_error_count
+            return [f"the server has listed only the first {len(listed)} warnings of a statement"]
+        return warnings
 
     def _end_batch(self) -> None:
         if self._batching:
