@@ -19,9 +19,9 @@ URL is that of spec.backup. The credentials come from the environment, under the
 AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL and so on. No cluster is needed, and nothing is changed.
 
 exit status:
-  0  done; `verify`: no damage. It does not try the KMS key of an encrypted backup
+  0  done; `verify`: all objects were read, and none is damaged. Only `borealis backup verify` tests a KMS key
   1  `verify` found damage
-  2  the store cannot be read, or has no backup
+  2  the store or one of the backups cannot be read, or there is no backup
 
 examples:
   borealis-storage backup ls s3://backups/production
@@ -59,7 +59,9 @@ async def _verify(store: ObjectStore, given: argparse.Namespace) -> int:
 
     checked = await check_backups(store, given.cluster, given.uid, tell)
     print_lines(render_checked(checked))
-    return DAMAGED if checked.faults else DONE
+    if checked.faults:
+        return DAMAGED
+    return UNREADABLE if checked.unread else DONE
 
 
 async def _run(command: Command, given: argparse.Namespace) -> int:

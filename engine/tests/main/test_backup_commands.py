@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.backup.expiry import DAY_S
+from borealis_engine.backup.store.contents import ABOUT
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.messages import BacktrackMark, EpochStart
 from borealis_engine.proto.backup import BLOBS, LOG
@@ -52,6 +53,15 @@ async def test_backups_are_listed_and_verified(tmp_path: Path) -> None:
     assert "damaged or missing: 3; objects: 4" in text
     status, text = await run("verify", backup.url, "office")
     assert (status, "has no backup of a cluster 'office'" in text) == (2, True)
+
+
+async def test_a_backup_without_its_description_is_not_passed_over(tmp_path: Path) -> None:
+    for uid in ("whole", "lost"):
+        backup = await FakeBackup(tmp_path, uid).fill(3)
+    (tmp_path / "shop" / "lost" / ABOUT).unlink()
+    status, text = await run("verify", backup.url, "shop")
+    assert (status, "not checked: the folder of uid lost" in text, "all good" in text) == (2, True, False)
+    assert (await run("verify", backup.url, "shop", "--uid", "whole"))[0] == 0
 
 
 async def test_the_times_before_a_backtrack_are_listed(tmp_path: Path) -> None:

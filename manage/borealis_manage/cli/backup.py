@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 
 import typer
 from borealis_engine.backup.store.report import render_checked, render_summaries
-from borealis_engine.backup.store.survey import BackupSummary
+from borealis_engine.backup.store.survey import BackupSummary, Checked
 from borealis_engine.contract.volume import format_lsn
 
 from borealis_manage.cli import output
@@ -30,6 +30,10 @@ from borealis_manage.operations.times import parse_time, render_time
 
 DAMAGED: Final = 1  # exit statuses of `ls` and `verify`
 UNREADABLE: Final = 2
+UNTESTED_KEY: Final = (
+    "the key was not tested: name it with --kms-key-id, or the settings of its KMS with --kms-secret. "
+    "To verify only the objects, add --skip-key"
+)
 BackedUpArgument = Annotated[
     str, typer.Argument(metavar="CLUSTER", help="The DBCluster that was backed up.", autocompletion=complete_clusters)
 ]
@@ -120,38 +124,58 @@ def verify(
         typer.Option(metavar="KEY", help="Test this key, such as a replica in another region. Default: the backup's."),
     ] = "",
     kms_secret: BackupKmsSecretOption = "",
+    skip_key: Annotated[
+        bool, typer.Option("--skip-key", help="Verify only the objects of an encrypted backup, and not its key.")
+    ] = False,
     form: OutputOption = None,
 ) -> None:
     """Read everything that a restore needs, and verify the checksums.
 
     This includes the backups from before each rebuild. The command also tests a key in a Secret, and with
     --kms-key-id or --kms-secret a key in a KMS. The exit status is 1 for corruption or a refused key. It is 2 if
-    the object store cannot be read, or if one of those options is given and the key cannot be tested.
+    the object store cannot be read, or if a backup or its key was not checked.
 
     \b
     Examples:
       borealis backup verify shop
+      borealis backup verify shop --url s3://my-bucket/backups --skip-key
     """
+    if skip_key and (kms_key_id or kms_secret):
+        raise typer.BadParameter("it excludes --kms-key-id and --kms-secret", param_hint="--skip-key")
     store = backups.find_store(target.connect, cluster, url, secret)
     with output.errors_to_stderr(StoreUnreadable, status=UNREADABLE):
         chosen = backups.choose_uid(store, cluster, uid)
         output.note(f"verifying the backup of {cluster} with uid {chosen}")
         checked = backups.verify_backup(store, cluster, uid, output.note)
     key = AskedKey(key_id=kms_key_id, secret=kms_secret)
-    checked = backup_keys.check_keys(target.connect, store, checked, key, output.note)
+    checked = backup_keys.require_encryption(store, checked, key)
+    if not skip_key:
+        checked = backup_keys.check_keys(target.connect, store, checked, key, output.note)
     if form:
-        keys = [
-            {"uid": each, "kmsKeyId": ring.kms_key_id, "keyVersion": ring.version}
-            for each, ring in checked.unopened.items()
-        ]
-        found = {"objects": checked.count, "bytes": checked.size, "faults": [*checked.faults], "uncheckedKeys": keys}
-        output.show({"uid": chosen, "uids": [*checked.uids], **found}, form)
+        output.show({"uid": chosen, **_checked_to_json(checked)}, form)
     else:
         output.say("\n".join(render_checked(checked)))
     if checked.faults:
         raise typer.Exit(DAMAGED)
-    if checked.unopened and (kms_key_id or kms_secret):
+    if checked.unopened and not skip_key:
+        output.note(UNTESTED_KEY)
         raise typer.Exit(UNREADABLE)
+    if checked.unread:
+        raise typer.Exit(UNREADABLE)
+
+
+def _checked_to_json(checked: Checked) -> dict[str, Any]:
+    return {
+        "uids": [*checked.uids],
+        "objects": checked.count,
+        "bytes": checked.size,
+        "faults": [*checked.faults],
+        "uncheckedKeys": [
+            {"uid": uid, "kmsKeyId": ring.kms_key_id, "keyVersion": ring.version}
+            for uid, ring in checked.unopened.items()
+        ],
+        "uncheckedUids": [*checked.unread],
+    }
 
 
 @app.command()

@@ -43,6 +43,20 @@ class Rewrapped:
     version: str
 
 
+def require_encryption(store: StoreAccess, checked: Checked, asked: AskedKey) -> Checked:
+    """Add a fault for each backup that should be encrypted, and is not.
+
+    A backup should be encrypted if `asked` names a key, or if it belongs to a live cluster that is encrypted.
+    """
+    faults = [*checked.faults]
+    for uid in checked.unencrypted:
+        if store.spec.get("storageEncrypted") and find_owner(uid) == find_owner(store.uid):
+            faults.append(f"the backup is not encrypted, although its cluster is: it may be forged (uid {uid})")
+        elif asked.key_id or asked.secret:
+            faults.append(f"the backup is not encrypted, so the key cannot be tested on it (uid {uid})")
+    return replace(checked, faults=faults)
+
+
 def check_keys(
     connect: Callable[[], ApiClient], store: StoreAccess, checked: Checked, asked: AskedKey, progress: Progress
 ) -> Checked:

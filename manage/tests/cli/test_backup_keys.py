@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 from borealis_engine.audit.layout import RUNS, AgentRun, name_folder
+from borealis_engine.backup.store.contents import ABOUT
 from borealis_engine.backup.store.key_ring import keep_key_ring, read_key_ring
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.kms.wrapping import open_kms_key, wrap_ring
@@ -45,7 +46,7 @@ def test_a_history_under_a_retired_key_is_a_fault_until_it_is_rewrapped(borealis
 
     [fault] = json.loads(run("verify", "-o", "json", code=1).stdout)["faults"]
     assert (wrap(OLD).version in fault, fault.endswith(f"(uid {home.uid})")) == (True, True)
-    assert "not checked: a restore needs version" in run("verify", "--url", abandoned.url).stdout
+    assert "not checked: a restore needs version" in run("verify", "--url", abandoned.url, "--skip-key").stdout
     assert "put that key back" in run("rewrap", code=1).stderr
     for key, previous in ((NEW, OLD), (NEWER, NEW)):
         set_keys(home, key=key, previous=previous)
@@ -67,6 +68,38 @@ def test_another_name_of_the_key_is_tested_in_its_place(borealis, home, abandone
     assert "all good" in verify("secret://replica", 0).stdout
     assert "secret://missing cannot be tried" in verify("secret://missing", 2).stderr
     assert "--kms-key-id" in verify("arn:aws", 1).stderr
+
+
+@pytest.mark.parametrize("form", [(), ("-o", "json")], ids=["text", "json"])
+@pytest.mark.parametrize("key_id", ["secret://missing", "vault://transit/shop", "alias/shop"])
+def test_a_key_that_was_not_tested_is_no_success(borealis, home, abandoned, key_id, form):
+    asyncio.run(FakeBackup(abandoned.folder, "other").fill(2, ring=replace(wrap(NEW), kms_key_id=key_id)))
+    words = ("backup", "verify", "shop", "-n", home.name, "--uid", "other", *form)
+    untested = borealis(*words, code=2)
+    assert key_id in untested.stdout
+    assert "--skip-key" in untested.stderr
+    assert borealis(*words, "--skip-key").stdout == untested.stdout
+    borealis(*words, "--skip-key", "--kms-secret", "vault", code=2)
+
+
+def test_a_backup_that_should_be_encrypted_is_a_fault(borealis, home, abandoned):
+    asyncio.run(FakeBackup(abandoned.folder, "plain").fill(2))
+    words = ("backup", "verify", "shop", "-n", home.name)
+    assert "all good" in borealis(*words, "--uid", "plain").stdout
+    for option in (("--kms-key-id", "secret://shop-key"), ("--kms-secret", "vault")):
+        assert "the key cannot be tested" in borealis(*words, "--uid", "plain", *option, code=1).stdout
+
+    home.client.delete(object_path("dbclusters", home.name, "shop"), home.uid)
+    key = {"storageEncrypted": True, "kmsKeyId": "secret://shop-key"}
+    live = home.put("DBCluster", "shop", backup={"url": abandoned.url}, **key)["metadata"]["uid"]
+    asyncio.run(FakeBackup(abandoned.folder, live).fill(2))
+    assert "it may be forged" in borealis(*words, code=1).stdout
+
+
+def test_a_history_that_has_lost_its_description_is_no_success(borealis, home, abandoned):
+    (abandoned.folder / abandoned.contents.folder / ABOUT).unlink()
+    verified = json.loads(borealis("backup", "verify", "shop", "-n", home.name, "-o", "json", code=2).stdout)
+    assert (verified["uids"], verified["uncheckedUids"]) == ([f"{home.uid}-1"], [home.uid])
 
 
 def test_the_logs_of_a_deleted_namesake_are_rewrapped_only_by_its_uid(borealis, home, abandoned):

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from borealis_engine.backup.store.contents import ABOUT
 from borealis_engine.backup.store.survey import BackupSummary, Checked
 from borealis_engine.contract.tables import align, describe_size, describe_time
 from borealis_engine.contract.volume import format_lsn
@@ -54,10 +55,16 @@ def render_progress(count: int, size: int) -> str:
 
 
 def render_checked(checked: Checked) -> list[str]:
-    """Return a line for each fault and each key that was not tried, and one with the verdict."""
+    """Return a line for each fault and for all that was not checked, and one with the verdict."""
     keys = sorted({f"version {ring.version} of {ring.kms_key_id}" for ring in checked.unopened.values()})
-    verdict = (
-        f"damaged or missing: {len(checked.faults)}" if checked.faults else "no damage found" if keys else "all good"
-    )
     notes = [f"not checked: a restore needs {key}" for key in keys]
+    notes += [
+        f"not checked: the folder of uid {uid} lacks the object `{ABOUT}`, and cannot be restored. "
+        "Verify again if it is being created or deleted, and otherwise restore that object"
+        for uid in checked.unread
+    ]
+    if checked.faults:
+        verdict = f"damaged or missing: {len(checked.faults)}"
+    else:
+        verdict = "no damage found" if notes else "all good"
     return [*checked.faults, *notes, f"{verdict}; objects: {checked.count}, {describe_size(checked.size)}"]

@@ -50,6 +50,8 @@ class Checked:
     faults: Sequence[str]  # `name: what is wrong` for each damaged or missing object
     uids: Sequence[str] = ()  # of the backups that were read
     unopened: Mapping[str, WrappedRing] = field(default_factory=dict)  # by uid: the key rings that no key was tried on
+    unencrypted: Sequence[str] = ()  # uids of those that need no key
+    unread: Sequence[str] = ()  # uids of the folders that hold page images, but lack their description
 
 
 async def survey_backups(store: ObjectStore, only: str = "") -> list[BackupSummary]:
@@ -122,8 +124,28 @@ async def check_backups(
             found.append(str(error))
         faults += [f"{each} (uid {contents.uid})" for each in found]
     return Checked(
-        count=reader.count, size=reader.size, faults=faults, uids=[each.uid for each in chosen], unopened=rings
+        count=reader.count,
+        size=reader.size,
+        faults=faults,
+        uids=[each.uid for each in chosen],
+        unopened=rings,
+        unencrypted=[each.uid for each in chosen if not (await each.about()).encrypted],
+        unread=await _find_undescribed(store, cluster, uid),
     )
+
+
+async def _find_undescribed(store: ObjectStore, cluster: str, uid: str) -> list[str]:
+    """Return the uids of the folders that have page images, but no description. A restore does not find them.
+
+    The description may be lost, or the folder is being created or deleted.
+    """
+    found = []
+    for name in await store.list_folders(cluster):
+        contents = Contents(store, f"{cluster}/{name}/")
+        is_asked_for = uid in ("", name, find_owner(name))
+        if is_asked_for and not await contents.exists() and await store.list(contents.folder + IMAGES):
+            found.append(name)
+    return found
 
 
 class _Reader:
@@ -134,22 +156,47 @@ class _Reader:
         self._on_progress, self._told_at = on_progress, time.monotonic()
 
     async def find_damage(self, contents: Contents) -> list[str]:
-        """Return a line for each object that cannot be read, or has changed."""
+        """Return a line for each object that cannot be read, or has changed.
+
+        A cluster may merge or expire a listed object meanwhile. The objects are then listed again, and the new ones
+        read. `_find_lacks` knows whether one that is no longer listed is needed.
+        """
         faults = list[str]()
-        async for name in _list_needed(contents):
-            self.count += 1
-            try:
-                data = await contents.store.get(contents.folder + name)
-                self.size += len(data)
-                await asyncio.to_thread(_check_object, name, data)
-            except ObjectMissing:
-                continue  # it may have been merged or expired meanwhile: `_find_lacks` knows whether it is needed
-            except (StoreFailed, ObjectMalformed) as error:
-                faults.append(f"{name}: {error}")
-            if time.monotonic() - self._told_at > PROGRESS_S:
-                self._told_at = time.monotonic()
-                self._on_progress(self.count, self.size)
-        return faults
+        seen = set[str]()
+        vanished = set[str]()  # were missing once
+        missing = set[str]()  # were still needed after that, and missing again
+        is_settled = False
+        while not is_settled:
+            is_settled = True
+            async for name in _list_needed(contents):
+                if name in seen:
+                    continue
+                try:
+                    await self._read(contents, name)
+                except ObjectMissing:
+                    if name not in vanished:
+                        vanished.add(name)
+                        is_settled = False
+                        continue
+                    missing.add(name)
+                except (StoreFailed, ObjectMalformed) as error:
+                    faults.append(f"{name}: {error}")
+                seen.add(name)
+                self._count_object()
+        if missing:  # `_find_lacks` names the blobs that are not listed
+            missing -= _list_places(contents) - await contents.list_blobs()
+        return [*faults, *(f"{name}: it is listed, but cannot be read" for name in sorted(missing))]
+
+    async def _read(self, contents: Contents, name: str) -> None:
+        data = await contents.store.get(contents.folder + name)
+        self.size += len(data)
+        await asyncio.to_thread(_check_object, name, data)
+
+    def _count_object(self) -> None:
+        self.count += 1
+        if time.monotonic() - self._told_at > PROGRESS_S:
+            self._told_at = time.monotonic()
+            self._on_progress(self.count, self.size)
 
 
 def _check_object(name: str, data: bytes) -> None:
