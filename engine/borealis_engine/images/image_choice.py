@@ -105,8 +105,10 @@ class ImageChoice:
     def release_log(self, *, needs_pages: bool) -> None:
         """Let the volume drop the log since the image, and the image too unless the instance `needs_pages` of it.
 
-        This may be repeated.
+        A second call leaves the pin as it is: to start it again would abandon a request to every storage node.
         """
+        if needs_pages and not self._needs_log:
+            return
         image = self._image
         self.release()
         if image is not None and needs_pages:

@@ -10,8 +10,10 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+import aiohttp
 import pytest
 from borealis_engine.client.hot_pages import recall_hot_pages
+from borealis_engine.client.images import HOLD_S
 from borealis_engine.client.members import Members
 from borealis_engine.contract import names
 from borealis_engine.contract.status import DatabaseSpec, Role
@@ -303,6 +305,29 @@ async def test_two_materializers_at_once_and_a_reader_that_slept_while_the_log_e
     await other.until(lambda status: status.role is Role.MATERIALIZER and status.image_lsn > 0)
 
 
+async def begin_subtransactions(client, bank: Bank, writer: Agent, maker: Agent) -> None:
+    """Begin a transaction with 70 savepoints, and wait for an image of it."""
+    await client.execute("begin")
+    for number in range(70):
+        await client.execute(f"savepoint s{number}")
+        await client.execute("insert into history values (1, 1000000)")
+    cursor = await client.execute("select pg_current_wal_insert_lsn()::text")
+    [(end,)] = await cursor.fetchall()
+    while await make_image(bank, writer, maker) < parse_lsn(str(end)):
+        pass  # that one began before the last savepoint
+
+
+async def count_abandoned(nodes: StorageNodes) -> int:
+    """Return how many handshakes the storage nodes have seen abandoned."""
+    total = 0
+    async with aiohttp.ClientSession() as session:
+        for number in range(6):
+            async with session.get(f"http://{nodes.address(number + 1)}:{names.PROBE_PORT}/metrics") as reply:
+                found = re.search(r'connections_dropped_total\{reason="rejected"\} (\d+)', await reply.text())
+            total += int(found[1])
+    return total
+
+
 @pytest.mark.engine("postgresql")
 async def test_the_only_instance_comes_back_from_an_image_of_a_transaction_with_many_subtransactions(
     pods: list[Agent],
@@ -312,14 +337,7 @@ async def test_the_only_instance_comes_back_from_an_image_of_a_transaction_with_
     bank = Bank()
     await bank.open(writer)
     async with await writer.connect(SPEC) as client:
-        await client.execute("begin")
-        for number in range(70):
-            await client.execute(f"savepoint s{number}")
-            await client.execute("insert into history values (1, 1000000)")
-        cursor = await client.execute("select pg_current_wal_insert_lsn()::text")
-        [(end,)] = await cursor.fetchall()
-        while await make_image(bank, writer, maker) < parse_lsn(str(end)):
-            pass  # that one began before the last savepoint
+        await begin_subtransactions(client, bank, writer, maker)
         books = await bank.books(writer)
         await writer.kill()
         await maker.kill()
@@ -329,3 +347,22 @@ async def test_the_only_instance_comes_back_from_an_image_of_a_transaction_with_
     assert await writer.post(names.PROMOTE) == 202
     await writer.ready(Role.WRITER)
     assert await bank.books(writer) == books
+
+
+@pytest.mark.engine("postgresql")
+async def test_a_reader_that_waits_for_a_transaction_with_many_subtransactions_opens_few_connections(
+    pods: list[Agent],
+) -> None:
+    writer, maker, reader, _ = pods
+    bank = Bank()
+    await bank.open(writer)
+    async with await writer.connect(SPEC) as client:
+        await client.execute("create table large as select generate_series(1, 100000)")  # its pages come on demand
+        await begin_subtransactions(client, bank, writer, maker)
+        await reader.start()
+        await reader.until(lambda status: "64 subtransactions" in status.message)
+        before = await count_abandoned(writer.nodes)
+        await asyncio.sleep(2 * HOLD_S)  # the period that is measured
+        assert await count_abandoned(writer.nodes) - before <= 6
+        await client.execute("rollback")
+    await reader.ready(Role.READER)

@@ -188,3 +188,17 @@ def test_the_status_says_how_far_an_attachment_is_and_how_long_it_takes() -> Non
     assert text.describe(2 * gib, 5 * gib, 20.0) == "2.0 of 5.0 GiB, 30 s left"
     assert text.describe(5 * gib, 5 * gib, 50.0) == "5.0 of 5.0 GiB, 0 s left"
     assert ProgressText(now=0.0).describe(0, 0, 9.0) == "0.0 of 0.0 bytes"
+
+
+async def test_releasing_the_log_again_does_not_restart_the_pin() -> None:
+    """A server that admits no session yet has it released every 10 ms. Each restart abandons a request to each node."""
+    images = Images(image("new", 400))
+    choice = ImageChoice(images, initial, lazily=True)
+    await choice.choose(HISTORY, set())
+    await eventually(lambda: "new" in images.used)
+    images.used.clear()
+    for _ in range(20):
+        choice.release_log(needs_pages=True)
+        await asyncio.sleep(0)
+    choice.release()
+    assert images.used == ["new"]
