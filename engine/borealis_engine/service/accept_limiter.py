@@ -20,6 +20,8 @@ from contextlib import suppress
 from enum import StrEnum
 from typing import Final
 
+from borealis_engine.service.connection_rate import ConnectionRate
+
 log = logging.getLogger(__name__)
 
 UNAUTHENTICATED: Final = 64
@@ -85,6 +87,7 @@ class AcceptLimiter:
         self._peers: set[AcceptedSocket] = set()
         self._listeners: list[socket.socket] = []
         self._logged: dict[Drop, float] = {}
+        self._rate = ConnectionRate()
         self._timer: asyncio.TimerHandle | None = None  # one for all: a timer for each would wake the process as often
 
     def listen(self, host: str, port: int) -> None:
@@ -125,6 +128,7 @@ class AcceptLimiter:
     def count_drop(self, reason: Drop, what: str) -> None:
         """Count a dropped connection, and log it unless the same reason was logged within LOG_S."""
         self._dropped(reason)
+        self._rate.count_dropped()
         self._log(reason, what)
 
     def _log(self, reason: Drop, what: str) -> None:
@@ -149,6 +153,7 @@ class AcceptLimiter:
             self._log(Drop.DESCRIPTORS, str(error))
             self._pause(listener)
             return
+        self._rate.count_accepted(listener.getsockname()[1])
         self._drop(self._in_the_way_of(str(address[0])), Drop.CROWDED)
         accepted = AcceptedSocket(sock, str(address[0]), asyncio.get_running_loop().time() + self._patience_s)
         with self._lock:

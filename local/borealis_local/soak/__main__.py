@@ -27,6 +27,7 @@ from borealis_local.local_cluster import LocalCluster
 from borealis_local.sessions import DRIVER_ERRORS
 from borealis_local.soak.cycles import Soak
 from borealis_local.soak.disks import verify_disks
+from borealis_local.soak.floods import find_floods, find_peak, measure_rates
 from borealis_local.soak.logs import find_alarms, find_surprises
 from borealis_local.soak.mysql.workload import MysqlWorkload
 from borealis_local.soak.operations.cycles import OperationsSoak, start_regions
@@ -110,13 +111,22 @@ def _stop(local: LocalCluster, report: Report, say: Timeline) -> None:
         say("stop the cluster")
         local.borealis("local", "down")
         say("verify all disks")
-        found = [*verify_disks(local.state), *find_alarms(local.state)]
+        found = [*verify_disks(local.state), *find_alarms(local.state), *_check_rates(local, report)]
     except BROKEN as error:
         found = [f"{type(error).__name__}: {error}"]
     for finding in found:
         if finding not in report.findings:
             report.findings.append(finding)
             say(f"FOUND {finding}")
+
+
+def _check_rates(local: LocalCluster, report: Report) -> list[str]:
+    """Note the highest rates of connections in the report, and return the floods."""
+    rates = measure_rates(local.state)
+    peak = find_peak(list(rates.values()))
+    report.most_connections_per_s = max(report.most_connections_per_s, peak.connections)
+    report.most_drops_per_s = max(report.most_drops_per_s, peak.drops)
+    return find_floods(rates)
 
 
 def _complain(number: int, frame: FrameType | None) -> None:

@@ -30,6 +30,8 @@ class Report:
     attached: list[str] = field(default_factory=list)  # the image of each fresh reader
     most_log_mib: int = 0  # of log that a storage node kept after a cycle
     most_orphans_mib: int = 0  # of blobs that no image named, on all storage nodes together
+    most_connections_per_s: float = 0.0  # at one port, for 20 s; 0 if no rate was high enough to be logged
+    most_drops_per_s: float = 0.0  # the same for abandoned handshakes and refused connections
     errors: Counter[str] = field(default_factory=Counter)  # codes that clients met during failovers
     surprises: list[str] = field(default_factory=list)  # errors in the logs that nobody expected, and that did no harm
     findings: list[str] = field(default_factory=list)
@@ -66,6 +68,8 @@ class Report:
             "images": self.images,
             "most_log_mib": self.most_log_mib,
             "most_orphans_mib": self.most_orphans_mib,
+            "most_connections_per_s": self.most_connections_per_s,
+            "most_drops_per_s": self.most_drops_per_s,
             "attach_s": round(statistics.median(self.attach_s), 1) if self.attach_s else "",
             "encrypted": "yes" if self.encrypted else "no",
         }

@@ -1,0 +1,58 @@
+"""Logs how many connections a port gets while they are many. A client that retries too fast shows nowhere else.
+
+The counts are in the log, and not only in metrics, so that they outlast the process. The soak reads them there.
+"""
+
+import asyncio
+import logging
+import re
+from typing import Final, NamedTuple
+
+log = logging.getLogger(__name__)
+WINDOW_S: Final = 10
+NOTABLE_CONNECTIONS: Final = 50  # in a window; from this number on it is logged
+NOTABLE_DROPS: Final = 10
+_LINE: Final = re.compile(r"port (\d+) got (\d+) connections in \S+ s, and dropped (\d+) ")
+
+
+class ConnectionCount(NamedTuple):
+    """The connections of one port in one window. Abandoned handshakes are among the dropped ones."""
+
+    port: int
+    accepted: int
+    dropped: int
+
+
+def render_count(count: ConnectionCount) -> str:
+    """Return the line of log for a window."""
+    return f"port {count.port} got {count.accepted} connections in {WINDOW_S} s, and dropped {count.dropped} of them"
+
+
+def parse_count(message: str) -> ConnectionCount | None:
+    """Return the count in a line of log; None if the line is about something else."""
+    found = _LINE.match(message)
+    return ConnectionCount(*map(int, found.groups())) if found else None
+
+
+class ConnectionRate:
+    """Counts the connections of one port. A window begins with a connection, so an idle port has no timer."""
+
+    def __init__(self) -> None:
+        self._accepted = 0  # in the present window; 0 between two windows
+        self._dropped = 0
+
+    def count_accepted(self, port: int) -> None:
+        """Count a new connection, in the event loop."""
+        if not self._accepted:
+            asyncio.get_running_loop().call_later(WINDOW_S, self._end_window, port)
+        self._accepted += 1
+
+    def count_dropped(self) -> None:
+        """Count a connection that was abandoned or refused, in any thread."""
+        self._dropped += 1
+
+    def _end_window(self, port: int) -> None:
+        count = ConnectionCount(port, self._accepted, self._dropped)
+        self._accepted = self._dropped = 0
+        if count.accepted >= NOTABLE_CONNECTIONS or count.dropped >= NOTABLE_DROPS:
+            log.info("%s", render_count(count))
