@@ -48,6 +48,7 @@ from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.proto.engine_tag import explain_mismatch
 from borealis_engine.proto.image import Image
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.grid import sleep_on_grid, until_next
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
@@ -199,11 +200,12 @@ class Attachment:
     async def find_volume(self, *signs: asyncio.Event) -> tuple[History, Lsn]:
         """Wait for the volume and return (history, D). The history is empty if one of the `signs` came first."""
         self.state.become(Role.STARTING, self.state.message or "the volume has no image yet")
+        backoff = Backoff(OBSERVE_S)  # each question takes a connection, and a restore may take hours
         while True:
             history, durable = await self._source.find_durable()
             if history or any(sign.is_set() for sign in signs):
                 return history, durable
-            await self.pause(*signs)
+            await self.pause(*signs, seconds=backoff.next_pause())
 
     async def attach(self, history: History, durable: Lsn, launch: Launch, *, leads: bool = False) -> Replica:
         """Start a replica in a new directory, which replays the log from the newest image on.

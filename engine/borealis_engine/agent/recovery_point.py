@@ -20,6 +20,7 @@ from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayS
 from borealis_engine.contract.status import InstanceStatus
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.lineage import find_tip
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.service.status_stream import read_statuses
 from borealis_engine.transport.errors import PeerRejected
@@ -74,6 +75,7 @@ class RecoveryPoint:
     async def _listen(self) -> None:
         complaint = ""  # the last one logged
         timeout = aiohttp.ClientTimeout(connect=SILENCE_S, sock_read=SILENCE_S)
+        backoff = Backoff(LOOK_S)
         async with aiohttp.ClientSession(timeout=timeout) as session:
             while (regions := self._members.config.regions) is not None:
                 try:
@@ -82,7 +84,7 @@ class RecoveryPoint:
                 except (OSError, aiohttp.ClientError, PeerRejected, TypeError, ValueError) as error:
                     if complaint != (complaint := type(error).__name__):
                         log.info("the gateway at %s is unreachable: %s", regions.gateway, describe_error(error))
-                await asyncio.sleep(LOOK_S)
+                await backoff.wait()
 
     async def _hear(self, session: aiohttp.ClientSession, address: str) -> None:
         tls, host = self._members.endpoint.tls, f"[{address}]" if ":" in address else address

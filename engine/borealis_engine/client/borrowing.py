@@ -23,6 +23,7 @@ from borealis_engine.core.messages import ListImages, Reason
 from borealis_engine.core.placement import places
 from borealis_engine.core.quorum import elects, sixes
 from borealis_engine.proto.manifest import ManifestMalformed, parse_manifest
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.errors import NetError, RequestRefused
 
 log = logging.getLogger(__name__)
@@ -45,10 +46,11 @@ async def await_loan(members: Members, image: str, connections: Connections) -> 
     until, loan = time.monotonic() + LOAN_S, LentImage(clone=members.config.cluster_uid, image=image)
     if not members.origins:
         raise ImageNotMade(NOT_LENT)
+    backoff = Backoff(LOOK_S)
     while not await _is_lent(members, connections, loan):
         if time.monotonic() > until:
             raise ImageNotMade(NOT_LENT)
-        await asyncio.sleep(LOOK_S)
+        await backoff.wait()
 
 
 async def _is_lent(members: Members, connections: Connections, loan: LentImage) -> bool:

@@ -13,6 +13,7 @@ from borealis_engine.contract.volume import MemberId
 from borealis_engine.core.effects import ImageExtent
 from borealis_engine.host.errors import InstanceError
 from borealis_engine.proto.image import Image, ImageMalformed, parse_head
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.errors import NetError
 from borealis_engine.transport.tasks import Tasks
 
@@ -77,6 +78,7 @@ class Creation:
             self._creator.tasks.spawn(self._upload(member.id, image))
 
     async def _upload(self, member: MemberId, image: Image) -> None:
+        backoff = Backoff(RETRY_S)
         while not self._creator.ended.done():
             with suppress(NetError):
                 await self._members.put_image(
@@ -84,7 +86,7 @@ class Creation:
                 )
                 self._creator.image_stored(member)
                 return
-            await asyncio.sleep(RETRY_S)
+            await backoff.wait()
 
 
 def open_image(blob: bytes, digest: str) -> Image:

@@ -32,6 +32,7 @@ from borealis_engine.core.messages import BlobData, GetBlob, GetRanges, ImageLis
 from borealis_engine.core.placement import places, rank
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.proto.manifest import Piece
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.errors import Disconnected, NetError, RequestRefused
 from borealis_engine.transport.tasks import start_task
 
@@ -221,6 +222,7 @@ class ImageClient:
     async def _ask(self, blob: str, ask: Ask[T], ask_store: AskStore[T]) -> T:
         """Return the first good answer. Ask all nodes and the backup, and again for PATIENCE_S if one may have it."""
         until = 0.0
+        backoff = Backoff(PAUSE_S)
         if self._volume.backup is not None:
             if (answer := await self._ask_briefly(blob, ask)) is not None:
                 return answer
@@ -239,7 +241,7 @@ class ImageClient:
             if absent or time.monotonic() > until:
                 kind = BlobAbsent if absent else BlobUnavailable
                 raise kind(f"no storage node gives blob {blob}: {_describe_errors(errors)}")
-            await asyncio.sleep(PAUSE_S)
+            await backoff.wait()
 
     async def _ask_briefly(self, blob: str, ask: Ask[T]) -> T | None:
         """Ask the nodes before the backup, unless they have just lacked the blob."""

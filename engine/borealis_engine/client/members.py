@@ -16,6 +16,7 @@ from borealis_engine.core import messages as m
 from borealis_engine.core.config_gossip import ConfigGossip, config_of, is_newer
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.proto.manifest import Piece
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.channel import Channel, Endpoint
 from borealis_engine.transport.dial import dial
 from borealis_engine.transport.errors import Disconnected, NetError
@@ -23,8 +24,7 @@ from borealis_engine.transport.tasks import start_task, stop_tasks
 from borealis_engine.transport.tls import Tls
 from borealis_engine.transport.wire_transport import WireTransport
 
-BACKOFF_FIRST_S = 0.1
-BACKOFF_LAST_S = 1.0
+RETRY_S = 0.1  # seconds until a lost connection is opened again, at first
 
 
 class Listener(Protocol):
@@ -309,16 +309,12 @@ class _MemberConnection:
         await stop_tasks(self._task)
 
     async def _run(self) -> None:
-        loop, backoff = asyncio.get_running_loop(), BACKOFF_FIRST_S
+        backoff = Backoff(RETRY_S, factor=2)
         while True:
-            began = loop.time()
             try:
                 self._gone.clear()
                 await dial(self._members.endpoint, self, self.member)
                 await self._gone.wait()
             except NetError:
                 pass  # the listener's status shows that the member is missing; the next attempt follows
-            if loop.time() - began > BACKOFF_LAST_S:
-                backoff = BACKOFF_FIRST_S
-            await asyncio.sleep(backoff)
-            backoff = min(2 * backoff, BACKOFF_LAST_S)
+            await backoff.wait()

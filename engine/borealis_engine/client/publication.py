@@ -27,6 +27,7 @@ from borealis_engine.core.messages import Reason
 from borealis_engine.core.placement import places
 from borealis_engine.core.quorum import elects, sixes
 from borealis_engine.proto.manifest import parse_manifest
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.errors import NetError, RequestRefused
 
 log = logging.getLogger(__name__)
@@ -206,7 +207,7 @@ class Publication:
 
     async def _deliver(self, delivery: Delivery) -> None:
         """Bring a node what it lacks, again and again, until it knows that the image is complete."""
-        pause = RETRY_FIRST_S
+        backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S, factor=2)
         while not delivery.told:
             complete = self._complete.is_set()
             try:
@@ -218,13 +219,12 @@ class Publication:
             except NetError as error:
                 self._note_trouble(delivery, error)
             if delivery.missing is not None and delivery.advance("image", len(self._needed) + 1 - delivery.missing):
-                pause = RETRY_FIRST_S
+                backoff.reset()
             self._news.set()
             if delivery.missing == 0:
                 await self._complete.wait()
             else:
-                await asyncio.sleep(pause)
-                pause = min(2 * pause, RETRY_LAST_S)
+                await backoff.wait()
 
     def _note_trouble(self, delivery: Delivery, error: NetError) -> None:
         delivery.missing, delivery.trouble = None, str(error)

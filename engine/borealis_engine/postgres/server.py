@@ -49,6 +49,7 @@ from borealis_engine.postgres.sql.login_roles import find_barred_roles
 from borealis_engine.postgres.sql.master_role import has_password
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
 from borealis_engine.postgres.writer_rules import WriterRules, preload
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
@@ -323,6 +324,7 @@ async def _await_session(server: PostgresServer, data: Path, consistent: Lsn, wh
     clock, process, feed, records = asyncio.get_running_loop().time, server.process, server.feed, server.feed.records
     reached, since = (Lsn(0), Lsn(0), ""), clock()
     patience, reason = (CLOSED_S, CLOSED) if server.file.current.is_hot else (0.0, "starts with lower limits")
+    backoff = Backoff(POLL_S)
     while clock() - since < START_S:
         if not process.alive:
             raise ServerDied(f"PostgreSQL ended with {process.died.result()}")
@@ -332,6 +334,7 @@ async def _await_session(server: PostgresServer, data: Path, consistent: Lsn, wh
             with suppress(ServerDied):
                 async with session(server.sql_address):
                     return
+            await backoff.wait()
         if (now := (records.passed, feed.applied, process.replayed_segment)) != reached:
             reached, since = now, clock()
         elif feed.applied >= max(consistent, records.whole) and clock() - since > patience:

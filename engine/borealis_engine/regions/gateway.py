@@ -22,6 +22,7 @@ from borealis_engine.regions.peers import PeerWatch
 from borealis_engine.regions.relay import Relay
 from borealis_engine.regions.server import GatewayServer
 from borealis_engine.regions.trust import GatewayTrust
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import describe_faults, start_task, stop_tasks
@@ -105,12 +106,13 @@ class Gateway:
         return stopping.is_set()
 
     async def _watch_volume(self) -> None:
+        backoff = Backoff(AGAIN_S)
         while True:
             try:
                 await self.own.watch()
             except FeedBroken as error:
                 self._message = str(error)
-            await asyncio.sleep(AGAIN_S)
+            await backoff.wait()
 
     async def _serve(self) -> None:
         """Talk with other regions once it is known which database this one has."""

@@ -21,6 +21,7 @@ from borealis_engine.core.messages import History
 from borealis_engine.proto.history import write_history
 from borealis_engine.regions.frames import HEARTBEAT_S, FrameKind, GatewayFrame
 from borealis_engine.regions.own_volume import OwnVolume
+from borealis_engine.service.backoff import Backoff
 
 FRAME: Final = 1 << 20  # bytes of log in one frame; with as many waiting, no more are read
 LEADER_S: Final = 2.0  # seconds for the volume to show where its commits end
@@ -93,8 +94,9 @@ class OutgoingLog:
         records, start = self._records, self._at
         if start < records.history[0].start:
             raise LogGone(f"its log begins at {format_lsn(records.history[0].start)}")
+        backoff = Backoff(HEARTBEAT_S / 5)
         while records.durable < start:  # the peer is ahead, and judges that by the history
-            await asyncio.sleep(HEARTBEAT_S / 5)
+            await backoff.wait()
             await records.refresh()
         async with aclosing(records.pieces(start)) as pieces:
             async for piece in pieces:

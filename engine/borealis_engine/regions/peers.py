@@ -18,6 +18,7 @@ from borealis_engine.proto.engine_tag import describe_engine
 from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.link import FIELD, PeerLinks
 from borealis_engine.regions.own_volume import LOOK_S, OwnVolume
+from borealis_engine.service.backoff import Backoff
 
 log = logging.getLogger(__name__)
 AGAIN_S: Final = 0.5  # seconds between two connections to one peer
@@ -95,6 +96,7 @@ class PeerWatch:
                 await asyncio.sleep(LOOK_S)
 
     async def _listen(self, heard: _Heard) -> None:
+        backoff = Backoff(AGAIN_S)
         while True:
             try:
                 async with aclosing(self._links.follow_reports(heard.peer)) as reports:
@@ -102,7 +104,7 @@ class PeerWatch:
                         self._hear(heard, report)
             except LinkBroken as error:
                 self._note_trouble(heard, str(error))
-            await asyncio.sleep(AGAIN_S)
+            await backoff.wait()
 
     def _hear(self, heard: _Heard, report: RegionReport) -> None:
         own, config, before = self._report(), self._own.config, heard.report

@@ -29,6 +29,7 @@ from borealis_engine.regions.own_volume import OwnVolume
 from borealis_engine.regions.peers import PeerWatch
 from borealis_engine.regions.relay_leader import RelayLeader
 from borealis_engine.regions.seeding import Seeding
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import describe_error, keep_trying
@@ -153,6 +154,7 @@ class Relay:
         await asyncio.Event().wait()
 
     async def _relay_until_parted(self, peer: PeerRegion) -> Parted:
+        backoff = Backoff(AGAIN_S)
         while True:
             try:
                 if trouble := self._peers.find_trouble(peer):
@@ -162,7 +164,7 @@ class Relay:
                 raise
             except FAILURES as error:
                 self._become(RelayState.DISCONNECTED, str(error))
-                await asyncio.sleep(AGAIN_S if isinstance(error, LinkBroken | FeedBroken) else LATER_S)
+                await asyncio.sleep(backoff.next_pause() if isinstance(error, LinkBroken | FeedBroken) else LATER_S)
 
     async def _relay(self, peer: PeerRegion) -> Parted:
         """Create the volume if it is empty, and relay over one connection, beside the copying of an image."""

@@ -20,6 +20,7 @@ from borealis_engine.core.effects import CancelPull, LoadImage, Pull, PullImage
 from borealis_engine.core.member.node import Node
 from borealis_engine.core.messages import ImageData, LogData
 from borealis_engine.core.sourcing import Ask, Sourcing, donors
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.storage.damage import DamageReport
 from borealis_engine.storage.inputs import Inputs
 from borealis_engine.storage.metrics import StorageMetrics
@@ -32,6 +33,7 @@ from borealis_engine.transport.errors import Disconnected, NetError, RequestRefu
 from borealis_engine.transport.tasks import Tasks, watch_job
 
 log = logging.getLogger(__name__)
+REPORT_S = 0.001  # seconds until the first failure of a transfer is reported
 P = ParamSpec("P")
 R = TypeVar("R")
 
@@ -74,6 +76,8 @@ class PeerFetch:
         self._pulls: dict[int, asyncio.Task[None]] = {}
         self._fetching: set[str] = set()
         self._gossip = ConfigGossip()
+        # A failure is reported later and later while no donor serves, because the node then asks all of them again
+        self._backoff = Backoff(REPORT_S, factor=2)
 
     def start_transfer(self, effect: PullImage | LoadImage | Pull | CancelPull) -> None:
         """Begin, go on with, or cancel a transfer."""
@@ -151,6 +155,7 @@ class PeerFetch:
         shell = self._shell
         try:
             if not await self.obtain(image, donors(shell.node.config, shell.node.member, first)):
+                await self._backoff.wait()
                 shell.input(lambda now: shell.node.transfers.image_failed(image, now))
         except StoreError as error:
             shell.fail(error)
@@ -190,6 +195,10 @@ class PeerFetch:
                 await transfer.moved.wait()
             for queue in transfer.queues.values():
                 queue.put_nowait(None)
+        if transfer.sourcing.at > effect.start:
+            self._backoff.reset()
+        elif not transfer.sourcing.done:
+            await self._backoff.wait()
         self._pulls.pop(effect.token, None)
         if not transfer.sourcing.done:
             shell.input(lambda now: node.transfers.pull_failed(effect.token, now))

@@ -12,6 +12,8 @@ from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
+from borealis_engine.service.backoff import Backoff
+
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 STEP_S: Final = 600.0  # seconds after which a step of background work counts as hanging
@@ -103,6 +105,7 @@ async def keep_trying(
     work: Callable[[], Coroutine[Any, Any, None]], failed: Callable[[BaseException], None], pause_s: float
 ) -> None:
     """Call `work` again and again until cancelled. `failed` gets every error, also the panic of a library."""
+    backoff = Backoff(pause_s)
     while True:
         attempt = asyncio.create_task(work())  # so that nothing it raises can pass for the cancellation of this task
         try:
@@ -110,9 +113,11 @@ async def keep_trying(
             error = _find_error(attempt)
         finally:
             await stop_tasks(attempt)
-        if error is not None:
+        if error is None:
+            backoff.reset()
+        else:
             failed(error)
-        await asyncio.sleep(pause_s)
+        await backoff.wait()
 
 
 class Tasks:

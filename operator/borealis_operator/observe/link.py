@@ -18,6 +18,7 @@ from borealis_engine.contract.names import CONTROL_PORT, STATUS
 from borealis_engine.contract.proxy import ProxyStatus
 from borealis_engine.contract.regions import GatewayStatus, RelayState
 from borealis_engine.contract.status import WRITING, BacktrackStage, InstanceStatus, Role, StorageStatus
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.status_stream import read_statuses
 
 from borealis_operator.observe.clock import RunningClock
@@ -128,13 +129,18 @@ class Link:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _run(self) -> None:
+        backoff = Backoff(PAUSE_S)
         while True:
             try:
                 await self._listen()
             except Exception as error:  # noqa: BLE001 - no answer of a pod may end its link
                 self._log_once(error)
             await self._probe()
-            await asyncio.sleep(decide_pause(self.agent))
+            if self._refused:  # that costs no handshake, and a pod that starts again is to be heard at once
+                backoff.reset()
+                await asyncio.sleep(decide_pause(self.agent))
+            else:
+                await backoff.wait()
 
     async def _await_turn(self) -> None:
         """Let the event loop work between two new connections.

@@ -9,6 +9,8 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from borealis_engine.service.backoff import Backoff
+
 from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.cluster import ClusterKey, ClusterReference
 from borealis_operator.api.declared import DATABASE, ROLE, read_declaration
@@ -34,7 +36,7 @@ async def retry_report(
     what: str, report: Callable[[], Awaitable[None]], *, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
 ) -> None:
     """Repeat `report` until the API has taken it, or the object `what` is gone."""
-    pause = AGAIN_S
+    backoff = Backoff(AGAIN_S, AGAIN_MOST_S, factor=2)
     while True:
         try:
             await report()
@@ -43,8 +45,7 @@ async def retry_report(
             return
         except KubeError as error:
             log.warning("status of %s: %s", what, error)
-        await sleep(pause)
-        pause = min(2 * pause, AGAIN_MOST_S)
+        await sleep(backoff.next_pause())
 
 
 async def report_orphaned_instance(executor: Executor, raw: Raw, *, now: float) -> None:

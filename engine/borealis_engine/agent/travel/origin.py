@@ -30,6 +30,7 @@ from borealis_engine.images.starting_image import InitialImage, LaterImage, Star
 from borealis_engine.kms.key import KmsKey
 from borealis_engine.proto.image import Image
 from borealis_engine.proto.manifest import parse_manifest
+from borealis_engine.service.backoff import Backoff
 
 ANSWER_S: Final = 30.0  # seconds for a volume to show where its commits end, and which images it has
 PAUSE_S: Final = 0.1  # seconds between two questions for the images
@@ -79,13 +80,14 @@ class _PatientImageClient(ImageClient):
     async def list_images(self, *, using: str = "", reading: str = "", enough: int = ALL) -> dict[MemberId, ImageList]:
         """Return the lists. If only `enough` are wanted, raise ImageNotMade unless those come within ANSWER_S."""
         until, lists = time.monotonic() + ANSWER_S, dict[MemberId, ImageList]()
+        backoff = Backoff(PAUSE_S)
         while True:
             lists |= await super().list_images(using=using, reading=reading, enough=enough)
             if enough == ALL or len(lists) >= self.connections.config.read_quorum:
                 return lists
             if time.monotonic() > until:
                 raise ImageNotMade("too few storage nodes of the source list their images")
-            await asyncio.sleep(PAUSE_S)
+            await backoff.wait()
 
 
 class VolumeOrigin:

@@ -16,6 +16,7 @@ from borealis_engine.client.requests import expect
 from borealis_engine.contract.volume import Epoch, Lsn, Member, MemberId
 from borealis_engine.core.history import epoch_of
 from borealis_engine.core.messages import History, Position, PreVote, PreVoteReply
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.errors import NetError
 
 ANSWER_S: Final = 2.0  # seconds for a member to answer
@@ -34,10 +35,11 @@ async def find_committed_end(
     Wait for as long as fewer than three members answer, or as the end of their log is not committed: without a writer
     that takes until there is one.
     """
-    positions = dict[MemberId, Position]()
-    while len(positions) < connections.config.read_quorum:
-        positions = await _ask_all(connections, connections.config.members)
+    backoff = Backoff(PAUSE_S)
+    while len(positions := await _ask_all(connections, connections.config.members)) < connections.config.read_quorum:
+        await backoff.wait()
     epoch, flush = max(position.rank for position in positions.values())
+    backoff.reset()
     while True:
         for member in [member for member in source.order() if member.id in positions]:
             try:
@@ -50,7 +52,7 @@ async def find_committed_end(
             ):
                 return history, durable
             source.demote(member)
-        await asyncio.sleep(PAUSE_S)
+        await backoff.wait()
         positions = await _ask_all(connections, connections.config.members)  # only to know which ones do not hang
 
 

@@ -4,7 +4,6 @@ The invariant: one failing node never stops a reader while another one answers; 
 known to be durable is left for another.
 """
 
-import asyncio
 import random
 import time
 from collections.abc import AsyncGenerator
@@ -18,6 +17,7 @@ from borealis_engine.client.requests import OnOpen
 from borealis_engine.contract.volume import Lsn, Member
 from borealis_engine.core.messages import EpochStart, Feed, History, Reason
 from borealis_engine.encryption.log import LogCipher
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.errors import NetError, RequestRefused
 
 RETRY_S = 0.1
@@ -101,6 +101,7 @@ class NearestLogSource:
 
         `start` is where the answer's log begins, so that little of it is sent. It may have been given up since.
         """
+        backoff = Backoff(RETRY_S)
         while True:
             for member in self.order():
                 try:
@@ -109,7 +110,7 @@ class NearestLogSource:
                     start = BEGINNING
                 except FeedBroken:
                     continue
-            await asyncio.sleep(RETRY_S)
+            await backoff.wait()
 
     async def image(self, digest: str) -> bytes:
         """Fetch a blob; FeedBroken if no member gives it."""

@@ -19,6 +19,7 @@ from borealis_engine.contract.volume import Epoch, Lsn, Member
 from borealis_engine.core.history import branch_start, epoch_of
 from borealis_engine.core.messages import Feed, History
 from borealis_engine.fastpath.layout import FollowerState
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 IMPATIENCE_S: Final = 0.5  # seconds until the stream leaves a node that lags
@@ -106,6 +107,7 @@ class RecordStream:
         With a `lender`, the native library passes on log between two pieces. The fields then follow it within LOOK_S.
         """
         cutter = Cutter(passed=start, log=self.log, whole=self.whole)
+        backoff = Backoff(RETRY_S)
         while True:
             gone: LogGone | None = None
             for member in self._source.order():
@@ -123,7 +125,7 @@ class RecordStream:
             if gone is not None:
                 self.gone = f"the volume has removed transaction log that this instance needs: {gone}"
                 raise gone
-            await asyncio.sleep(RETRY_S)
+            await backoff.wait()
 
     async def _pieces_of(
         self, member: Member, cutter: Cutter, lender: FeedLender | None

@@ -21,6 +21,7 @@ from borealis_engine.host.errors import PromotionFailed
 from borealis_engine.postgres.log.logwriter import LogWriter
 from borealis_engine.postgres.settings import STANDBY_NAME
 from borealis_engine.postgres.sql.session import Session, SqlAddress, session
+from borealis_engine.service.backoff import Backoff
 
 # Bound as a share of the lease; the guard may need it twice, and the writer's own lease ends at 0.8
 BOUND_SHARE: Final = 0.25
@@ -77,6 +78,7 @@ class Guard:
         self._sql_address, self._leadership, self._writer, self._given_up = sql_address, leadership, writer, given_up
         self._bound = BOUND_SHARE * lease  # seconds
         self._connection: Session | None = None  # stays open, because users can take all free connections
+        self._backoff = Backoff(POLL_S, self._bound / 8)  # each attempt to connect costs PostgreSQL a process
 
     async def run(self) -> None:
         """Check until the leadership is over.
@@ -122,10 +124,11 @@ class Guard:
                         self._sql_address.conninfo(), autocommit=True
                     )
                 written = await self._check(self._connection)
+                self._backoff.reset()
                 break
             except psycopg.Error:  # if PostgreSQL is dead, the leadership ends for that reason
                 await self._disconnect()
-                await asyncio.sleep(POLL_S)
+                await self._backoff.wait()
         while pending and self._leadership.durable < written:  # noqa: ASYNC110 (D has no event to wait for)
             await asyncio.sleep(POLL_S)
 

@@ -1,6 +1,5 @@
 """What a standby says about its replay, in the agent's terms."""
 
-import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import suppress
 from typing import Final
@@ -10,6 +9,7 @@ from borealis_engine.host.errors import SessionLost
 from borealis_engine.postgres.log.feed import FeedServer
 from borealis_engine.postgres.log.restartpoint import measure_replay
 from borealis_engine.postgres.sql.session import POLL_S, SqlAddress, read_recovery, rows, session, sql_errors
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.values import ReplayProgress, Wait
 
 _WAIT: Final = "select wait_event_type, wait_event from pg_stat_get_activity(null) where backend_type = 'startup'"
@@ -23,6 +23,7 @@ async def observe_replay(
     Replay may cancel any session of a standby, so a lost one is opened again.
     """
     before = Lsn(0)
+    backoff = Backoff(POLL_S)
     while True:
         with sql_errors(), suppress(SessionLost):
             async with session(sql_address) as connection:
@@ -30,6 +31,7 @@ async def observe_replay(
                     seen = await read_recovery(connection)
                     waits = await rows(connection, _WAIT) if before == seen.replay < feed.records.durable else []
                     effort, before = await measure_replay(connection) if measure else None, seen.replay
+                    backoff.reset()
                     yield ReplayProgress(
                         receive=seen.receive,
                         replay=seen.replay,
@@ -38,7 +40,7 @@ async def observe_replay(
                         wait=parse_wait(*waits[0]) if waits else Wait.OTHER,
                         effort=effort,
                     )
-        await asyncio.sleep(POLL_S)
+        await backoff.wait()
 
 
 def parse_wait(kind: object, event: object) -> Wait:

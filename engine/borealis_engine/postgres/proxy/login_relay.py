@@ -19,6 +19,7 @@ from borealis_engine.contract.audit import LogEvent, RecordKind, render_time
 from borealis_engine.contract.proxy import LOGINS, LoginBatch
 from borealis_engine.postgres.proxy.route import Target
 from borealis_engine.postgres.proxy.watch import render_url
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.tasks import describe_error
 from borealis_engine.transport.tls import Tls
 
@@ -74,6 +75,7 @@ class LoginRelay:
 
     async def _send_all(self, session: aiohttp.ClientSession) -> None:
         reported = False
+        backoff = Backoff(SEND_S)
         while self._batch or self._events:
             self._batch, writer = self._batch or self._take_batch(), self._writer()
             try:
@@ -83,7 +85,7 @@ class LoginRelay:
                 if not reported:
                     log.warning("logins are queued for the audit log: %s", describe_error(error))
                 reported = True
-                await asyncio.sleep(SEND_S)
+                await backoff.wait()
 
     async def _send(self, session: aiohttp.ClientSession, writer: Target, batch: LoginBatch) -> None:
         """Send a batch, or discard it if the cluster has no audit log."""

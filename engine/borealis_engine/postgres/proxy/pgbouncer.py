@@ -37,6 +37,7 @@ from borealis_engine.postgres.proxy.pgbouncer_log import TIME_ZONE, PgBouncerLog
 from borealis_engine.postgres.proxy.route import Target
 from borealis_engine.postgres.proxy.stale_pools import Pool, find_stale_databases
 from borealis_engine.postgres.sql.proxy_role import DATABASE
+from borealis_engine.service.backoff import Backoff
 
 log = logging.getLogger(__name__)
 LAUNCHER: Final = Launcher()
@@ -243,6 +244,7 @@ async def run_pgbouncer(
 async def _open_console(place: ProxyPlace, process: ServerProcess, password: str) -> Console:
     loop = asyncio.get_running_loop()
     deadline, sockets = loop.time() + START_S, str(name_socket_folder(place.folder))
+    backoff = Backoff(10 * POLL_S)
     while True:
         try:
             return await psycopg.AsyncConnection.connect(
@@ -259,7 +261,7 @@ async def _open_console(place: ProxyPlace, process: ServerProcess, password: str
         except psycopg.OperationalError as error:
             if not process.alive or loop.time() > deadline:
                 raise ServerDied(f"PgBouncer does not start; its log says why ({error})") from error
-            await asyncio.sleep(10 * POLL_S)
+            await backoff.wait()
 
 
 @cache

@@ -22,6 +22,7 @@ from borealis_engine.postgres.proxy.stale_pools import Pool, watch_login_state
 from borealis_engine.postgres.proxy.watch import InstanceWatch
 from borealis_engine.postgres.sql.proxy_role import connect_as_proxy, try_lookup
 from borealis_engine.postgres.sql.session import Session
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.transport.tls import Tls
 
@@ -217,7 +218,7 @@ class ProxySupervisor:
 
     async def _keep_checking(self) -> None:
         """Log in at the writer as PgBouncer does. Its own log would be the only place to learn why that fails."""
-        pause_s = 0.5
+        backoff = Backoff(0.5, CHECK_S / 4, factor=2)
         while True:
             if self._hold is not None and not self._route.is_long_unheard(time.monotonic()):
                 await asyncio.sleep(0.1 if self._hold.is_planned or not self._proven else LOOK_S)
@@ -231,14 +232,15 @@ class ProxySupervisor:
             self._route.note_login(target, time.monotonic(), works=not fault)
             self._reconsider()
             if not self._may_serve(target):
-                await asyncio.sleep(pause_s)  # the writer has gone meanwhile
+                await asyncio.sleep(LOOK_S / 2)  # the writer has gone meanwhile
                 continue
             if fault and fault != self._fault:
                 log.warning("no client can log in: %s", fault)
             self._fault, self._proven = fault, self._proven or not fault
             self._on_change()
-            await _wait(self._unchecked, pause_s if fault else CHECK_S)
-            pause_s = min(2 * pause_s, CHECK_S / 4) if fault else 0.5
+            if not fault:
+                backoff.reset()
+            await _wait(self._unchecked, backoff.next_pause() if fault else CHECK_S)
 
     async def _outlast_clients(self) -> None:
         """Serve for as long as there are clients and the grace period lasts. Cut no transaction that ends soon."""

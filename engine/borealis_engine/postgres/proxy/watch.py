@@ -15,6 +15,7 @@ import aiohttp
 from borealis_engine.contract.names import CONTROL_PORT, EVENTS, ROLE_INSTANCE
 from borealis_engine.contract.status import InstanceStatus
 from borealis_engine.postgres.proxy.route import Route
+from borealis_engine.service.backoff import Backoff, is_unanswered
 from borealis_engine.service.status_stream import read_statuses
 from borealis_engine.transport.errors import PeerRejected
 from borealis_engine.transport.tasks import describe_error
@@ -60,18 +61,21 @@ class InstanceWatch:
 
     async def _follow_instance(self, session: aiohttp.ClientSession, pod: str) -> None:
         complaint = ""  # the last one logged
+        backoff = Backoff(AGAIN_S)
         for attempt in itertools.count(1):
             address = pod if attempt % SERVICE_EVERY else self._instances.get(pod) or pod
             try:
                 await self._listen(session, address)
             except (OSError, aiohttp.ClientError, PeerRejected, TypeError, ValueError) as error:
+                if is_unanswered(error):
+                    backoff.reset()
                 if address == pod and complaint != type(error).__name__:
                     complaint = type(error).__name__
                     log.info("the instance at %s is unreachable: %s", address, describe_error(error))
             finally:
                 self._route.miss(address, time.monotonic())
                 self._on_change()
-            await asyncio.sleep(AGAIN_S)
+            await backoff.wait()
 
     async def _listen(self, session: aiohttp.ClientSession, address: str) -> None:
         async with session.get(render_url(address, EVENTS), timeout=TIMEOUT, ssl=self._tls.client) as response:

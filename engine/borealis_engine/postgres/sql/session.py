@@ -16,6 +16,7 @@ import psycopg
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.volume import Lsn, parse_lsn
 from borealis_engine.host.errors import InstanceError, ServerDied, SessionLost, StatementFailed
+from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.grid import until_next
 from borealis_engine.transport.tasks import expect_within
 
@@ -137,11 +138,12 @@ async def persist(sql_address: SqlAddress, work: Callable[[Session], Awaitable[T
     Replay may cancel any session of a standby, which does not mean that PostgreSQL has died. Raise ServerDied if no
     session can be opened.
     """
+    backoff = Backoff(POLL_S)
     while True:
         with suppress(SessionLost):
             async with session(sql_address) as connection:
                 return await work(connection)
-        await asyncio.sleep(POLL_S)
+        await backoff.wait()
 
 
 async def rows(connection: Session, query: str, given: Params | None = None) -> list[tuple[object, ...]]:
@@ -151,6 +153,7 @@ async def rows(connection: Session, query: str, given: Params | None = None) -> 
 
 async def again_and_again(sql_address: SqlAddress, look: Callable[[Session], Awaitable[None]], every_s: float) -> None:
     """Call `look` with one session every `every_s` seconds, until cancelled. After an error a new session is opened."""
+    backoff = Backoff(every_s)
     while True:
         with suppress(ServerDied, StatementFailed, psycopg.Error):
             async with session(sql_address) as connection:
@@ -158,7 +161,7 @@ async def again_and_again(sql_address: SqlAddress, look: Callable[[Session], Awa
                     due = time.monotonic() + until_next(every_s)
                     await look(connection)
                     await asyncio.sleep(max(0.0, due - time.monotonic()))
-        await asyncio.sleep(every_s)
+        await backoff.wait()
 
 
 async def read_recovery(connection: Session) -> RecoveryState:

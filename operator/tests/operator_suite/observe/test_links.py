@@ -17,6 +17,7 @@ from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import DatabaseSpec, InstanceStatus, Role, StorageState, StorageStatus
 from borealis_engine.contract.volume import Generation, VolumeConfig
 from borealis_engine.host.testing import allocate_address
+from borealis_engine.service.backoff import LONGEST_S, Backoff
 from borealis_engine.testing.waiting import eventually
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.errors import AgentDown, AgentOutdated, AgentRefused
@@ -268,6 +269,15 @@ async def test_only_a_new_pod_that_refuses_is_asked_again_soon(links: Linked, au
     assert [decide_pause(replace(starting, silent_for=each)) for each in (0, 1, 60)] == [SHORTEST_S, 0.125, PAUSE_S]
     assert decide_pause(replace(starting, refused=False)) == PAUSE_S
     assert decide_pause(replace(starting, status=InstanceStatus(name="pod", role=Role.READER))) == PAUSE_S
+
+
+async def test_a_pod_whose_handshakes_fail_is_asked_less_and_less(agent: Agent, links: Linked, monkeypatch) -> None:
+    pauses = []
+    next_pause = Backoff.next_pause
+    monkeypatch.setattr(Backoff, "next_pause", lambda backoff: pauses.append(next_pause(backoff)) or 0.0)
+    await links[0].listen(KEY, credentials(make_authority("other", VALID)), {"u1": PLACE})
+    await eventually(lambda: LONGEST_S in pauses)
+    assert pauses[0] == PAUSE_S
 
 
 async def test_another_clusters_pod_is_not_believed(agent: Agent, links: Linked) -> None:

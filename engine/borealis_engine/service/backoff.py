@@ -1,0 +1,67 @@
+"""The pauses of every loop that repeats a failed attempt, in the engine and in the operator.
+
+Invariants:
+- A loop that keeps failing settles at one attempt in `longest_s`.
+- With the default factor, a pause is at most the first one plus an eighth of the time that the failures have lasted.
+  So a failure of a few seconds, as in a failover, ends hardly later than it would without a backoff.
+"""
+
+import asyncio
+import errno
+import socket
+import time
+from collections.abc import Callable
+from typing import Final
+
+LONGEST_S: Final = 1.0
+FACTOR: Final = 1.125
+_UNANSWERED: Final = (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH)
+
+
+def is_unanswered(error: BaseException) -> bool:
+    """Return whether an attempt to connect has failed before its handshake, also within an error of aiohttp.
+
+    That costs the peer nothing. A loop on which failover depends resets its backoff then, so it hears the peer at once.
+    """
+    cause = getattr(error, "os_error", error)
+    return isinstance(cause, socket.gaierror) or (isinstance(cause, OSError) and cause.errno in _UNANSWERED)
+
+
+class Backoff:
+    """The growing pauses of one loop. They start over after an attempt that has lasted for `longest_s`.
+
+    Such an attempt was a connection that served, or one that ran into a timeout. Neither can flood the peer.
+    """
+
+    def __init__(
+        self,
+        first_s: float,
+        longest_s: float = LONGEST_S,
+        *,
+        factor: float = FACTOR,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._first_s = first_s
+        self._longest_s = max(first_s, longest_s)
+        self._factor = factor
+        self._clock = clock
+        self._next_s = first_s
+        self._attempt_at = clock()  # when the last pause ended
+
+    def next_pause(self) -> float:
+        """Return the seconds until the next attempt, after one that has failed."""
+        now = self._clock()
+        if now - self._attempt_at >= self._longest_s:
+            self.reset()
+        pause_s = self._next_s
+        self._next_s = min(pause_s * self._factor, self._longest_s)
+        self._attempt_at = now + pause_s
+        return pause_s
+
+    async def wait(self) -> None:
+        """Sleep until the next attempt, after one that has failed."""
+        await asyncio.sleep(self.next_pause())
+
+    def reset(self) -> None:
+        """Start over with the first pause, because an attempt has made progress."""
+        self._next_s = self._first_s
