@@ -10,7 +10,7 @@ from borealis_operator.execute.executor import Executor
 from borealis_operator.observe.cluster import list_objects
 from borealis_operator.observe.objects import read_snapshots, read_volume
 from borealis_operator.plan.actions import InOrder
-from borealis_operator.plan.cluster.adoption import Leftovers, plan_adoption
+from borealis_operator.plan.adoption.ownership import Leftovers, plan_adoption
 
 
 async def adopt_volume(executor: Executor, live: Raw, catalogue: Catalogue, *, now: float) -> bool:

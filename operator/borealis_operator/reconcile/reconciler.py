@@ -29,30 +29,30 @@ from borealis_operator.observe.port import Agents
 from borealis_operator.observe.source import with_origin
 from borealis_operator.observe.surroundings import SurroundingsCache
 from borealis_operator.plan.actions import Action, AskPromotion, InOrder
-from borealis_operator.plan.cluster.adoption import ownership_steps
-from borealis_operator.plan.cluster.assessment import Assessment, assess
-from borealis_operator.plan.cluster.failure import failure_steps
-from borealis_operator.plan.cluster.host_labels import with_host_labels
-from borealis_operator.plan.cluster.measures import measure_cluster
-from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
-from borealis_operator.plan.cluster.restored_disks import (
+from borealis_operator.plan.adoption.ownership import ownership_steps
+from borealis_operator.plan.adoption.record import record_steps
+from borealis_operator.plan.adoption.restored_disks import (
     explain_comparison,
     restoration_steps,
     restrain_pods,
     suspend_waits,
 )
-from borealis_operator.plan.cluster.serverless.activity import find_paused_writer, is_pause_unconfirmed
-from borealis_operator.plan.cluster.serverless.pause import plan_pause, report_pause
+from borealis_operator.plan.assessment import Assessment, assess
+from borealis_operator.plan.cluster.failure import failure_steps
+from borealis_operator.plan.cluster.host_labels import with_host_labels
+from borealis_operator.plan.cluster.measures import measure_cluster
+from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
 from borealis_operator.plan.cluster.shutdown import plan_shutdown, report_shutdown
-from borealis_operator.plan.cluster.version_change import version_steps
-from borealis_operator.plan.cluster.volume_record import record_steps
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.switchover import Switchover
-from borealis_operator.plan.instances.upgrader import decide_departure
 from borealis_operator.plan.lifecycle.deletion import (
     awaits_last_commits,
     removal_begun,
 )
+from borealis_operator.plan.major_upgrade.upgrader import decide_departure
+from borealis_operator.plan.major_upgrade.version_change import version_steps
+from borealis_operator.plan.serverless.activity import find_paused_writer, is_pause_unconfirmed
+from borealis_operator.plan.serverless.pause import plan_pause, report_pause
 from borealis_operator.plan.storage.loans import find_new_borrowers
 from borealis_operator.reconcile import metrics
 from borealis_operator.reconcile.adoption import adopt_volume

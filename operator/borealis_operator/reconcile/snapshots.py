@@ -13,8 +13,8 @@ from borealis_engine.contract.status import InstanceStatus, StorageStatus
 from borealis_operator.api.errors import AgentError
 from borealis_operator.execute.executor import Executor
 from borealis_operator.observe.port import Agents
-from borealis_operator.plan.cluster.snapshots import due_snapshots, lacks_pins, snapshot_steps
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.snapshots.taking import due_snapshots, lacks_pins, snapshot_steps
 
 log = logging.getLogger(__name__)
 

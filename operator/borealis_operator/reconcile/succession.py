@@ -13,7 +13,7 @@ from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_operator.observe.port import Agents
 from borealis_operator.plan.access.endpoints import endpoint_steps
 from borealis_operator.plan.actions import Action, AskPromotion
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.last_failover import last_failover_steps
 from borealis_operator.plan.cluster.phase import AVAILABLE, FAILING_OVER, begin_failover, name_outage

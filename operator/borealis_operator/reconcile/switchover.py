@@ -12,7 +12,7 @@ from borealis_engine.contract.status import Role
 
 from borealis_operator.observe.port import Agents
 from borealis_operator.plan.actions import AskPromotion, AskResignation
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.last_failover import begin_switchover
 from borealis_operator.plan.instances.switchover import Switchover

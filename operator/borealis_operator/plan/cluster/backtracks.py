@@ -26,13 +26,13 @@ from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.source import parse_lsn_field, parse_time_field
 from borealis_operator.api.upgrade import read_version_change
 from borealis_operator.plan.actions import Action, Announce, AskBacktrack, Create, Patch
-from borealis_operator.plan.cluster.snapshots import AVAILABLE
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.agenda import Agenda
-from borealis_operator.plan.lifecycle.major_version import explain_missing_image, find_assignment
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
+from borealis_operator.plan.major_upgrade.request import explain_missing_image, find_assignment
+from borealis_operator.plan.snapshots.taking import AVAILABLE
 from borealis_operator.plan.storage.pins import pin_name
 from borealis_operator.plan.storage.window import LEFT_VERSION, find_earliest
 from borealis_operator.render.objects import render_left_snapshot, rfc3339

@@ -13,7 +13,7 @@ from borealis_operator.api.fields import Manifest, section
 from borealis_operator.api.names import INSTANCE, PROXY, STORAGE
 from borealis_operator.api.pods.placement import requirement_holds
 from borealis_operator.plan.actions import Action, Delete, Patch
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from borealis_engine.contract.versions import Level
 
 from borealis_operator.plan.actions import AskFinalBackup
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.instances.backup import READY

@@ -21,7 +21,7 @@ from borealis_operator.api.failover import (
 )
 from borealis_operator.api.names import DELETING
 from borealis_operator.plan.actions import Action, Announce, Patch
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.phase import AVAILABLE, FAILING_OVER, name_outage
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.failover import Hold, Promote

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.autoscaling import MAX_READERS
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.instances.instance_set import count_added
 from borealis_operator.plan.storage.disks import read_disks
 

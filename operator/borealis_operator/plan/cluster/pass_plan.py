@@ -19,21 +19,15 @@ from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps, database_steps, further_service_steps
 from borealis_operator.plan.access.topology import topology_steps
 from borealis_operator.plan.actions import Action, Announce, AskPromotion, Patch
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.encryption import key_secret_steps
 from borealis_operator.plan.cluster.expiry import expiry_steps
 from borealis_operator.plan.cluster.last_failover import last_failover_steps
-from borealis_operator.plan.cluster.major_upgrade import upgrade_events
 from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, begin_failover, failover_events
 from borealis_operator.plan.cluster.resync import resync_steps
-from borealis_operator.plan.cluster.serverless.activity import pause_steps
-from borealis_operator.plan.cluster.serverless.resize import resize_steps
-from borealis_operator.plan.cluster.snapshot_schedule import schedule_steps
-from borealis_operator.plan.cluster.snapshots import log_start_steps
 from borealis_operator.plan.cluster.status import render_status, status_steps
-from borealis_operator.plan.cluster.stored_snapshots import stored_snapshot_steps
 from borealis_operator.plan.cluster.turns import turn_steps
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
@@ -43,14 +37,20 @@ from borealis_operator.plan.instances.report import instance_events, instance_st
 from borealis_operator.plan.instances.settings import push_settings
 from borealis_operator.plan.instances.steps import instance_steps
 from borealis_operator.plan.instances.switchover import Postponement
-from borealis_operator.plan.instances.upgrader import upgrader_steps
-from borealis_operator.plan.lifecycle.major_version import list_upgraders
 from borealis_operator.plan.lifecycle.stop import start_steps
+from borealis_operator.plan.major_upgrade.progress import upgrade_events
+from borealis_operator.plan.major_upgrade.request import list_upgraders
+from borealis_operator.plan.major_upgrade.upgrader import upgrader_steps
 from borealis_operator.plan.regions.gateway import gateway_steps
 from borealis_operator.plan.regions.gateway_service import gateway_service_steps
+from borealis_operator.plan.rollout.engine_image import withdrawal_steps
 from borealis_operator.plan.rollout.pending import request_steps
 from borealis_operator.plan.rollout.storage import storage_rollout_steps
-from borealis_operator.plan.rollout.upgrade import withdrawal_steps
+from borealis_operator.plan.serverless.activity import pause_steps
+from borealis_operator.plan.serverless.resize import resize_steps
+from borealis_operator.plan.snapshots.schedule import schedule_steps
+from borealis_operator.plan.snapshots.stored import stored_snapshot_steps
+from borealis_operator.plan.snapshots.taking import log_start_steps
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.report import storage_events
 from borealis_operator.plan.storage.steps import storage_steps

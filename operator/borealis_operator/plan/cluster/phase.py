@@ -9,11 +9,11 @@ from borealis_engine.contract.status import Role
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.names import AUTO_PAUSE, CREATING, PAUSES, RESUMING, STARTING
 from borealis_operator.plan.actions import Action, Announce, Patch
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.encryption import is_locked_out
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.failover import Hold
-from borealis_operator.plan.lifecycle.major_version import is_switching
+from borealis_operator.plan.major_upgrade.request import is_switching
 
 AVAILABLE: Final = "available"
 FAILING_OVER: Final = "failing-over"

@@ -19,16 +19,14 @@ from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps
 from borealis_operator.plan.access.tls.report import CERTIFICATES_READY
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.backtracks import backtrack_steps
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.encryption import key_secret_steps
 from borealis_operator.plan.cluster.expiry import expiry_steps
 from borealis_operator.plan.cluster.final_backup import ask_materializers, explain_backup_wait, judge_final_backup
 from borealis_operator.plan.cluster.pass_plan import BUSY_S, SETTLED_S, URGENT_S, PassPlan
-from borealis_operator.plan.cluster.snapshots import postponed_snapshot_steps
 from borealis_operator.plan.cluster.status import render_status, status_steps
-from borealis_operator.plan.cluster.stored_snapshots import find_unstored, stored_snapshot_steps
 from borealis_operator.plan.cluster.turns import revoke_turns
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Pod
@@ -46,6 +44,8 @@ from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backe
 from borealis_operator.plan.regions.departure import departure_conditions
 from borealis_operator.plan.regions.gateway import gateway_steps
 from borealis_operator.plan.regions.gateway_service import gateway_service_steps
+from borealis_operator.plan.snapshots.stored import find_unstored, stored_snapshot_steps
+from borealis_operator.plan.snapshots.taking import postponed_snapshot_steps
 from borealis_operator.plan.storage.configuration_plan import copy_steps
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.plan.storage.steps import storage_steps

@@ -23,8 +23,8 @@ from borealis_operator.plan.access.proxy.report import PROXY_READY
 from borealis_operator.plan.access.reader_lag import READERS_CURRENT, render_lagging
 from borealis_operator.plan.access.report import access_conditions
 from borealis_operator.plan.actions import Action, Patch
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.admission import explain_error
-from borealis_operator.plan.cluster.assessment import Assessment
 from borealis_operator.plan.cluster.budgets import BUDGETS_READY, budget_conditions
 from borealis_operator.plan.cluster.condition_events import condition_events
 from borealis_operator.plan.cluster.encryption import (
@@ -35,11 +35,7 @@ from borealis_operator.plan.cluster.encryption import (
 )
 from borealis_operator.plan.cluster.evidence import require_evidence
 from borealis_operator.plan.cluster.expiry import render_expiry
-from borealis_operator.plan.cluster.major_upgrade import VERSION_CURRENT, render_upgrades, version_conditions
 from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, decide_phase, decide_secondary_phase, name_outage
-from borealis_operator.plan.cluster.running import pods_condition
-from borealis_operator.plan.cluster.serverless.activity import PAUSE, activity_conditions
-from borealis_operator.plan.cluster.serverless.resize import RESIZING, render_capacity, resize_conditions
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING, tasks_condition
 from borealis_operator.plan.compatibility import COMPATIBLE, compatibility_condition
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
@@ -61,6 +57,7 @@ from borealis_operator.plan.instances.switchover import SWITCHOVER_READY
 from borealis_operator.plan.lifecycle.deletion import clone_conditions, deletion_conditions, holding_snapshots
 from borealis_operator.plan.lifecycle.report import render_operation
 from borealis_operator.plan.lifecycle.stop import STOP, delay_conditions
+from borealis_operator.plan.major_upgrade.progress import VERSION_CURRENT, render_upgrades, version_conditions
 from borealis_operator.plan.regions.report import (
     REPLICATION,
     ROLE,
@@ -69,9 +66,12 @@ from borealis_operator.plan.regions.report import (
     render_replication,
 )
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
+from borealis_operator.plan.rollout.engine_image import find_proven_image, upgrade_conditions
 from borealis_operator.plan.rollout.pending import render_pending
 from borealis_operator.plan.rollout.storage import STORAGE_UP_TO_DATE, storage_rollout_condition
-from borealis_operator.plan.rollout.upgrade import find_proven_image, upgrade_conditions
+from borealis_operator.plan.running import pods_condition
+from borealis_operator.plan.serverless.activity import PAUSE, activity_conditions
+from borealis_operator.plan.serverless.resize import RESIZING, render_capacity, resize_conditions
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
 from borealis_operator.plan.storage.report import render_storage_nodes, storage_conditions

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from borealis_engine.contract.status import Role, Turn
 
 from borealis_operator.plan.actions import SetTurns
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.phase import FAILING_OVER, name_outage
 from borealis_operator.plan.cluster.resync import find_resync
 from borealis_operator.plan.facts import Facts

@@ -14,9 +14,9 @@ from borealis_engine.contract.status import BacktrackStage, Role
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.failover import IN_PROGRESS, read_last_failover
 from borealis_operator.plan.facts import Asked, Facts, Pod
-from borealis_operator.plan.lifecycle.major_version import find_leading_upgrader, list_upgraders
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
 from borealis_operator.plan.lifecycle.stranded import find_resyncing, find_stranded_instance
+from borealis_operator.plan.major_upgrade.request import find_leading_upgrader, list_upgraders
 
 PROMOTION_S: Final = 20.0  # a promotion that takes longer is given up in favour of the next candidate
 ASKED_S: Final = 3.0  # time for an asked pod to show in its status that it is promoting

@@ -25,10 +25,10 @@ from borealis_operator.plan.lifecycle.deletion import (
     deletion_conditions,
     service_ended,
 )
-from borealis_operator.plan.lifecycle.major_version import find_upgrade_request
 from borealis_operator.plan.lifecycle.only_copy import Removed, check_restart, find_only_copy, find_unreplayed
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
+from borealis_operator.plan.major_upgrade.request import find_upgrade_request
 from borealis_operator.plan.restarts import SCHEDULED
 
 REPLICATING, BACKING_UP, TERMINATING = "replicating", "backing-up", "terminating"  # steps of a deletion or a stop

@@ -10,7 +10,7 @@ from borealis_operator.plan.actions import Announce, InOrder, Patch
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.settings import has_settings
-from borealis_operator.plan.lifecycle.major_version import find_state
+from borealis_operator.plan.major_upgrade.request import find_state
 from borealis_operator.plan.restarts import find_opening, find_outdated, is_upgrade_wanted
 from borealis_operator.plan.rollout.instances import find_freeze
 from borealis_operator.plan.rollout.storage import SPEC_CHANGED, find_changed, plan_storage_rollout

@@ -12,7 +12,7 @@ from borealis_operator.api.errors import AgentDown
 from borealis_operator.api.fields import Object
 from borealis_operator.kube.testing import Crash, FakeKube
 from borealis_operator.observe.testing import FakeWorld
-from borealis_operator.plan.cluster.snapshots import Kept, Passed, Unpinned, judge_pin
+from borealis_operator.plan.snapshots.taking import Kept, Passed, Unpinned, judge_pin
 from borealis_operator.plan.storage.configuration import make_config
 
 from tests.suites import FULL

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from borealis_operator.plan.cluster.running import CRASHES, pods_condition
+from borealis_operator.plan.running import CRASHES, pods_condition
 from borealis_operator.render.objects import rfc3339
 
 from ..stage import Stage, told

@@ -12,8 +12,8 @@ from borealis_operator.handlers.registry import Wiring, remove_once
 from borealis_operator.kube.testing import FakeKube
 from borealis_operator.observe.testing import FakeWorld
 from borealis_operator.plan.cluster.removal import removal_condition
-from borealis_operator.plan.cluster.snapshots import Position, Unpinned, decide_position
 from borealis_operator.plan.facts import Agent
+from borealis_operator.plan.snapshots.taking import Position, Unpinned, decide_position
 from borealis_operator.reconcile.orphans import report_orphaned_snapshot
 from borealis_operator.reconcile.removal import Remover
 from borealis_operator.reconcile.wakeups import Wakeups

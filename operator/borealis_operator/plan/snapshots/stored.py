@@ -15,15 +15,15 @@ from borealis_operator.api.backup import Backup
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Patch
-from borealis_operator.plan.cluster.snapshots import (
+from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.snapshots.taking import (
     AVAILABLE,
     RESTORABLE,
     SnapshotStatus,
     restorable_condition,
     write_snapshot_status,
 )
-from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
-from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.pins import backup_pin_name
 from borealis_operator.render.objects import rfc3339
 

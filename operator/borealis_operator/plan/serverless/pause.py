@@ -21,19 +21,11 @@ from borealis_operator.plan.access.proxy.steps import proxy_steps
 from borealis_operator.plan.access.steps import access_steps
 from borealis_operator.plan.access.tls.report import CERTIFICATES_READY
 from borealis_operator.plan.actions import Action, Announce, AskPause, Patch
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.encryption import key_secret_steps
 from borealis_operator.plan.cluster.expiry import expiry_steps
 from borealis_operator.plan.cluster.pass_plan import BUSY_S, SETTLED_S, URGENT_S, PassPlan
-from borealis_operator.plan.cluster.serverless.activity import (
-    PAUSE,
-    count_lost,
-    find_activity,
-    find_paused_writer,
-    read_serverless,
-)
-from borealis_operator.plan.cluster.serverless.resize import RESIZING, resize_steps
 from borealis_operator.plan.cluster.shutdown import (
     LAST_KNOWN,
     OF_THE_VOLUME,
@@ -49,6 +41,14 @@ from borealis_operator.plan.instances.autoscaling import autoscaler_steps
 from borealis_operator.plan.instances.backup import READY
 from borealis_operator.plan.instances.materializer import materializer_steps
 from borealis_operator.plan.instances.settings import push_settings
+from borealis_operator.plan.serverless.activity import (
+    PAUSE,
+    count_lost,
+    find_activity,
+    find_paused_writer,
+    read_serverless,
+)
+from borealis_operator.plan.serverless.resize import RESIZING, resize_steps
 from borealis_operator.plan.storage.configuration_plan import copy_steps
 from borealis_operator.plan.storage.steps import storage_steps
 

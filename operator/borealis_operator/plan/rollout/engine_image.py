@@ -12,12 +12,12 @@ from borealis_operator.api.catalogue import name_image
 from borealis_operator.api.names import STORAGE
 from borealis_operator.api.pods.maintenance import read_asked_image
 from borealis_operator.plan.actions import Announce, Delete, InOrder
-from borealis_operator.plan.cluster.running import OF_CONTAINERS, find_ailment
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY, find_outdated, image_of
 from borealis_operator.plan.rollout.instances import find_freeze
+from borealis_operator.plan.running import OF_CONTAINERS, find_ailment
 
 REFUSING_S: Final = 15.0  # a process that starts listens sooner
 PATIENCE_S: Final = 300.0  # for a pull and an attachment

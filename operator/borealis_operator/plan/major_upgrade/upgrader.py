@@ -18,7 +18,7 @@ from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.materializer import place_beside_instances, request_beside_instances
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
-from borealis_operator.plan.lifecycle.major_version import (
+from borealis_operator.plan.major_upgrade.request import (
     SILENT_S,
     Assignment,
     find_assignment,

@@ -14,9 +14,9 @@ from borealis_operator.api.pods.containers import own_container
 from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.serverless import ANNOTATION_REFUSED, render_requests
 from borealis_operator.plan.actions import Resize
-from borealis_operator.plan.cluster.serverless.activity import read_serverless
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.serverless.activity import read_serverless
 
 RESIZING: Final = "CapacityFollowsLoad"
 PAUSED_CPU: Final = "20m"

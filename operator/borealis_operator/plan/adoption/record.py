@@ -11,10 +11,10 @@ from borealis_operator.api.names import record_name
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.api.upgrade import CHANGE, CHECK, UPGRADE
 from borealis_operator.plan.actions import Action, InOrder, Patch
-from borealis_operator.plan.cluster.stored_snapshots import STORED
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.copies import REPLAY_RUNNING
+from borealis_operator.plan.snapshots.stored import STORED
 from borealis_operator.render.metadata import render_metadata
 
 # The fields of the status that later passes build on, and that no pod reports

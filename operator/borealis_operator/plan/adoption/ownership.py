@@ -33,7 +33,7 @@ from borealis_operator.api.labels import has_owner, is_owned
 from borealis_operator.api.names import LABEL_CLUSTER, LABEL_MANAGED, MANAGER, STARTING, record_name, volume_name
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
-from borealis_operator.plan.cluster.volume_record import describe_spec
+from borealis_operator.plan.adoption.record import describe_spec
 from borealis_operator.plan.conditions import condition, stamp_conditions
 from borealis_operator.plan.facts import Facts
 from borealis_operator.render.budgets import BUDGET

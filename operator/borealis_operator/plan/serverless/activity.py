@@ -16,7 +16,7 @@ from borealis_operator.api.names import PAUSED, PAUSING
 from borealis_operator.api.pods.serverless import FIELD, Serverless
 from borealis_operator.plan.access.tls.steps import tls_steps
 from borealis_operator.plan.actions import AskPause
-from borealis_operator.plan.cluster.assessment import Assessment
+from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.backup import last_scheduled

@@ -18,11 +18,10 @@ from borealis_engine.contract.upgrade import UpgraderStage, UpgraderStatus
 
 from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep, read_upgrade_state
 from borealis_operator.plan.actions import Announce
-from borealis_operator.plan.cluster.running import find_ailment
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Agenda
-from borealis_operator.plan.lifecycle.major_version import (
+from borealis_operator.plan.major_upgrade.request import (
     Assignment,
     explain_idle_slots,
     explain_missing_image,
@@ -32,6 +31,7 @@ from borealis_operator.plan.lifecycle.major_version import (
     find_state,
 )
 from borealis_operator.plan.restarts import describe_hold
+from borealis_operator.plan.running import find_ailment
 
 VERSION_CURRENT: Final = "EngineVersionCurrent"  # a condition that exists only while it is False
 ATTEMPTS: Final = 3  # cut-overs for one request: each costs clients an outage

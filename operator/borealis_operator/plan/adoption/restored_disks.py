@@ -20,8 +20,8 @@ from borealis_operator.api.fields import section
 from borealis_operator.api.names import LABEL_COMPONENT, STORAGE
 from borealis_operator.api.snapshot import pinned_position
 from borealis_operator.plan.actions import Action, Announce, AskPromotion, Create, Delete, InOrder, Patch, Replace
-from borealis_operator.plan.cluster.snapshots import FAILED, SnapshotStatus, render_snapshot_phase
 from borealis_operator.plan.facts import Facts, Volume
+from borealis_operator.plan.snapshots.taking import FAILED, SnapshotStatus, render_snapshot_phase
 from borealis_operator.plan.storage.configuration import FORMATTED, known_versions
 from borealis_operator.render.objects import render_volume, rfc3339
 

@@ -1,0 +1,1 @@
+"""Plan major version upgrades and their checks: the request, its progress, the upgrader, and the change of version."""

@@ -1,0 +1,1 @@
+"""Plan Snapshots: taking them, their schedule, and their place in the backup."""
