@@ -156,6 +156,7 @@ class Instance:
             backtrack=self._backtracker.status,
             resync=self._resync.status,
             departure=self.departure.status,
+            drain_rehearsal=self.departure.rehearsal,
             departing=self.departure.is_under_way,
             turn=self.succession.turn,
             topology=self.attachment.tuning.topology if self._engine.has_topology and status.ready else None,

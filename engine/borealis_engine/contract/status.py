@@ -12,7 +12,7 @@ from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.regions import GatewayStatus
 from borealis_engine.contract.serverless import ServerlessStatus
 from borealis_engine.contract.topology import Topology
-from borealis_engine.contract.upgrade import DataVersion, DepartureStatus, UpgraderStatus
+from borealis_engine.contract.upgrade import DataVersion, DepartureStatus, DrainRehearsal, UpgraderStatus
 
 NO_ROOM: Final = "no room for log: nothing but the reserve is left"  # in the message of a node that refuses plain log
 
@@ -264,6 +264,7 @@ class InstanceStatus(JsonValue):
     backtrack: BacktrackStatus | None = None  # the last one that this instance was asked for as the writer
     data_version: DataVersion | None = None  # of the image that it chose last; None: it has chosen none
     departure: DepartureStatus | None = None  # the last one that this instance was asked for as the writer
+    drain_rehearsal: DrainRehearsal | None = None  # likewise
     upgrader: UpgraderStatus | None = None  # of an upgrader
     serverless: ServerlessStatus | None = None  # None: its pod was not made for that, or its release cannot pause
     analyzing: bool = False  # this writer may still have to collect statistics after a major upgrade

@@ -57,6 +57,18 @@ class DepartureRequest(JsonValue):
 
     attempt: str  # of that upgrader
     drains: bool  # the consumers of replication slots have to confirm every commit first
+    rehearses: bool = False  # the writer stays, and answers with a DrainRehearsal; only for `Level.SAFEGUARDS`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DrainRehearsal(JsonValue):
+    """Whether the consumers of a writer's slots would let it depart."""
+
+    attempt: str
+    epoch: int  # of the writer that was asked
+    done: bool = False
+    seconds: float = 0.0  # that the slowest consumer takes to confirm a commit
+    fault: str = ""  # why a departure would fail
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

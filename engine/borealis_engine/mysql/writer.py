@@ -84,7 +84,11 @@ class MysqlWriter:
     async def await_transactions(self, seconds: float) -> None:
         """Return at once: MySQL has no proxy that would hold further transactions back."""
 
-    async def drain_consumers(self) -> None:
+    async def rehearse_drain(self) -> float:
+        """Raise ConsumersBehind, as `drain_consumers` does."""
+        raise ConsumersBehind("MySQL has no major upgrade")
+
+    async def drain_consumers(self, seconds: float) -> None:
         """Raise ConsumersBehind, because nothing tells which transactions the readers of a binlog have."""
         raise ConsumersBehind("MySQL has no major upgrade")
 

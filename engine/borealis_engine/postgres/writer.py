@@ -24,7 +24,7 @@ from borealis_engine.postgres.sql.pausing import prepare_pause
 from borealis_engine.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.postgres.sql.running_writes import watch_writes
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
-from borealis_engine.postgres.upgrade.draining import await_transactions, drain_slots
+from borealis_engine.postgres.upgrade.draining import await_transactions, drain_slots, rehearse_drain
 from borealis_engine.postgres.upgrade.statistics import complete_statistics
 from borealis_engine.postgres.writer_rules import WriterRules
 from borealis_engine.sql_engine.writer import RunningWrites
@@ -109,10 +109,15 @@ class PostgresWriter:
         with sql_errors():
             await await_transactions(self._sql_address, seconds)
 
-    async def drain_consumers(self) -> None:
+    async def rehearse_drain(self) -> float:
+        """Have each logical slot confirm a message."""
+        with sql_errors():
+            return await rehearse_drain(self._sql_address)
+
+    async def drain_consumers(self, seconds: float) -> None:
         """Make new transactions read-only until each logical slot has confirmed the end of the WAL."""
         with sql_errors():
-            await drain_slots(self._sql_address, self._file, self._slots, self._leadership)
+            await drain_slots(self._sql_address, self._file, self._slots, self._leadership, seconds)
 
     async def prepare_pause(self) -> str:
         """Vacuum the tables that have changed. The commit makes the WAL of that durable."""

@@ -93,7 +93,10 @@ class Writer(Protocol):
     async def await_transactions(self, seconds: float) -> None:
         """Wait until the transactions that are open now have ended, for at most so long."""
 
-    async def drain_consumers(self) -> None:
+    async def rehearse_drain(self) -> float:
+        """Return the seconds that `drain_consumers` would take, without stopping writes; raise what it would raise."""
+
+    async def drain_consumers(self, seconds: float) -> None:
         """Return once outside consumers have confirmed every commit, with the log held so that no other one follows.
 
         Raise ConsumersBehind if they do not in time. The writer then serves as before.

@@ -11,11 +11,12 @@ from typing import Final
 
 from borealis_engine.agent.roles import Writing
 from borealis_engine.client.errors import Cause
-from borealis_engine.contract.upgrade import DepartureRequest, DepartureStatus
+from borealis_engine.contract.upgrade import DepartureRequest, DepartureStatus, DrainRehearsal
 from borealis_engine.host.errors import InstanceError
 
 log = logging.getLogger(__name__)
 TRANSACTIONS_S: Final = 10.0  # for open transactions to end; the proxy begins no other one meanwhile
+DRAIN_S: Final = 20.0  # for consumers to confirm the last commit, beyond the time that they took in the rehearsal
 
 
 class Departure:
@@ -23,6 +24,7 @@ class Departure:
 
     def __init__(self, find_writing: Callable[[], Writing | None], on_change: Callable[[], None]) -> None:
         self.status: DepartureStatus | None = None  # answers the last request; never reset
+        self.rehearsal: DrainRehearsal | None = None  # answers the last request that only rehearses; never reset
         self._find_writing, self._on_change = find_writing, on_change
 
     @property
@@ -37,17 +39,40 @@ class Departure:
         """Begin to depart, unless this writer has answered the request. Return False if this is not the writer."""
         if (writing := self._find_writing()) is None:
             return False
+        if request.rehearses:
+            self._begin_rehearsal(writing, request.attempt)
+            return True
         begun = DepartureStatus(attempt=request.attempt, epoch=writing.leadership.epoch)
         if not self.is_under_way and (self.status is None or replace(self.status, fault="") != begun):
             self._report(begun)
             writing.leadership.tasks.spawn(self._depart(writing, begun, drains=request.drains))
         return True
 
+    def _begin_rehearsal(self, writing: Writing, attempt: str) -> None:
+        begun = DrainRehearsal(attempt=attempt, epoch=writing.leadership.epoch)
+        if not self._is_last_rehearsal(begun):
+            self.rehearsal = begun
+            self._on_change()
+            writing.leadership.tasks.spawn(self._rehearse(writing, begun))
+
+    async def _rehearse(self, writing: Writing, begun: DrainRehearsal) -> None:
+        try:
+            result = replace(begun, done=True, seconds=round(await writing.writer.rehearse_drain(), 1))
+        except InstanceError as error:
+            result = replace(begun, done=True, fault=str(error))
+        if self._is_last_rehearsal(begun):
+            self.rehearsal = result
+            self._on_change()
+
+    def _is_last_rehearsal(self, begun: DrainRehearsal) -> bool:
+        last = self.rehearsal
+        return last is not None and (last.attempt, last.epoch) == (begun.attempt, begun.epoch)
+
     async def _depart(self, writing: Writing, begun: DepartureStatus, *, drains: bool) -> None:
         try:
             await writing.writer.await_transactions(TRANSACTIONS_S)
             if drains:
-                await writing.writer.drain_consumers()
+                await writing.writer.drain_consumers(DRAIN_S + (self.rehearsal.seconds if self.rehearsal else 0))
         except InstanceError as error:
             log.warning("the writer stays: %s", error)
             self._report(replace(begun, fault=str(error)))

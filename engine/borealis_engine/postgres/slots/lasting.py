@@ -10,7 +10,6 @@ import shutil
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -22,7 +21,7 @@ from borealis_engine.host.account import Account, make_private
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.postgres import directory
 from borealis_engine.postgres.slots.library import NOTHING, SlotLibrary
-from borealis_engine.postgres.slots.segments import fetch_segment
+from borealis_engine.postgres.slots.segments import Segments
 from borealis_engine.postgres.slots.state_file import SlotState
 from borealis_engine.postgres.slots.store import StoredSlot, delete_slots, put_slot, read_slots
 from borealis_engine.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
@@ -45,9 +44,9 @@ class Inheritance:
 
     def explain_loss(self, slot: StoredSlot) -> str:
         """Return why a slot with a position cannot continue, or an empty string."""
-        if slot.state.restart_lsn < branch_start(self.history):
+        if slot.needed_lsn < branch_start(self.history):
             return "a backtrack or a recovery has changed the database without WAL for it"
-        if slot.state.restart_lsn < self.floor:
+        if slot.needed_lsn < self.floor:
             return "the volume no longer has its WAL"
         if slot.failovers < self.failovers:  # the consumer's position may lie in WAL that this region never received
             return "a regional failover may have lost commits that its consumer has received"
@@ -88,7 +87,8 @@ class LastingSlots:
     ) -> None:
         self.library = library
         self.stored: dict[str, StoredSlot] = {}
-        self._sql_address, self._records, self._data, self._account = sql_address, records, data, account
+        self._sql_address, self._data, self._account = sql_address, data, account
+        self._segments = Segments(sql_address, records, data, account)
         self._timeline = Epoch(0)  # the writer's own; 0 until `load`
         self._origin = self._failovers = 0
         self._has_rows = False  # as of the last `read`
@@ -103,14 +103,13 @@ class LastingSlots:
     @property
     def pin(self) -> Pin | None:
         """The oldest WAL that a slot needs; None if none needs any."""
-        needs = ((slot.state.restart_lsn, name) for name, slot in self.stored.items() if slot.state.restart_lsn)
+        needs = ((slot.needed_lsn, name) for name, slot in self.stored.items() if slot.needed_lsn)
         lsn, name = min(needs, default=(Lsn(0), ""))
         return Pin(name=f"replication slot {name}", lsn=lsn) if lsn else None
 
     def serve(self) -> AbstractAsyncContextManager[None]:
         """Answer the library during a block."""
-        fetch = partial(fetch_segment, self._records, self._data, self._account)
-        return serve_requests(self.library.socket, {"save": self._save, "drop": self._drop, "fetch": fetch})
+        return serve_requests(self.library.socket, {"save": self._save, "drop": self._drop, "fetch": self._fetch})
 
     async def read(self, connection: Session, replayed: Lsn, *, has_rows: bool = True) -> None:
         """Read the rows on a replica. Replay had reached `replayed` before, so no later slot needs earlier mappings."""
@@ -175,6 +174,10 @@ class LastingSlots:
         async with self._lock:
             yield self._saves
 
+    async def _fetch(self, name: str) -> None:
+        landing = max((slot.landing for slot in self.stored.values()), default=0)
+        await self._segments.provide(name, landing=Lsn(landing))
+
     async def _save(self, name: str) -> None:
         try:
             state = SlotState((self._data / SLOTS / name / "state.tmp").read_bytes())
@@ -182,7 +185,9 @@ class LastingSlots:
             raise CommandFailed(f"replication slot {name}: {error}") from error
         if not state.is_lasting:
             return
-        file, before = self._name_snapshot(state), self.stored.get(name)
+        before = self.stored.get(name)
+        landing = before.landing if before and 0 < state.restart_lsn < before.landing else 0
+        file = self._name_snapshot(Lsn(landing or state.restart_lsn))
         slot = StoredSlot(
             state=state,
             snapshot=file.read_bytes() if file.exists() else b"",
@@ -191,6 +196,7 @@ class LastingSlots:
             origin=self._origin,
             failovers=self._failovers,
             lost=before.lost if before else "",
+            landing=landing,
         )
         async with self._lock:
             self.stored.setdefault(name, slot)  # the volume keeps its WAL from now on
@@ -221,8 +227,8 @@ class LastingSlots:
         make_private(folder, self._account)
         directory.put_file(folder / "state", slot.state.content, self._account)
         if slot.snapshot:
-            directory.put_file(self._name_snapshot(slot.state), slot.snapshot, self._account)
+            directory.put_file(self._name_snapshot(slot.needed_lsn), slot.snapshot, self._account)
 
-    def _name_snapshot(self, state: SlotState) -> Path:
-        high, low = divmod(state.restart_lsn, 1 << 32)
+    def _name_snapshot(self, lsn: Lsn) -> Path:
+        high, low = divmod(lsn, 1 << 32)
         return self._data / "pg_logical" / "snapshots" / f"{high:X}-{low:X}.snap"

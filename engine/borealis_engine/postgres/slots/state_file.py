@@ -73,10 +73,10 @@ class SlotState:
         _FIELDS.pack_into(content, _FIELDS_AT, *self._fields[:2], 0, 0, 0, _WAL_REMOVED)
         return _seal(content)
 
-    def move(self, lsn: Lsn) -> "SlotState":
-        """Return the state of a slot that decodes all from the record at `lsn` on, and needs no earlier WAL."""
+    def move(self, lsn: Lsn, *, restart_lsn: Lsn) -> "SlotState":
+        """Return the state of a slot that reads from `restart_lsn`, and decodes all from the record at `lsn` on."""
         content = bytearray(self.content)
-        _FIELDS.pack_into(content, _FIELDS_AT, *self._fields[:4], lsn, 0)
+        _FIELDS.pack_into(content, _FIELDS_AT, *self._fields[:4], restart_lsn, 0)
         struct.pack_into("=QQ", content, _DECODING_AT, lsn, lsn if self.is_two_phase else 0)
         return _seal(content)
 

@@ -10,6 +10,7 @@ from base64 import b64decode, b64encode
 from dataclasses import asdict, dataclass
 from typing import Final
 
+from borealis_engine.contract.volume import Lsn
 from borealis_engine.postgres.slots.state_file import SlotState
 from borealis_engine.postgres.sql.session import Session, rows
 
@@ -36,6 +37,13 @@ class StoredSlot:
     origin: int = 0  # the LSN at which the log of its cluster begins; a clone has another one
     failovers: int = 0  # between regions, before it was stored
     lost: str = ""  # why Borealis has invalidated it
+    landing: int = 0  # the checkpoint of a major upgrade, while restart_lsn lies before it (`formats.bridge`); else 0
+
+    @property
+    def needed_lsn(self) -> Lsn:
+        """Where the WAL begins that it needs of the volume, and the place of its snapshot; 0 if it needs none."""
+        restart_lsn = self.state.restart_lsn
+        return Lsn(max(restart_lsn, self.landing)) if restart_lsn else restart_lsn
 
 
 async def read_slots(connection: Session) -> dict[str, StoredSlot]:
@@ -52,6 +60,7 @@ async def read_slots(connection: Session) -> dict[str, StoredSlot]:
                 origin=raw["origin"],
                 failovers=raw["failovers"],
                 lost=raw["lost"],
+                landing=raw.get("landing", 0),
             )
         except (KeyError, TypeError, ValueError) as error:
             log.warning("replication slot %s cannot be read: %r", name, error)

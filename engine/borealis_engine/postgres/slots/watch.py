@@ -163,9 +163,9 @@ class Slots:
 
     async def _bound(self, connection: Session) -> None:
         found, seen = await rows(connection, _OF_USERS), list[SlotStatus]()
-        most = max((int(str(kept)) for *_, kept in found), default=0)
-        limit = choose_limit(self._configuration().slot_limit, kept=most, free=self._free())
-        for name, database, plugin, active, is_lost, lag, kept in found:
+        kept = {name: int(str(behind)) - self._measure_bridge(str(name)) for name, *_, behind in found}
+        limit = choose_limit(self._configuration().slot_limit, kept=max(kept.values(), default=0), free=self._free())
+        for name, database, plugin, active, is_lost, lag, _ in found:
             stored = self.lasting and self.lasting.stored.get(str(name))
             slot = SlotStatus(
                 name=str(name),
@@ -173,7 +173,7 @@ class Slots:
                 plugin=str(plugin),
                 active=bool(active),
                 lag=0 if is_lost else int(str(lag)),
-                retained=0 if is_lost else int(str(kept)),
+                retained=0 if is_lost else max(kept[name], 0),
                 limit=limit,
                 invalidated=((stored and stored.lost) or "PostgreSQL has invalidated it") if is_lost else "",
             )
@@ -183,6 +183,11 @@ class Slots:
             else:
                 seen.append(slot)
         self._seen = tuple(seen)
+
+    def _measure_bridge(self, name: str) -> int:
+        """Return the bytes after a slot's restart_lsn that lie before a major upgrade. The volume does not keep them."""
+        stored = self.lasting.stored.get(name) if self.lasting else None
+        return stored.needed_lsn - stored.state.restart_lsn if stored else 0
 
     def _note_dropped(self, name: str, why: str) -> None:
         log.warning("replication slot %s is dropped: %s; see docs/guides/replication.md", name, why)

@@ -180,5 +180,6 @@ async def _transfer_slots(sql_address: SqlAddress, survey: ServerSurvey, convers
     async with session(sql_address) as connection:
         [(written,)] = await rows(connection, "select pg_current_wal_insert_lsn()::text")
     lowest = Lsn(((parse_lsn(str(written)) + LAST_WAL) // size + 1) * size)
-    await store_slots(sql_address, survey.slots, created, at=find_landing(lowest, size), epoch=conversion.epoch)
+    landing = find_landing(lowest, size)
+    await store_slots(sql_address, survey.slots, created, at=landing, epoch=conversion.epoch, segment_size=size)
     return lowest

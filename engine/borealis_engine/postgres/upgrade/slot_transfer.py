@@ -3,6 +3,7 @@
 Their consumers have confirmed all of the old log (`draining`). PostgreSQL makes a slot of each name, and a snapshot.
 Both are stored as if they were of the checkpoint with which the branch begins. Decoding loads a snapshot at such a
 record (SnapBuildSerializationPoint, snapbuild.c), so it misses not even the first transaction after it.
+The slot keeps the segment of its old restart_lsn, from which `formats.bridge` leads to that checkpoint.
 """
 
 from collections.abc import Mapping
@@ -13,6 +14,7 @@ import psycopg
 
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.errors import CommandFailed, UpgradeBlocked
+from borealis_engine.postgres.formats.bridge import find_bridge_start
 from borealis_engine.postgres.slots.lasting import SLOTS
 from borealis_engine.postgres.slots.state_file import SlotState
 from borealis_engine.postgres.slots.store import StoredSlot, put_slot
@@ -53,11 +55,20 @@ def _read_files(data: Path, name: str) -> tuple[SlotState, bytes]:
 
 
 async def store_slots(
-    sql_address: SqlAddress, old: Mapping[str, StoredSlot], created: Mapping[str, StoredSlot], *, at: Lsn, epoch: Epoch
+    sql_address: SqlAddress,
+    old: Mapping[str, StoredSlot],
+    created: Mapping[str, StoredSlot],
+    *,
+    at: Lsn,
+    epoch: Epoch,
+    segment_size: int,
 ) -> None:
     """Store the slots for the first writer after the checkpoint `at`. One that was invalid stays so."""
     async with session(sql_address) as connection:
         for name, slot in created.items():
-            is_valid = bool(old[name].state.restart_lsn)
-            state, snapshot = (slot.state.move(at), slot.snapshot) if is_valid else (slot.state.invalidate(), b"")
-            await put_slot(connection, name, replace(slot, state=state, snapshot=snapshot, timeline=epoch))
+            if restart_lsn := old[name].state.restart_lsn:
+                state = slot.state.move(at, restart_lsn=find_bridge_start(restart_lsn, segment_size))
+                moved = replace(slot, state=state, landing=at)
+            else:
+                moved = replace(slot, state=slot.state.invalidate(), snapshot=b"", landing=0)
+            await put_slot(connection, name, replace(moved, timeline=epoch))
