@@ -25,6 +25,11 @@ class SlotStatus(JsonValue):
     dropped: str = ""  # why the agent has dropped it lately; empty if it exists
 
     @property
+    def is_logical_and_valid(self) -> bool:
+        """Whether a consumer of logical decoding can continue with this slot."""
+        return bool(self.database) and not (self.invalidated or self.dropped)
+
+    @property
     def is_near_limit(self) -> bool:
         """Whether the slot is about to be dropped."""
         return self.retained > NEAR_LIMIT * self.limit

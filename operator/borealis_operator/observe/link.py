@@ -277,6 +277,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
         version = (
             status.data_version and status.data_version.major,
             status.departure,
+            status.drain_rehearsal,
             status.upgrader,
             status.analyzing,
         )

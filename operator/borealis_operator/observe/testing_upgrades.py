@@ -10,6 +10,7 @@ from borealis_engine.contract.upgrade import (
     DataVersion,
     DepartureRequest,
     DepartureStatus,
+    DrainRehearsal,
     UpgraderStage,
     UpgraderStatus,
 )
@@ -25,6 +26,8 @@ class FakeUpgrades:
     version: DataVersion | None = None  # None: that of every pod
     obstacles: tuple[str, ...] = ()  # that a rehearsal finds
     undrained: str = ""  # why the writer cannot depart
+    unconfirmed: str = ""  # why its rehearsal of that fails
+    confirm_s: float = 0.0  # that the consumers take in that rehearsal
     prepares: bool = True  # False: rehearsals do not end
     switches: bool = True  # False: cut-overs do not end
     attempts: int = 0  # that were begun
@@ -35,6 +38,11 @@ class FakeUpgrades:
             assert status.upgrader is not None
             assert request.attempt == status.upgrader.attempt
             return replace(status, upgrader=replace(status.upgrader, stage=UpgraderStage.SWITCHING))
+        if request.rehearses:
+            done = DrainRehearsal(
+                attempt=request.attempt, epoch=status.epoch, done=True, seconds=self.confirm_s, fault=self.unconfirmed
+            )
+            return replace(status, drain_rehearsal=done)
         answer = DepartureStatus(attempt=request.attempt, epoch=status.epoch)
         if request.drains and self.undrained:
             return replace(status, departure=replace(answer, fault=self.undrained))

@@ -6,12 +6,11 @@ Only rollouts ask this module. Repairs and failovers never wait for a window.
 from collections.abc import Iterable
 from typing import Final
 
-from borealis_engine.contract.versions import Level
-
 from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.maintenance import read_image
 from borealis_operator.api.upgrade import UPGRADE, UpgradeStep, read_upgrade_state
 from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.major_upgrade.drain import choose_writer_level
 from borealis_operator.render.objects import rfc3339
 
 SCHEDULED: Final = "Scheduled"  # the reason of a rollout's condition while the window holds it back
@@ -45,7 +44,7 @@ def is_upgrade_wanted(facts: Facts) -> bool:
     is_needed = (
         major is not None
         and major.step is UpgradeStep.WAITING
-        and (writer is None or writer.protocol < Level.MAJOR_UPGRADE)
+        and (writer is None or writer.protocol < choose_writer_level(facts))
     )
     return cluster.spec.auto_upgrade or cluster.applies_maintenance or is_needed
 

@@ -1,6 +1,6 @@
 """Renders empty WAL that leads logical decoding from an earlier LSN to the checkpoint of a major upgrade. Pure.
 
-Debezium refuses a slot whose restart_lsn is above its stored offset, and that offset lies in the WAL of the old version.
+Debezium refuses a slot whose restart_lsn is above its stored offset, and that offset lies in the old version's WAL.
 So an upgraded slot keeps its restart_lsn, and its decoding reads a *bridge* instead of the old WAL: one segment switch
 in each segment, and then the branch's checkpoint, the *landing*.
 

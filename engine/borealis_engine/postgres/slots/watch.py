@@ -185,7 +185,7 @@ class Slots:
         self._seen = tuple(seen)
 
     def _measure_bridge(self, name: str) -> int:
-        """Return the bytes after a slot's restart_lsn that lie before a major upgrade. The volume does not keep them."""
+        """Return the bytes after a slot's restart_lsn that lie before a major upgrade, and are not kept."""
         stored = self.lasting.stored.get(name) if self.lasting else None
         return stored.needed_lsn - stored.state.restart_lsn if stored else 0
 

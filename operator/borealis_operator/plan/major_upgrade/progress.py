@@ -23,12 +23,19 @@ from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.major_upgrade.request import (
     Assignment,
-    explain_idle_slots,
     explain_missing_image,
     find_assignment,
     find_departure,
     find_leading_upgrader,
     find_state,
+)
+from borealis_operator.plan.major_upgrade.drain import (
+    CONFIRMING,
+    UNREHEARSED,
+    explain_drain_blocker,
+    find_drain_rehearsal,
+    is_writer_too_old,
+    lacks_drain_rehearsal,
 )
 from borealis_operator.plan.restarts import describe_hold
 from borealis_operator.plan.running import find_ailment
@@ -84,11 +91,25 @@ def _follow(facts: Facts, agenda: Agenda, field: str, state: UpgradeState, statu
     if status.stage is UpgraderStage.PREPARING:
         return _rehearse(facts, state, status.message or "the upgrader starts")
     notes = (*status.notes, *([SECONDARIES] if facts.regions and facts.regions.peers else []))
-    state = replace(state, notes=notes, expected_s=math.ceil(status.rehearsed_s) + RESTART_S)
+    drain = find_drain_rehearsal(facts, status.attempt)
+    if drain and drain.fault:
+        return _fail(facts, state, drain.fault)
+    if state.step is not UpgradeStep.SWITCHING:  # the writer that has rehearsed the drain departs then
+        expected_s = math.ceil(status.rehearsed_s + (drain.seconds if drain else 0)) + RESTART_S
+        state = replace(state, expected_s=expected_s)
+    state = replace(state, notes=notes)
     if field == UPGRADE:
         return _await_turn(facts, agenda, state, status)
-    idle = explain_idle_slots(facts)
-    return _fail(facts, state, idle) if idle else replace(state, step=UpgradeStep.PASSED, message=NO_OBSTACLE)
+    return _conclude_check(facts, state, status)
+
+
+def _conclude_check(facts: Facts, state: UpgradeState, status: UpgraderStatus) -> UpgradeState:
+    if blocker := explain_drain_blocker(facts):
+        return _fail(facts, state, blocker)
+    if lacks_drain_rehearsal(facts, status.attempt):
+        return replace(state, message=CONFIRMING)
+    notes = (*state.notes, UNREHEARSED) if is_writer_too_old(facts) else state.notes
+    return replace(state, step=UpgradeStep.PASSED, message=NO_OBSTACLE, notes=notes)
 
 
 def _await_turn(facts: Facts, agenda: Agenda, state: UpgradeState, status: UpgraderStatus) -> UpgradeState:

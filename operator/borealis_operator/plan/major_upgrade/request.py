@@ -11,7 +11,6 @@ from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.upgrade import DepartureStatus, UpgraderStage, UpgraderStatus, UpgraderTask
-from borealis_engine.contract.versions import Level
 
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.catalogue import name_image
@@ -22,10 +21,15 @@ from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeS
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait
+from borealis_operator.plan.major_upgrade.drain import (
+    CONFIRMING,
+    choose_writer_level,
+    explain_drain_blocker,
+    lacks_drain_rehearsal,
+)
 from borealis_operator.render.secrets import render_extensions
 from borealis_operator.render.upgrader import render_task
 
-NEAR: Final = 16 << 20  # bytes of WAL that a slot's consumer may lag when a cut-over begins
 SILENT_S: Final = 20.0  # after which an upgrader counts as lost; a busy one may be silent for seconds
 WITH_UPGRADER: Final = (UpgradeStep.REHEARSING, UpgradeStep.WAITING, UpgradeStep.SWITCHING)
 
@@ -152,19 +156,6 @@ def find_leading_upgrader(facts: Facts) -> Pod | None:
     return assignment.pod if assignment and is_due else None
 
 
-def explain_idle_slots(facts: Facts) -> str:
-    """Say which replication slots keep an upgrade from going on without a gap; empty if none does."""
-    status = facts.writer.instance_status if facts.writer else None
-    slots = status.consumers.slots if status and status.consumers else ()
-    idle = [
-        it.name
-        for it in slots
-        if it.database and not (it.invalidated or it.dropped) and (not it.active or it.lag > NEAR)
-    ]
-    remedy = "let their consumers connect and catch up, or drop them"
-    return f"these replication slots are idle or lag: {', '.join(idle)}; {remedy}" if idle else ""
-
-
 def find_upgrade_request(facts: Facts) -> OperationRequest | None:
     """Return the upgrade as an operation. It holds up others only from the decision to cut over until its record."""
     state = find_state(facts, UPGRADE)
@@ -182,7 +173,10 @@ def _find_blocker(facts: Facts) -> Wait | None:
     writer = facts.writer.instance_status if facts.writer and facts.writer.serves(Role.WRITER) else None
     if facts.writer is None or writer is None:
         return Wait(WaitReason.NO_WRITER, "the cluster has no writer")
-    if find_older([facts.writer], Level.MAJOR_UPGRADE):
+    if find_older([facts.writer], choose_writer_level(facts)):
         return Wait(WaitReason.NOT_READY, "the instances are first restarted with the engine image of this release")
-    why = writer.full or writer.held or explain_idle_slots(facts)
+    why = explain_drain_blocker(facts)
+    assignment = find_assignment(facts)
+    if not why and assignment and assignment.status and lacks_drain_rehearsal(facts, assignment.status.attempt):
+        why = CONFIRMING
     return Wait(WaitReason.NOT_READY, why) if why else None

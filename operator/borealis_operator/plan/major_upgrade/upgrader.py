@@ -12,7 +12,7 @@ from borealis_engine.contract.volume import VolumeConfig
 from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import PodRequest
-from borealis_operator.api.upgrade import UPGRADE
+from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeStep
 from borealis_operator.plan.actions import Action, AskCutover, AskDeparture, Create, Delete
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
@@ -26,9 +26,11 @@ from borealis_operator.plan.major_upgrade.request import (
     find_departure,
     find_image,
     find_leading_upgrader,
+    find_state,
     is_switching,
     list_upgraders,
 )
+from borealis_operator.plan.major_upgrade.drain import is_drain_rehearsal_due
 from borealis_operator.render.upgrader import render_upgrader_pod
 
 
@@ -37,6 +39,8 @@ def upgrader_steps(a: InstancesAssessment) -> Iterator[Action]:
     facts, config, assignment = a.facts, a.storage.configuration.config, find_assignment(a.facts)
     if assignment and assignment.pod and assignment.status and (epoch := find_cutover_epoch(facts, assignment)):
         yield AskCutover(pod=assignment.pod, request=CutoverRequest(attempt=assignment.status.attempt, epoch=epoch))
+    if assignment:
+        yield from _ask_drain_rehearsal(facts, assignment)
     leading, present = find_leading_upgrader(facts), list_upgraders(facts)
     kept = leading or (assignment.pod if assignment and assignment.pod and not _is_lost(a, assignment.pod) else None)
     yield from (Delete(kind="Pod", name=pod.name, uid=pod.uid) for pod in present if pod is not kept)
@@ -61,6 +65,18 @@ def decide_departure(a: InstancesAssessment) -> AskDeparture | None:
     if not (is_due and a.storage.agenda.find_running(Operation.MAJOR_UPGRADE, Operation.BACKTRACK)):
         return None
     return AskDeparture(pod=writer, request=DepartureRequest(attempt=status.attempt, drains=bool(assignment.field)))
+
+
+def _ask_drain_rehearsal(facts: Facts, assignment: Assignment) -> Iterator[AskDeparture]:
+    """An upgrade that is scheduled for later has its consumers tested only then."""
+    status = assignment.status
+    if facts.writer is None or status is None or status.stage is not UpgraderStage.READY or not assignment.field:
+        return
+    state = find_state(facts, assignment.field)
+    is_next = assignment.field == CHECK or (state is not None and state.step is UpgradeStep.WAITING)
+    if is_next and is_drain_rehearsal_due(facts, status.attempt):
+        request = DepartureRequest(attempt=status.attempt, drains=True, rehearses=True)
+        yield AskDeparture(pod=facts.writer, request=request)
 
 
 def _is_lost(a: InstancesAssessment, pod: Pod) -> bool:

@@ -3,7 +3,9 @@
 from dataclasses import replace
 
 import pytest
+from borealis_engine.contract.consumers import Consumers, SlotStatus
 from borealis_engine.contract.status import BacktrackStage
+from borealis_engine.contract.versions import Level
 from borealis_operator.api.upgrade import ANNOTATION_CHECK, ANNOTATION_RETRY
 from borealis_operator.kube.testing import Crash
 from borealis_operator.plan.storage.window import LEFT_VERSION, UNDO_S
@@ -97,14 +99,58 @@ async def test_a_check_changes_nothing(shop: Stage) -> None:
     assert (shop.status["writer"], shop.status["engineVersion"], images(shop, "upgrader")) == (writer, "17", set())
 
 
-@pytest.mark.parametrize("fault", [{"obstacles": ("a reg* column",)}, {"undrained": "a reg* column"}])
+def report_slot(stage: Stage, *, active: bool = True, **changes) -> None:
+    uid = stage.writer_pod()["metadata"]["uid"]
+    slot = SlotStatus(name="debezium", database="app", active=active, lag=1 << 30, limit=4 << 30)
+    stage.world.statuses[uid] = replace(stage.world.statuses[uid], consumers=Consumers(slots=(slot,)), **changes)
+
+
+async def check(stage: Stage, request: str = "18/first") -> dict:
+    annotate(stage, ANNOTATION_CHECK, request)
+    await stage.settle()
+    return stage.status["upgradeCheck"]
+
+
+async def test_a_check_fails_if_a_consumer_does_not_confirm(shop: Stage) -> None:
+    report_slot(shop)
+    shop.world.upgrades.unconfirmed = "debezium has not confirmed"
+    assert (await check(shop))["obstacles"] == ["debezium has not confirmed"]
+    assert shop.world.writers()
+
+
+async def test_a_check_fails_for_a_slot_without_a_consumer(shop: Stage) -> None:
+    report_slot(shop, active=False)
+    assert "slots are idle: debezium" in (await check(shop))["message"]
+
+
+async def test_a_consumer_that_lags_and_confirms_only_adds_to_the_downtime(shop: Stage) -> None:
+    report_slot(shop)
+    shop.world.upgrades.confirm_s = 60
+    passed = await check(shop)
+    assert (passed["step"], passed["expectedDowntimeSeconds"]) == ("passed", 73)
+    await upgrade(shop)
+    assert (shop.status["upgrade"]["step"], shop.status["upgrade"]["expectedDowntimeSeconds"]) == ("completed", 73)
+
+
+async def test_a_writer_of_the_last_release_is_not_asked_to_rehearse(shop: Stage) -> None:
+    """It would ignore the request's new field, and depart."""
+    report_slot(shop, protocol=Level.MAJOR_UPGRADE)
+    shop.world.upgrades.unconfirmed = "it was asked"
+    passed = await check(shop)
+    assert passed["step"] == "passed"
+    assert "were not tested" in passed["notes"][0]
+
+
+@pytest.mark.parametrize(
+    "fault", [{"obstacles": ("a reg* column",)}, {"undrained": "a reg* column"}, {"unconfirmed": "a reg* column"}]
+)
 async def test_a_failed_upgrade_leaves_the_writer_and_waits_for_another_request(shop: Stage, fault: dict) -> None:
     writer, shop.world.upgrades = shop.status["writer"], replace(shop.world.upgrades, **fault)
     await upgrade(shop)
     assert (shop.status["writer"], shop.status["upgrade"]["obstacles"]) == (writer, ["a reg* column"])
     assert told(shop)["EngineVersionCurrent"]["reason"] == "UpgradeFailed"
 
-    shop.world.upgrades = replace(shop.world.upgrades, obstacles=(), undrained="")
+    shop.world.upgrades = replace(shop.world.upgrades, obstacles=(), undrained="", unconfirmed="")
     await shop.settle()
     assert shop.status["engineVersion"] == "17"
     annotate(shop, ANNOTATION_RETRY, "again")

@@ -1,0 +1,72 @@
+"""Whether the consumers of logical slots will let the writer depart. The writer rehearses that before each cut-over."""
+
+from typing import Final
+
+from borealis_engine.contract.consumers import SlotStatus
+from borealis_engine.contract.status import InstanceStatus, Role
+from borealis_engine.contract.upgrade import DrainRehearsal
+from borealis_engine.contract.versions import Level
+
+from borealis_operator.plan.facts import Facts
+
+CONFIRMING: Final = "the consumers of replication slots confirm a test message"
+UNREHEARSED: Final = (
+    "the consumers of replication slots were not tested, because the writer is of an earlier release of Borealis; the "
+    "upgrade first restarts it"
+)
+
+
+def choose_writer_level(facts: Facts) -> Level:
+    """Return the level that a writer needs to depart. Earlier ones wait in vain for a consumer such as Debezium."""
+    return Level.SAFEGUARDS if _list_slots(facts) else Level.MAJOR_UPGRADE
+
+
+def explain_drain_blocker(facts: Facts) -> str:
+    """Say why the writer cannot begin a drain, or its rehearsal; empty if it can."""
+    writer = _find_writer(facts)
+    if writer and (writer.full or writer.held):
+        return writer.full or writer.held
+    idle = ", ".join(slot.name for slot in _list_slots(facts) if not slot.active)
+    return idle and f"these replication slots are idle: {idle}; let their consumers connect and catch up, or drop them"
+
+
+def find_drain_rehearsal(facts: Facts, attempt: str) -> DrainRehearsal | None:
+    """Return the present writer's rehearsal for an attempt of the upgrader; None if it has begun none."""
+    writer = _find_writer(facts)
+    if writer is None or (rehearsal := writer.drain_rehearsal) is None:
+        return None
+    return rehearsal if (rehearsal.attempt, rehearsal.epoch) == (attempt, writer.epoch) else None
+
+
+def is_writer_too_old(facts: Facts) -> bool:
+    """Return whether the writer has logical slots, and cannot rehearse their drain."""
+    writer = _find_writer(facts)
+    return writer is not None and bool(_list_slots(facts)) and writer.protocol < Level.SAFEGUARDS
+
+
+def lacks_drain_rehearsal(facts: Facts, attempt: str) -> bool:
+    """Return whether the attempt has to wait for the result of a rehearsal."""
+    writer = _find_writer(facts)
+    if writer is None:
+        return True
+    if writer.protocol < Level.SAFEGUARDS:
+        return False
+    rehearsal = find_drain_rehearsal(facts, attempt)
+    return rehearsal is None or not rehearsal.done
+
+
+def is_drain_rehearsal_due(facts: Facts, attempt: str) -> bool:
+    """Return whether to ask the writer for a rehearsal now."""
+    if _find_writer(facts) is None or explain_drain_blocker(facts):
+        return False
+    return lacks_drain_rehearsal(facts, attempt) and find_drain_rehearsal(facts, attempt) is None
+
+
+def _find_writer(facts: Facts) -> InstanceStatus | None:
+    return facts.writer.instance_status if facts.writer and facts.writer.serves(Role.WRITER) else None
+
+
+def _list_slots(facts: Facts) -> list[SlotStatus]:
+    writer = _find_writer(facts)
+    slots = writer.consumers.slots if writer and writer.consumers else ()
+    return [slot for slot in slots if slot.is_logical_and_valid]
