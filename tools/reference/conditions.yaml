@@ -142,6 +142,10 @@ conditions:
       false:
         SlotNearLimit: The listed slots have reached three quarters of the WAL limit at which they are dropped.
         SlotLost: A slot was dropped or invalidated. The message names the slot and the cause.
+    BinlogRetentionApplied:
+      means: The volume retains as much binlog as `spec.binlogRetention` specifies. Present only while it is False.
+      false:
+        RetentionShortens: The retention was reduced. The older binlog is discarded after one hour, unless the change is reverted.
     PodsCompatible:
       means: All pods support a common version of the storage protocol.
       true:
@@ -195,7 +199,8 @@ conditions:
       false:
         Pending: Some instances have not applied them yet.
         RestartPending: A parameter requires a restart, which is pending or in progress.
-        ParameterRefused: The engine rejects a name or a value. The other parameters are in effect.
+        ParameterRefused: The engine rejects a name or a value. The parameter keeps its last accepted value, and the other parameters are in effect.
+        ParameterHeld: The change would drop a replication slot, so the parameter keeps its value while the slot exists. The other parameters are in effect.
         ParameterIgnored: The parameter exists only in RDS or Aurora, or another setting takes precedence. The other parameters are in effect.
         ParameterReserved: The parameter is [reserved by Borealis](parameters.md).
       unknown:

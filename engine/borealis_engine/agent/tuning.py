@@ -1,8 +1,8 @@
 """The operator's settings on this instance: which of the user's parameters are in force, which are refused, and why.
 
 Invariant: no parameter keeps the database from running, and a bad one affects only itself. A parameter that the server
-refuses, or with which a trial start fails, is left out and reported. If the server still does not start, it starts
-without any.
+refuses, or with which a trial start fails, is reported, and keeps its last accepted value. If the server still does not
+start, it starts with fewer parameters, and at last without any.
 """
 
 import asyncio
@@ -15,10 +15,10 @@ from typing import Final, TypeAlias
 from borealis_engine.agent.admission import ClientLogins, require_well_formed
 from borealis_engine.agent.kept_settings import keep_settings, read_kept_settings
 from borealis_engine.agent.replica import Replica
-from borealis_engine.contract.settings import Settings
+from borealis_engine.agent.vetting import Vetting
+from borealis_engine.contract.settings import SLOT_PARAMETERS, Settings
 from borealis_engine.contract.topology import Topology
-from borealis_engine.host.errors import CommandFailed, ServerDied, StartFailed
-from borealis_engine.host.memory import memory, memory_limit
+from borealis_engine.host.errors import ServerDied, StartFailed
 from borealis_engine.logins.attempts import LoginCounters
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.server import Server
@@ -36,9 +36,9 @@ def parse_settings(text: str | bytes) -> Settings:
         settings = Settings.from_json(text)
     except (AttributeError, TypeError) as error:
         raise ValueError(f"not an object with the fields of Settings: {error}") from error
-    parameters = settings.parameters
-    if not isinstance(parameters, dict) or not all(isinstance(each, str) for each in parameters.values()):
-        raise ValueError("parameters must map names to strings")
+    for parameters in (settings.parameters, settings.fallbacks):
+        if not isinstance(parameters, dict) or not all(isinstance(each, str) for each in parameters.values()):
+            raise ValueError("parameters must map names to strings")
     if not isinstance(settings.read_only, bool) or not isinstance(settings.digest, str):
         raise ValueError("read_only must be true or false, digest a string")
     if not isinstance(settings.insights, bool):
@@ -76,12 +76,8 @@ class Tuning:
         self.refused: Mapping[str, str] = {}  # name -> reason
         self.pending: tuple[str, ...] = ()  # names that need a restart of the server
         self._engine, self._setup, self._purpose = engine, setup, purpose
-        # The parameters that were vetted last, and the result
-        self._asked: tuple[Mapping[str, str], Vetted] = ({}, Vetted())
-        self._tried = False  # whether that result includes a trial start
-        self._good: Mapping[str, str] = {}  # parameters with which the server has started here
+        self._vetting = Vetting(engine, setup)
         self._lock = asyncio.Lock()  # guards the settings in force
-        self._vetting = asyncio.Lock()  # admits one vetting at a time
 
     @property
     def wanted(self) -> Settings:
@@ -118,7 +114,7 @@ class Tuning:
         async with self._lock:
             settings = self._wanted
             self.logins.enforce(settings.logins)
-            vetted = await self._vet(settings)
+            vetted = await self._vetting.vet(settings)
             base = ServerConfiguration(purpose=self._purpose, floor=floor or {}, leads=leads)
             configuration = self._choose(base, settings, vetted)
             try:
@@ -129,21 +125,33 @@ class Tuning:
                 why = f"{self._engine.title} did not start with the parameters: {error.log_tail or error}"
                 log.error("%s", why)
                 replica, vetted = await self._start_with_less(make, configuration, settings, why)
-            self._good = vetted.accepted
+            self._vetting.started_with = vetted.accepted
             await self._note_outcome(replica.server, settings, vetted)
         return replica
 
     async def _start_with_less(
         self, make: Make, configuration: ServerConfiguration, settings: Settings, why: str
     ) -> tuple[Replica, Vetted]:
-        """Start again without the parameters that fail in a trial. If that fails too, start without any."""
-        self._good, self._tried = {}, False  # they have just failed, so an earlier success or trial proves nothing
-        tried = await self._vet(settings, on_trial=True, alone=True)
-        if tried.accepted:
+        """Start again without the values that fail in a trial.
+
+        If that fails too, use the last accepted parameters, then only those that keep slots, and at last none.
+        """
+        self._vetting.distrust()
+        tried = await self._vetting.vet(settings, on_trial=True, alone=True)
+        choices = [tried.accepted]
+        if settings.fallbacks:
+            choices.append((await self._vetting.vet(replace(settings, parameters=settings.fallbacks))).accepted)
+        choices.append({name: value for name, value in tried.accepted.items() if name in SLOT_PARAMETERS})
+
+        async def start_with(parameters: Mapping[str, str]) -> tuple[Replica, Vetted]:
+            left_out = {name: why for name, value in tried.accepted.items() if parameters.get(name) != value}
+            replica = await make(replace(configuration, parameters=parameters))
+            return replica, Vetted(accepted=parameters, refused={**left_out, **tried.refused})
+
+        for parameters in filter(None, choices):
             with suppress(ServerDied):
-                return await make(replace(configuration, parameters=tried.accepted)), tried
-        replica = await make(replace(configuration, parameters={}))
-        return replica, Vetted(refused=dict.fromkeys(tried.accepted, why) | dict(tried.refused))
+                return await start_with(parameters)
+        return await start_with({})
 
     async def apply(self, server: Server) -> None:
         """Apply the wanted settings to a running server. Raise ServerDied if it does not answer.
@@ -153,7 +161,8 @@ class Tuning:
         settings = self._wanted
         if settings == self.in_force:
             return
-        vetted = await self._vet(settings, on_trial=True)  # without the lock, so that `restrict` does not have to wait
+        # Without the lock, so that `restrict` does not have to wait
+        vetted = await self._vetting.vet(settings, on_trial=True)
         async with self._lock:
             if not server.process.alive:
                 raise ServerDied(f"{self._engine.title} has ended; the next one starts with the parameters")
@@ -186,51 +195,32 @@ class Tuning:
             if server.configuration.read_only != read_only:
                 await server.configure(replace(server.configuration, read_only=read_only))
 
-    async def _vet(self, settings: Settings, *, on_trial: bool = False, alone: bool = False) -> Vetted:
-        """Divide the parameters into accepted and refused ones, and remember the result.
-
-        The engine's programs check them. With `on_trial` a trial start does too, unless one with the same parameters
-        has succeeded.
-        """
-        parameters = {**self._choose_defaults(settings), **settings.parameters}
-        async with self._vetting:
-            if settings.extensions:
-                parameters = await asyncio.to_thread(self._engine.add_extension_parameters, parameters, settings)
-            if self._asked[0] != parameters:
-                vetted = await asyncio.to_thread(self._engine.vet, self._setup, parameters)
-                self._asked, self._tried = (parameters, vetted), False
-            vetted = self._asked[1]
-            if on_trial and not self._tried:
-                if vetted.accepted and vetted.accepted != self._good:
-                    vetted = await self._try(vetted, alone=alone)
-                self._asked, self._tried = (parameters, vetted), True
-            return vetted
-
-    def _choose_defaults(self, settings: Settings) -> Mapping[str, str]:
-        """A DBInstance may have another class than its cluster, and in local mode no class limits the memory."""
-        size = settings.size
-        return self._engine.choose_defaults(size, memory_limit() or min(size.memory, memory())) if size else {}
-
-    async def _try(self, vetted: Vetted, *, alone: bool) -> Vetted:
-        proven_first = dict(sorted(vetted.accepted.items(), key=lambda each: self._good.get(each[0]) != each[1]))
-        try:
-            culprits = await asyncio.to_thread(self._engine.try_parameters, self._setup, proven_first, alone=alone)
-        except (CommandFailed, OSError) as error:
-            log.warning("the parameters are not tried by a start: %s", error)
-            return vetted
-        accepted = {name: value for name, value in vetted.accepted.items() if name not in culprits}
-        return Vetted(accepted=accepted, refused={**vetted.refused, **culprits})
-
     async def _note_outcome(self, server: Server, settings: Settings, vetted: Vetted) -> None:
         """Ask the server which parameters are refused or need a restart, and store that with the settings in force."""
         report = await server.review_parameters()
-        self.refused = {name: why[:LONGEST] for name, why in {**vetted.refused, **report.refused}.items()}
+        refused = {**report.refused, **vetted.refused}
+        if any(settings.fallbacks.get(name) not in (None, vetted.accepted.get(name)) for name in report.refused):
+            # Only the running server has noticed these
+            vetted = await self._vetting.vet(settings, refused=refused)
+            await server.configure(replace(server.configuration, parameters=vetted.accepted))
+            report = await server.review_parameters()
+        in_force = {name: value for name, value in vetted.accepted.items() if name not in report.refused}
+        self.refused = {
+            name: why[:LONGEST] + _describe_fallback(name, settings, in_force)
+            for name, why in {**report.refused, **refused}.items()
+        }
         self.in_force, self.pending = settings, report.pending
         log.info(
             "parameters in force: %d, refused: %d, waiting for a restart: %d",
-            len(vetted.accepted) - len(report.refused),
+            len(in_force),
             len(self.refused),
             len(self.pending),
         )
         for name, why in self.refused.items():
             log.warning("parameter %s is refused: %s", name, why)
+
+
+def _describe_fallback(name: str, settings: Settings, in_force: Mapping[str, str]) -> str:
+    if name not in settings.fallbacks or name not in in_force:
+        return ""
+    return f" (it remains {in_force[name][:LONGEST]})"

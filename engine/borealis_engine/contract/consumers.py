@@ -41,3 +41,4 @@ class Consumers(JsonValue):
 
     needed_lsn: int = 0  # they may ask for the volume's log from here on; 0: for none
     slots: tuple[SlotStatus, ...] = ()
+    stored: tuple[str, ...] = ()  # of a replica: the valid logical slots that its promotion would load

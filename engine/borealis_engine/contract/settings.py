@@ -1,17 +1,27 @@
 """PostgreSQL's parameters: those that Borealis sets itself, with the reasons, and the form of the user's own.
 
 The operator refuses the parameters in `OWN`. Only PostgreSQL knows whether another parameter exists and accepts its
-value. So each instance reports the parameters that PostgreSQL rejects in `InstanceStatus.refused`, and runs with the
-rest.
+value. So each instance reports the parameters that PostgreSQL rejects in `InstanceStatus.refused`, and runs with their
+last accepted values.
 """
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
 from borealis_engine.contract.formats import JsonValue, render_value
 from borealis_engine.contract.logins import LoginPolicy
+
+WAL_LEVEL: Final = "wal_level"
+SLOTS: Final = "max_replication_slots"
+SLOT_LIMIT: Final = "max_slot_wal_keep_size"  # users set it for their own slots
+SLOT_PARAMETERS: Final = (WAL_LEVEL, SLOTS, SLOT_LIMIT)  # another value may drop a logical slot
+DEFAULT_SLOTS: Final = 10
+DEFAULT_SLOT_LIMIT: Final = 4 << 30
+_SIZE: Final = re.compile(r"\s*([0-9]{1,9})\s*(kB|MB|GB|TB)?\s*")
+_UNITS: Final = {"8kB": 8 << 10, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40}
 
 _DURABLE: Final = "durability is the volume's: it is the same whatever is set here"
 _RESERVE: Final = "the agent and the master user need these connections"
@@ -92,6 +102,12 @@ FIXED: Final[Mapping[str, str]] = {
 }  # fmt: skip
 
 
+def parse_size(value: str, unit: str = "MB") -> int:
+    """Return a size in bytes, or 0 if `value` is malformed. `unit` is that of a number without one."""
+    found = _SIZE.fullmatch(value)
+    return int(found[1]) * _UNITS[found[2] or unit] if found else 0
+
+
 def list_spellings(value: str) -> tuple[str, ...]:
     """Return the ways in which a spec may write a parameter's value."""
     same = {"on": ("true", "1"), "off": ("false", "0")}.get(value, ())
@@ -118,9 +134,12 @@ class Settings(JsonValue):
     size: ClassSize | None = None  # None: the defaults are the same for every class
     extensions: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # by database; some need parameters
     runs_jobs: bool = True  # False: no extension runs scheduled jobs
+    # The parameters that all instances accepted last, unless they equal `parameters`. The digest does not cover them
+    fallbacks: Mapping[str, str] = field(default_factory=dict)
 
     def to_json(self) -> str:
         """Return one line of JSON. With the defaults of later fields it is that of earlier releases, as are digests."""
         later: dict[str, object] = {"logins": None, "insights": True, "size": None, "extensions": {}, "runs_jobs": True}
+        later["fallbacks"] = {}
         raw = {name: value for name, value in render_value(self).items() if (name, value) not in later.items()}
         return json.dumps(raw, separators=(",", ":"))

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from borealis_engine.contract.settings import OWN
+from borealis_engine.contract.settings import OWN, SLOT_LIMIT, WAL_LEVEL, parse_size
 from borealis_engine.host.account import make_private
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.host.installed import ask_once
@@ -22,7 +22,7 @@ from borealis_engine.postgres.extensions.descriptions import find_installation
 from borealis_engine.postgres.extensions.parameters import split_libraries
 from borealis_engine.postgres.limits import BOUNDS
 from borealis_engine.postgres.postmaster import LAUNCHER
-from borealis_engine.postgres.settings import BUFFERS, NAME, SLOT_LIMIT, parse_size, render_arguments
+from borealis_engine.postgres.settings import BUFFERS, NAME, render_arguments
 from borealis_engine.sql_engine.parameters import object_to_text, suggest_name
 from borealis_engine.sql_engine.setup import LEAST_BUFFERS, MIB, InstanceSetup
 from borealis_engine.sql_engine.values import Vetted
@@ -132,7 +132,7 @@ def object_to_value(name: str, value: str) -> str:
     """Return why Borealis refuses a value that PostgreSQL might accept, or an empty string."""
     if why := object_to_text(value):
         return why
-    if name == "wal_level" and value.lower() not in WAL_LEVELS:
+    if name == WAL_LEVEL and value.lower() not in WAL_LEVELS:
         return f"Borealis knows {' and '.join(WAL_LEVELS)} only: readers and storage nodes live by the log"
     if name in BOUNDS:
         low, high, why = BOUNDS[name]

@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from borealis_engine.contract.settings import SLOTS
 from borealis_engine.host.errors import LimitTooLow
 from borealis_engine.postgres.formats.checkpoint import find_limits, find_timeline
 from borealis_engine.postgres.relocation import CONTROL
@@ -19,7 +20,6 @@ from borealis_engine.postgres.settings import PostgresConfiguration
 from borealis_engine.sql_engine.setup import Purpose
 from borealis_engine.sql_engine.values import ReplayLimits
 
-SLOTS: Final = "max_replication_slots"
 MOST_SLOTS: Final = 1024  # a server has so many if it does not know the writer's number
 BOUNDS: Final[Mapping[str, tuple[int, int, str]]] = {  # lowest and highest value, and why
     "max_connections": (20, 100_000, "the agent needs some"),

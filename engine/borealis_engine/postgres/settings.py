@@ -11,7 +11,14 @@ from dataclasses import dataclass, fields, replace
 from typing import Final, Self
 
 from borealis_engine.contract.names import SUPERUSER
-from borealis_engine.contract.settings import ClassSize
+from borealis_engine.contract.settings import (
+    DEFAULT_SLOT_LIMIT,
+    DEFAULT_SLOTS,
+    SLOT_LIMIT,
+    SLOTS,
+    ClassSize,
+    parse_size,
+)
 from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY
 from borealis_engine.sql_engine.setup import MIB, LocalSettings, Purpose, ServerConfiguration
 
@@ -24,7 +31,7 @@ LIMITS: Final[Mapping[str, str]] = {  # the defaults of those that replay depend
     "max_connections": "500",
     "max_worker_processes": "16",
     "max_wal_senders": "10",
-    "max_replication_slots": "10",
+    SLOTS: str(DEFAULT_SLOTS),
     "max_prepared_transactions": "100",
     "max_locks_per_transaction": "64",
 }
@@ -88,12 +95,8 @@ RESERVED: Final = 3  # such connections, beside as many for the agent
 TOPOLOGY: Final = ("borealis.instance", "borealis.writer", "borealis.readers")  # `sql.builtins` reads them
 PRELOAD: Final = "shared_preload_libraries"
 WAL_SIZE: Final = "max_wal_size"  # users may set a smaller one
-SLOT_LIMIT: Final = "max_slot_wal_keep_size"  # users set it for their own slots
-DEFAULT_SLOT_LIMIT: Final = 4096 * MIB
 # The part behind a dot belongs to an extension
 NAME: Final = re.compile(r"[a-z_][a-z0-9_]*(\.[a-z_][a-z0-9_]*)?", re.ASCII)
-_SIZE: Final = re.compile(r"\s*([0-9]{1,9})\s*(kB|MB|GB|TB)?\s*")
-_UNITS: Final = {"8kB": 8 << 10, "kB": 1 << 10, "MB": MIB, "GB": 1 << 30, "TB": 1 << 40}
 _ESCAPES: Final = {"\\": r"\\", "'": "''", "\n": r"\n", "\r": r"\r"}
 
 
@@ -149,12 +152,6 @@ def choose_defaults(size: ClassSize, memory: int) -> dict[str, str]:
         "effective_cache_size": f"{memory // 2 // MIB}MB",
         "maintenance_work_mem": f"{min(max(memory // 63963136, 64), 2047)}MB",
     }
-
-
-def parse_size(value: str, unit: str = "MB") -> int:
-    """Return a size in bytes, or 0 if `value` is malformed. `unit` is that of a number without one."""
-    found = _SIZE.fullmatch(value)
-    return int(found[1]) * _UNITS[found[2] or unit] if found else 0
 
 
 def render_configuration(configuration: PostgresConfiguration) -> str:

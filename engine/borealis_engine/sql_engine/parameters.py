@@ -1,8 +1,10 @@
 """What all engines need to judge a user's parameters: which of many is at fault, and which name was meant. Pure."""
 
 import difflib
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final
+
+from borealis_engine.contract.settings import Settings
 
 LIKENESS: Final = 0.75  # similarity (difflib, 0 to 1) from which another name is suggested
 
@@ -29,6 +31,13 @@ def part(parameters: Mapping[str, str], attempt: Callable[[Mapping[str, str]], s
     if parameters:
         take(list(parameters))
     return bad
+
+
+def replace_refused(settings: Settings, refused: Collection[str]) -> dict[str, str]:
+    """Return the user's parameters, with the last accepted value for each refused one. Without one, it is left out."""
+    kept = {name: value for name, value in settings.parameters.items() if name not in refused}
+    replaced = settings.parameters.keys() - kept.keys()
+    return kept | {name: value for name, value in settings.fallbacks.items() if name in replaced}
 
 
 def suggest_name(name: str, offered: Iterable[str]) -> str:

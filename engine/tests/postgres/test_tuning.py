@@ -14,9 +14,9 @@ import psycopg
 import pytest
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.tuning import LONGEST, Make, Tuning, parse_settings
-from borealis_engine.contract.settings import OWN, Settings
+from borealis_engine.contract.settings import OWN, SLOT_LIMIT, Settings
 from borealis_engine.contract.volume import Generation, Lsn, Member, MemberId, VolumeConfig
-from borealis_engine.host.errors import ServerDied
+from borealis_engine.host.errors import ServerDied, StartFailed
 from borealis_engine.images.pace import READ_RATE, REST_S, TRICKLE, Rest, most_log
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.catalogue import UNFIT, Catalogue, explain_unknown
@@ -31,7 +31,6 @@ from borealis_engine.postgres.settings import (
     BUFFERS,
     DEFAULTS,
     LIMITS,
-    SLOT_LIMIT,
     WAL_SIZE,
     PostgresConfiguration,
     render_configuration,
@@ -294,6 +293,55 @@ async def test_libraries_that_no_session_can_load_are_taken_back(
         assert (await show(replica, "work_mem"), await show(replica, name)) == ("5MB", "")
         assert (tuning.digest, list(tuning.refused), tuning.pending) == (digest, [name], ())
         assert words in tuning.refused[name]
+
+
+@pytest.mark.postgres
+@pytest.mark.parametrize(
+    ("name", "good", "wrong"),
+    [
+        pytest.param("wal_level", "logical", "logicl", id="by Borealis"),
+        pytest.param("work_mem", "5MB", "lots", id="by the programs"),
+        pytest.param("shared_preload_libraries", "auto_explain", "/nowhere/nix", id="by a start"),
+        pytest.param("session_preload_libraries", "auto_explain", "/nowhere/nix", id="by a session"),
+    ],
+)
+@pytest.mark.long
+async def test_a_refused_value_keeps_the_last_accepted_one_also_in_a_new_pod(
+    attach: Attach, name: str, good: str, wrong: str
+) -> None:
+    edited = Settings(parameters={name: wrong, "my.app": "new"}, fallbacks={name: good, "my.old": "x"}, digest="two")
+
+    async def check(replica: Replica, tuning: Tuning) -> None:
+        assert good in (await show(replica, name)).split(",")
+        assert (await show(replica, "my.app"), list(tuning.refused), tuning.pending) == ("new", [name], ())
+        assert tuning.refused[name].endswith(f"(it remains {good})")
+        await replica.stop()
+
+    replica, tuning = await begin(attach, Settings(parameters={name: good}, digest="one"))
+    tuning.want(edited)
+    await tuning.apply(replica.server)
+    await check(replica, tuning)
+    (replica.setup.run / "settings.json").unlink()
+    await check(*await begin(attach, edited))
+
+
+@pytest.mark.postgres
+@pytest.mark.long
+@pytest.mark.parametrize(("fallbacks", "work_mem"), [({"wal_level": "logical", "work_mem": "5MB"}, "5MB"), ({}, "4MB")])
+async def test_a_start_that_fails_for_no_known_parameter_keeps_the_wal_level(
+    attach: Attach, fallbacks: dict[str, str], work_mem: str
+) -> None:
+    async def make(configuration: ServerConfiguration) -> Replica:
+        if configuration.parameters.get("work_mem") == "6MB":
+            raise StartFailed("no trial shows this", "")
+        return await maker(attach)(configuration)
+
+    first = attach(1)
+    wanted = Settings(parameters={"wal_level": "logical", "work_mem": "6MB"}, fallbacks=fallbacks)
+    tuning = Tuning(first.engine, first.setup, wanted)
+    replica = await tuning.start(make)
+    assert (await show(replica, "wal_level"), await show(replica, "work_mem")) == ("logical", work_mem)
+    assert list(tuning.refused) == ["work_mem"]
 
 
 @pytest.mark.postgres

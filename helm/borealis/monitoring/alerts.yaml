@@ -106,7 +106,7 @@ groups:
           runbook_url: RUNBOOKS/BorealisTaskFailed.md
       - alert: BorealisParametersRefused
         expr: >-
-          borealis_operator_cluster_condition{condition="ParametersApplied",reason=~"ParameterRefused|ParameterReserved"} == 0
+          borealis_operator_cluster_condition{condition="ParametersApplied",reason=~"ParameterRefused|ParameterReserved|ParameterHeld"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -40,7 +40,13 @@ from borealis_operator.api.fields import (
 from borealis_operator.api.iam import IamSpec, parse_iam
 from borealis_operator.api.log_export import parse_log_export
 from borealis_operator.api.names import INSTANCE, READER, SKIP_BACKUP, STORAGE, WRITER
-from borealis_operator.api.parameters import SortedParameters, parse_parameters, requires_tls, sort_parameters
+from borealis_operator.api.parameters import (
+    SortedParameters,
+    parse_parameters,
+    read_accepted,
+    requires_tls,
+    sort_parameters,
+)
 from borealis_operator.api.pods.classes import CLASS_NAME
 from borealis_operator.api.pods.gateway import GlobalSpec, parse_global
 from borealis_operator.api.pods.maintenance import (
@@ -171,12 +177,15 @@ class ClusterSpec:
     regions: GlobalSpec | None = None  # None: it asks for no place in a global database
     window_s: float = 0.0  # how far back a backtrack is to reach
     source: Source | None = None  # what the cluster begins with; None: an empty database
+    accepted_parameters: Mapping[str, str] = field(default_factory=dict)  # of the status; they replace refused ones
     origin: Origin | None = None  # the source as it was found; None also once the cluster has a volume
 
     @property
     def sorted_parameters(self) -> SortedParameters:
         """What becomes of `parameters`."""
-        return sort_parameters(self.engine, self.parameters, tls_required=self.tls.required)
+        return sort_parameters(
+            self.engine, self.parameters, tls_required=self.tls.required, accepted=self.accepted_parameters
+        )
 
     @property
     def wanted_readers(self) -> int:
@@ -311,6 +320,7 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         require_reachable(asked, running, is_new=not status.epoch)
     version = running or asked or catalogue.choose_default(engine)
     parameters, tls, serverless = parse_parameters(spec), parse_tls(spec), parse_serverless(spec)
+    accepted = read_accepted(status.raw)
     variant = text(spec, "imageVariant", VARIANT_FIELD, pattern=VARIANT, remedy="use a name such as postgis")
     return ClusterSpec(
         engine=engine,
@@ -347,7 +357,8 @@ def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, create
         maintenance_window=parse_maintenance_window(spec),
         stopped=flag(spec, "stopped", "spec.stopped"),
         clients=parse_clients(spec),
-        tls=replace(tls, required=tls.required or requires_tls(engine, parameters)),
+        tls=replace(tls, required=tls.required or requires_tls(engine, parameters, accepted)),
+        accepted_parameters=accepted,
         iam=parse_iam(spec),
         extensions=parse_extensions(spec, engine),
         runs_jobs=flag(spec, "runScheduledJobs", "spec.runScheduledJobs", default="source" not in spec),

@@ -15,6 +15,7 @@ PARAMETER_NAME: Final = r"[a-z_][a-z0-9_]{0,62}([.][a-z_][a-z0-9_]{0,62})?"
 PARAMETER_REMEDY: Final = "write it in lower case, with digits, underscores and at most one dot, such as work_mem"
 REQUIRES_TLS: Final = {POSTGRESQL: "rds.force_ssl", MYSQL: "require_secure_transport"}  # mean `spec.tls.required`
 LOGICAL: Final = "rds.logical_replication"
+ACCEPTED: Final = "acceptedParameters"  # a field of the status
 _OF_AMAZON: Final = re.compile(r"rds\.|aurora|apg_")
 
 
@@ -25,6 +26,8 @@ class SortedParameters:
     passed: Mapping[str, str] = field(default_factory=dict)  # to the instances
     reserved: Mapping[str, str] = field(default_factory=dict)  # Borealis's own with another value, and why
     ignored: Mapping[str, str] = field(default_factory=dict)  # and why
+    switch_names: tuple[str, ...] = ()  # the parameters that the operator itself applies
+    switches: Mapping[str, str] = field(default_factory=dict)  # their values in effect
 
 
 def parse_parameters(spec: Raw) -> Mapping[str, str]:
@@ -38,30 +41,57 @@ def parse_parameters(spec: Raw) -> Mapping[str, str]:
     return {name: str(value) for name, value in given.items()}
 
 
-def requires_tls(engine: EngineProfile, parameters: Mapping[str, str]) -> bool:
+def read_accepted(status: Raw) -> Mapping[str, str]:
+    """Return the parameters that were accepted last."""
+    return {str(each["name"]): str(each["value"]) for each in status.get(ACCEPTED) or ()}
+
+
+def requires_tls(engine: EngineProfile, parameters: Mapping[str, str], accepted: Mapping[str, str]) -> bool:
     """Return whether a parameter refuses clients without TLS."""
-    return _read_switch(parameters.get(REQUIRES_TLS[engine], "")) is True
+    return _read_switch(_choose_switch(REQUIRES_TLS[engine], parameters, accepted)) is True
 
 
-def sort_parameters(engine: EngineProfile, parameters: Mapping[str, str], *, tls_required: bool) -> SortedParameters:
-    """Sort the parameters. `tls_required` is the setting in force."""
+def sort_parameters(
+    engine: EngineProfile,
+    parameters: Mapping[str, str],
+    *,
+    tls_required: bool,
+    accepted: Mapping[str, str] | None = None,
+) -> SortedParameters:
+    """Sort the parameters. `tls_required` is the setting in force, and `accepted` the result of `read_accepted`."""
     passed, reserved, ignored = dict[str, str](), dict[str, str](), dict[str, str]()
-    wal_level = parameters.get("wal_level", "logical" if _read_switch(parameters.get(LOGICAL, "")) else "")
+    chosen = {name: _choose_switch(name, parameters, accepted or {}) for name in (REQUIRES_TLS[engine], LOGICAL)}
+    wal_level = parameters.get("wal_level", "logical" if _read_switch(chosen[LOGICAL]) else "")
     switches = {REQUIRES_TLS[engine]: (tls_required, "spec.tls.required")}
     if engine is POSTGRESQL:
         switches[LOGICAL] = wal_level.lower() == "logical", "spec.parameters.wal_level"
         passed |= {"wal_level": wal_level} if wal_level else {}
     for name, value in parameters.items():
         if name in switches:
-            if (asked := _read_switch(value)) is not switches[name][0]:
-                ignored[name] = "it must be 1 or 0" if asked is None else f"{switches[name][1]} takes precedence"
+            if (asked := _read_switch(value)) is None:
+                ignored[name] = "it must be 1 or 0" + (chosen[name] and f", and remains {chosen[name]}")
+            elif asked is not switches[name][0]:
+                ignored[name] = f"{switches[name][1]} takes precedence"
         elif _OF_AMAZON.match(name):
             ignored[name] = "it exists only in RDS or Aurora"
         elif name not in engine.own_parameters:
             passed[name] = value
         elif name not in engine.fixed_parameters or value not in list_spellings(engine.fixed_parameters[name]):
             reserved[name] = engine.own_parameters[name]
-    return SortedParameters(passed=dict(sorted(passed.items())), reserved=reserved, ignored=ignored)
+    return SortedParameters(
+        passed=dict(sorted(passed.items())),
+        reserved=reserved,
+        ignored=ignored,
+        switch_names=tuple(switches),
+        switches={name: chosen[name] for name in switches if chosen[name]},
+    )
+
+
+def _choose_switch(name: str, parameters: Mapping[str, str], accepted: Mapping[str, str]) -> str:
+    """Return a switch's value, or the last accepted one if it is malformed; empty if there is none."""
+    if name not in parameters:
+        return ""
+    return accepted.get(name, "") if _read_switch(parameters[name]) is None else parameters[name]
 
 
 def _read_switch(value: str) -> bool | None:

@@ -88,6 +88,7 @@ class LastingSlots:
         self.library = library
         self.stored: dict[str, StoredSlot] = {}
         self._sql_address, self._data, self._account = sql_address, data, account
+        self._records = records
         self._segments = Segments(sql_address, records, data, account)
         self._timeline = Epoch(0)  # the writer's own; 0 until `load`
         self._origin = self._failovers = 0
@@ -106,6 +107,15 @@ class LastingSlots:
         needs = ((slot.needed_lsn, name) for name, slot in self.stored.items() if slot.needed_lsn)
         lsn, name = min(needs, default=(Lsn(0), ""))
         return Pin(name=f"replication slot {name}", lsn=lsn) if lsn else None
+
+    def list_inherited(self) -> tuple[str, ...]:
+        """Return the names of this cluster's slots that a replica could continue. A writer has none."""
+        history = self._records.history
+        if self.is_loaded or not history:
+            return ()
+        own = {name: slot for name, slot in self.stored.items() if slot.origin == history[0].start}
+        lowest = max(branch_start(history), 1)
+        return tuple(sorted(name for name, slot in own.items() if slot.state.is_created and slot.needed_lsn >= lowest))
 
     def serve(self) -> AbstractAsyncContextManager[None]:
         """Answer the library during a block."""

@@ -85,7 +85,8 @@ class Slots:
             return None
         pin, since = self.lasting and self.lasting.pin, time.monotonic() - REPORTED_S
         dropped = (SlotStatus(name=name, dropped=why) for name, (why, at) in self._dropped.items() if at > since)
-        return Consumers(needed_lsn=pin.lsn if pin else 0, slots=(*self._seen, *dropped))
+        stored = self.lasting.list_inherited() if self.lasting else ()
+        return Consumers(needed_lsn=pin.lsn if pin else 0, slots=(*self._seen, *dropped), stored=stored)
 
     async def keep_bounded(self) -> None:
         """Call `drop_excess` every EVERY_S seconds until cancelled. A lost session is opened again."""

@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Final
 
+from borealis_engine.contract.settings import SLOTS
 from borealis_engine.contract.upgrade import UpgraderTask
 from borealis_engine.contract.volume import Lsn, parse_lsn
 from borealis_engine.host.errors import CommandFailed, ServerDied, UpgradeBlocked
@@ -25,7 +26,7 @@ from borealis_engine.postgres.extensions.descriptions import find_installation
 from borealis_engine.postgres.extensions.parameters import list_replay_libraries
 from borealis_engine.postgres.formats.checkpoint import find_landing
 from borealis_engine.postgres.initdb import run_initdb
-from borealis_engine.postgres.limits import MOST_SLOTS, SLOTS
+from borealis_engine.postgres.limits import MOST_SLOTS
 from borealis_engine.postgres.postmaster import START_S, Postmaster, is_ready
 from borealis_engine.postgres.server import PostgresServer
 from borealis_engine.postgres.settings import (
@@ -44,8 +45,10 @@ from borealis_engine.postgres.upgrade.slot_transfer import create_slots, store_s
 from borealis_engine.postgres.upgrade.statistics import mark_incomplete
 from borealis_engine.postgres.upgrade.survey import ServerSurvey, list_obstacles, take_survey
 from borealis_engine.sql_engine.major_upgrade import Conversion, Converted
+from borealis_engine.sql_engine.parameters import replace_refused
 from borealis_engine.sql_engine.server import Server
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose
+from borealis_engine.sql_engine.values import Vetted
 
 LAST_WAL: Final = MIB  # more than the rows of slots and the shutdown checkpoint write
 SESSIONS: Final = 100  # PostgreSQL's default of max_connections, by which it sizes the lock table
@@ -59,11 +62,15 @@ class PostgresUpgrade:
         self.source, target = PostgresEngine(old), PostgresEngine(new)
         self._old, self._new, self._setup, self._master = old, new, setup.beside("source"), task.master_username
         self._installation = find_installation(new)
-        asked = {name: value for name, value in task.settings.parameters.items() if name != BUFFERS}
-        before, after = (
-            engine.vet(setup, engine.add_extension_parameters(asked, replace(task.settings, runs_jobs=False)))
-            for engine in (self.source, target)
-        )
+        settings = replace(task.settings, runs_jobs=False)
+
+        def vet(engine: PostgresEngine, parameters: Mapping[str, str]) -> Vetted:
+            asked = {name: value for name, value in parameters.items() if name != BUFFERS}
+            return engine.vet(setup, engine.add_extension_parameters(asked, settings))
+
+        in_effect = replace_refused(settings, vet(self.source, settings.parameters).refused)
+        before = vet(self.source, in_effect)
+        after = vet(target, in_effect)
         self._parameters = after.accepted
         self._obstacles = [
             f"spec.parameters.{name}: {why}; change or remove it"

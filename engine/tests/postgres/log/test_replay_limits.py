@@ -7,14 +7,14 @@ from contextlib import suppress
 import pytest
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.tuning import Tuning
-from borealis_engine.contract.settings import Settings
+from borealis_engine.contract.settings import SLOTS, Settings
 from borealis_engine.contract.volume import Epoch
 from borealis_engine.host.account import choose_account
 from borealis_engine.host.errors import AttachFailed, ServerDied
 from borealis_engine.postgres.binaries import Binaries, find_binaries
 from borealis_engine.postgres.formats.checkpoint import LOGGED_LIMITS
 from borealis_engine.postgres.initdb import make_image
-from borealis_engine.postgres.limits import MOST_SLOTS, SLOTS
+from borealis_engine.postgres.limits import MOST_SLOTS
 from borealis_engine.postgres.settings import LIMITS, ORIGINS
 from borealis_engine.postgres.sql.session import rows, session
 from borealis_engine.postgres.testing import MemoryVolume, place
@@ -67,7 +67,7 @@ async def test_every_server_replays_any_number_of_origins(attach: Attach, volume
 
     for parameters in ({ORIGINS: "30"}, {}):  # neither is refused or needs a restart
         tuning = Tuning(writer.engine, writer.setup, Settings(parameters=parameters, digest="d"))
-        tuning._good = parameters  # spares the trial start
+        tuning._vetting.started_with = parameters  # spares the trial start
         await tuning.apply(writer.server)
         assert (tuning.digest, tuning.refused, tuning.pending) == ("d", {}, ())
 

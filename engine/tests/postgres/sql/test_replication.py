@@ -9,10 +9,11 @@ import psycopg
 import pytest
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.names import REPLICATION
+from borealis_engine.contract.settings import SLOT_LIMIT
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.formats.wal import find_end
-from borealis_engine.postgres.settings import SLOT_LIMIT, STANDBY_NAME, PostgresConfiguration
+from borealis_engine.postgres.settings import STANDBY_NAME, PostgresConfiguration
 from borealis_engine.postgres.slots.watch import Slots
 from borealis_engine.postgres.sql.database import apply_spec, keep_master
 from borealis_engine.postgres.sql.session import SqlAddress, rows, session

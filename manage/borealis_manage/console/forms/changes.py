@@ -29,7 +29,7 @@ from borealis_manage.operations.maintenance import restarts, stopping, upgrades
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, conditions_of
 from borealis_manage.phrases import Argument
 
-REFUSALS: Final = ("ConfigInvalid", "ParameterRefused", "ParameterReserved")  # reasons of conditions
+REFUSALS: Final = ("ConfigInvalid", "ParameterRefused", "ParameterReserved", "ParameterHeld")  # reasons of conditions
 
 
 def _discard(_: object) -> Ticket:

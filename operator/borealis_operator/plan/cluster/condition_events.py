@@ -19,6 +19,7 @@ from borealis_operator.plan.instances.report import PAGES_AVAILABLE
 from borealis_operator.plan.instances.slots import SLOTS_HEALTHY
 from borealis_operator.plan.lifecycle.deletion import HOLDS
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
+from borealis_operator.plan.storage.binlog_retention import RETENTION_APPLIED
 
 GOOD: Final[Mapping[str, str]] = {
     "PodsRunning": "True",
@@ -31,6 +32,7 @@ GOOD: Final[Mapping[str, str]] = {
     REPLAY_RUNNING: "True",
     COPIES_EQUAL: "True",
     SLOTS_HEALTHY: "True",
+    RETENTION_APPLIED: "True",
     READERS_CURRENT: "True",
     CUSTOM_READY: "True",
     PROXY_READY: "True",

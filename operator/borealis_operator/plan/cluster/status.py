@@ -17,6 +17,7 @@ from borealis_operator.api.names import (
     readers_selector,
     writer_service,
 )
+from borealis_operator.api.parameters import ACCEPTED
 from borealis_operator.plan.access.custom_endpoints import CUSTOM_READY, render_custom_endpoints
 from borealis_operator.plan.access.instance_endpoints import render_instance_endpoints
 from borealis_operator.plan.access.proxy.report import PROXY_READY
@@ -52,6 +53,7 @@ from borealis_operator.plan.instances.backup import (
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORTED, log_conditions
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
+from borealis_operator.plan.instances.settings import render_accepted
 from borealis_operator.plan.instances.slots import SLOTS_HEALTHY, render_slots
 from borealis_operator.plan.instances.switchover import SWITCHOVER_READY
 from borealis_operator.plan.lifecycle.deletion import clone_conditions, deletion_conditions, holding_snapshots
@@ -72,6 +74,7 @@ from borealis_operator.plan.rollout.storage import STORAGE_UP_TO_DATE, storage_r
 from borealis_operator.plan.running import pods_condition
 from borealis_operator.plan.serverless.activity import PAUSE, activity_conditions
 from borealis_operator.plan.serverless.resize import RESIZING, render_capacity, resize_conditions
+from borealis_operator.plan.storage.binlog_retention import RETENTION_APPLIED, retention_conditions
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
 from borealis_operator.plan.storage.report import render_storage_nodes, storage_conditions
@@ -81,7 +84,7 @@ from borealis_operator.render.secrets import service_host
 MOVING_EVERY_S: Final = 60.0  # what moves with every commit is refreshed this often, unless more has changed
 SLOTS: Final = "replicationSlots"
 # The CRD of the last release drops these, and Helm upgrades no CRD
-RECENT_FIELDS: Final = ("architecture", "members", "engineImage", "pendingMaintenance", "instanceEndpoints")
+RECENT_FIELDS: Final = ("architecture", "members", "engineImage", "pendingMaintenance", "instanceEndpoints", ACCEPTED)
 ORDER: Final = (  # of the conditions in the status: those that matter most to applications come first
     "Ready",
     STOP,
@@ -108,6 +111,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "CollationsCurrent",
     "TablesHaveKeys",
     SLOTS_HEALTHY,
+    RETENTION_APPLIED,
     UPGRADE_HEALTHY,
     VERSION_CURRENT,
     "InstancesUpToDate",
@@ -161,6 +165,7 @@ def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[st
         "global": render_global(facts),
         "replication": render_replication(facts),
         SLOTS: render_slots(facts),
+        ACCEPTED: render_accepted(facts, a.instances.settings),
         "storage": f"{a.storage.current}/{facts.member_count}",
         "capacity": render_capacity(facts),
         "expirationTime": render_expiry(facts),
@@ -215,6 +220,7 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
     yield from instances
     yield from region_conditions(a.instances)
     yield from storage_conditions(a.storage)
+    yield from retention_conditions(a.facts)
     yield storage_rollout_condition(a.storage)
     yield from upgrade_conditions(a.facts)
     yield from version_conditions(a.facts, a.storage.agenda)

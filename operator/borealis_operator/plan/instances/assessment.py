@@ -11,6 +11,7 @@ from borealis_operator.plan.instances.backup import judge_backup
 from borealis_operator.plan.instances.failover import Hold, Promote, decide_succession
 from borealis_operator.plan.instances.instance_set import InstanceSet, leaving_pods, plan_instances
 from borealis_operator.plan.instances.logins import LoginPlan, plan_logins
+from borealis_operator.plan.instances.parameter_values import choose_values
 from borealis_operator.plan.instances.quota import Entitlement, entitle_instances
 from borealis_operator.plan.instances.settings import choose_size, render_settings
 from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
@@ -58,8 +59,10 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
     spec, writer = facts.cluster.spec, facts.writer
     entitlements = entitle_instances(facts)
     logins = plan_logins(facts)
+    values = choose_values(facts)
     settings = render_settings(
-        spec.sorted_parameters.passed,
+        values.wanted,
+        fallbacks=values.fallbacks,
         read_only=storage.space.full,
         logins=logins.policy,
         insights=spec.insights,

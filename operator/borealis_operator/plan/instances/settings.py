@@ -13,11 +13,13 @@ from typing import Final
 from borealis_engine.contract.logins import LoginPolicy
 from borealis_engine.contract.quantities import parse_bytes, parse_quantity
 from borealis_engine.contract.settings import ClassSize, Settings
+from borealis_engine.contract.status import Role
 
 from borealis_operator.api.extensions import Extensions
 from borealis_operator.plan.actions import SetSettings
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.parameter_values import choose_values
 
 APPLIED: Final = "ParametersApplied"
 PLAIN: Final = Settings()
@@ -32,6 +34,7 @@ def render_settings(
     size: ClassSize | None = None,
     extensions: Extensions | None = None,
     runs_jobs: bool = True,
+    fallbacks: Mapping[str, str] | None = None,
 ) -> Settings:
     """Return what every instance should have in force; the digest is empty if that is nothing but the defaults."""
     passed = dict(sorted(parameters.items()))
@@ -39,7 +42,7 @@ def render_settings(
     if extensions:
         plain = replace(plain, extensions=extensions, runs_jobs=runs_jobs)
     digest = "" if plain == PLAIN else hashlib.sha256(plain.to_json().encode()).hexdigest()[:32]
-    return replace(plain, digest=digest)
+    return replace(plain, digest=digest, fallbacks=fallbacks or {})
 
 
 def choose_size(facts: Facts) -> ClassSize | None:
@@ -95,6 +98,9 @@ def parameters_condition(facts: Facts, wanted: Settings, *, waits: str) -> Condi
         problems = "; ".join(f"{', '.join(names)}: {why}" for why, names in by_reason.items())
         message = f"{problems}; correct or remove it, the other parameters are in effect"
         return condition(APPLIED, False, "ParameterRefused", message)
+    if held := choose_values(facts).held:
+        problems = "; ".join(f"spec.parameters.{name}: {why}" for name, why in held.items())
+        return condition(APPLIED, False, "ParameterHeld", problems)
     if unfinished := _check_progress(facts, wanted, waits):
         return unfinished
     if asked.ignored:
@@ -104,6 +110,20 @@ def parameters_condition(facts: Facts, wanted: Settings, *, waits: str) -> Condi
         )
     count = len(facts.cluster.spec.parameters)
     return condition(APPLIED, True, "Applied", f"{count} parameters are in effect" if count else "none are set")
+
+
+def render_accepted(facts: Facts, wanted: Settings) -> list[dict[str, str]] | None:
+    """Return `status.acceptedParameters`. A change enters it once every instance that answers runs with it."""
+    spec = facts.cluster.spec
+    pods = list_reachable(facts)
+    accepted = spec.accepted_parameters
+    is_serving = any(pod.serves(Role.WRITER) or pod.serves(Role.READER) for pod in pods)
+    if is_serving and all(has_settings(pod, wanted) for pod in pods):
+        unproven = {*_refused(facts, wanted), *(name for pod in pods for name in restart_names(facts, pod, wanted))}
+        proven = {name: value for name, value in wanted.parameters.items() if name not in unproven}
+        earlier = {name: value for name, value in accepted.items() if name in unproven}
+        accepted = {**proven, **earlier, **spec.sorted_parameters.switches}
+    return [{"name": name, "value": value} for name, value in sorted(accepted.items())] or None
 
 
 def _check_progress(facts: Facts, wanted: Settings, waits: str) -> Condition | None:

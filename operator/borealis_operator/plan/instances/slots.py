@@ -42,6 +42,21 @@ def render_slots(facts: Facts) -> list[dict[str, Any]] | None:
     return _list_slots(facts)[:MOST] or None
 
 
+def list_logical_slots(facts: Facts) -> list[SlotStatus]:
+    """Return the logical slots with which a consumer can continue. Replicas know them where there is no writer."""
+    writer = facts.writer.instance_status if facts.writer else None
+    statuses = () if writer and writer.consumers else (pod.instance_status for pod in facts.instance_pods)
+    stored = (name for status in statuses if status and status.consumers for name in status.consumers.stored)
+    found = {name: SlotStatus(name=name) for name in stored}
+    for slot in _list_slots(facts):
+        name = slot["name"]
+        if slot["database"] and slot["state"] not in _LOSSES:
+            found[name] = SlotStatus(name=name, retained=slot["retainedBytes"], limit=slot["limitBytes"])
+        else:
+            found.pop(name, None)
+    return [found[name] for name in sorted(found)]
+
+
 def _list_slots(facts: Facts) -> list[dict[str, Any]]:
     """Without a report of a writer, the last known slots stay. So does one that an earlier writer has dropped."""
     known = facts.cluster.status.raw.get("replicationSlots") or []

@@ -20,6 +20,7 @@ from borealis_operator.api.pods.containers import read_variable
 from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep, read_upgrade_state
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.parameter_values import choose_values
 from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait
 from borealis_operator.plan.major_upgrade.drain import (
     CONFIRMING,
@@ -112,11 +113,14 @@ def _choose_task(facts: Facts) -> Assignment | None:
     for field in (UPGRADE,) if is_switching(facts) else (CHECK, UPGRADE):
         if (state := find_state(facts, field)) and state.step in WITH_UPGRADER:
             spec = cluster.spec
+            values = choose_values(facts)
             task = UpgraderTask(
                 name=f"{field}:{state.request}",
                 source=running,
                 master_username=spec.master_username,
-                settings=Settings(parameters=spec.sorted_parameters.passed, extensions=render_extensions(cluster)),
+                settings=Settings(
+                    parameters=values.wanted, fallbacks=values.fallbacks, extensions=render_extensions(cluster)
+                ),
                 audited=spec.log_export is not None and spec.log_export.audit is not None,
             )
             return Assignment(field=field, major=state.to, task=task)

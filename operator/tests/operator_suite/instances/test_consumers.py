@@ -5,6 +5,7 @@ from dataclasses import replace
 from borealis_engine.contract.consumers import REPORTED_S, Consumers, SlotStatus
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_operator.observe.link import essence
+from borealis_operator.plan.storage.binlog_retention import NOTICE_S
 from borealis_operator.plan.storage.consumers import STEP
 
 from ..schemas import admit
@@ -70,6 +71,8 @@ async def test_the_volume_keeps_the_binlog_that_any_server_offers(stage):
     await report(stage, "-materializer", needed_lsn=5 * STEP)
     assert volume_of(stage).consumed_from == 5 * STEP
     change(stage, binlogRetention=0)
+    await stage.settle()
+    stage.now += NOTICE_S
     await stage.settle()
     assert (volume_of(stage).binlog_retention, volume_of(stage).consumed_from) == (0, 0)
 

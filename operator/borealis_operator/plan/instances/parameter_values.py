@@ -1,0 +1,90 @@
+"""Choose the values of the parameters, so that a mistake in `spec.parameters` can be taken back without a loss.
+
+A value that would drop a replication slot is *held*: the instances do not get it while the slot exists. A value that an
+instance refuses is replaced there by the last accepted one, which `status.acceptedParameters` keeps (decision 122).
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from borealis_engine.contract.consumers import NEAR_LIMIT, SlotStatus
+from borealis_engine.contract.settings import (
+    DEFAULT_SLOT_LIMIT,
+    DEFAULT_SLOTS,
+    SLOT_LIMIT,
+    SLOTS,
+    WAL_LEVEL,
+    parse_size,
+)
+
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.instances.slots import list_logical_slots
+
+SHOWN: Final = 5  # slots in one message
+_DROP: Final = "drop slots that are no longer needed with pg_drop_replication_slot"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ParameterValues:
+    """The parameters for the instances."""
+
+    wanted: Mapping[str, str]
+    fallbacks: Mapping[str, str]  # `Settings.fallbacks`
+    held: Mapping[str, str]  # why a value differs from the spec, with the remedy
+
+
+class _Hold(NamedTuple):
+    name: str
+    value: str
+    slots: Sequence[SlotStatus]  # that the spec's value endangers
+    remedy: str
+
+
+def choose_values(facts: Facts) -> ParameterValues:
+    """Return the spec's parameters, except for values that would drop a slot."""
+    spec = facts.cluster.spec
+    asked = spec.sorted_parameters
+    accepted = {name: value for name, value in spec.accepted_parameters.items() if name not in asked.switch_names}
+    holds = list(_list_holds(asked.passed, accepted, list_logical_slots(facts)))
+    kept = {hold.name: hold.value for hold in holds}
+    wanted = {**asked.passed, **kept}
+    fallbacks = accepted | kept
+    return ParameterValues(
+        wanted=wanted,
+        fallbacks={} if fallbacks == wanted else fallbacks,
+        held={hold.name: _explain(hold) for hold in holds},
+    )
+
+
+def _list_holds(asked: Mapping[str, str], accepted: Mapping[str, str], slots: Sequence[SlotStatus]) -> Iterator[_Hold]:
+    """A malformed number is left to the instances, which refuse it."""
+    if not slots:
+        return
+    if asked.get(WAL_LEVEL, "").lower() != "logical":
+        yield _Hold(WAL_LEVEL, "logical", slots, "set it to logical")
+
+    needed = len(slots) + 1  # the log writer has a slot too
+    places = _parse_count(asked.get(SLOTS, str(DEFAULT_SLOTS)))
+    if places is not None and places < needed:
+        before = _parse_count(accepted.get(SLOTS, "")) or DEFAULT_SLOTS
+        yield _Hold(SLOTS, str(max(before, needed)), slots, f"set it to at least {needed}")
+
+    limit = parse_size(asked[SLOT_LIMIT]) if SLOT_LIMIT in asked else DEFAULT_SLOT_LIMIT
+    endangered = [slot for slot in slots if 0 < limit < slot.limit and slot.retained > NEAR_LIMIT * limit]
+    if endangered:
+        value = accepted.get(SLOT_LIMIT, "")
+        if parse_size(value) < endangered[0].limit:
+            value = f"{endangered[0].limit >> 20}MB"
+        yield _Hold(SLOT_LIMIT, value, endangered, "let the consumers catch up, raise it")
+
+
+def _parse_count(value: str) -> int | None:
+    return int(value) if value.isascii() and value.isdecimal() else None
+
+
+def _explain(hold: _Hold) -> str:
+    names = ", ".join(slot.name for slot in hold.slots[:SHOWN])
+    if len(hold.slots) > SHOWN:
+        names += f" and {len(hold.slots) - SHOWN} more"
+    return f"remains {hold.value}, because the change would drop replication slots ({names}); {hold.remedy}, or {_DROP}"
