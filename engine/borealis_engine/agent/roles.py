@@ -44,6 +44,7 @@ class Writing:
             promoted=self.promoted,
             departing=self.departing or status.departing,
             analyzing=self.writer.is_analyzing,
+            upgrade_notes=self.writer.upgrade_notes,
             receive_lsn=status.durable_lsn,
             replay_lsn=status.durable_lsn,
             lag_seconds=None,

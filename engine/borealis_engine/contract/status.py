@@ -268,6 +268,7 @@ class InstanceStatus(JsonValue):
     upgrader: UpgraderStatus | None = None  # of an upgrader
     serverless: ServerlessStatus | None = None  # None: its pod was not made for that, or its release cannot pause
     analyzing: bool = False  # this writer may still have to collect statistics after a major upgrade
+    upgrade_notes: tuple[str, ...] = ()  # what the last one has left undone; complete once `analyzing` is False
     certificates: tuple[str, ...] = ()  # `digest_certificates` of each Secret in force; empty: it cannot reload them
     faults: Mapping[str, str] = field(default_factory=dict)  # background work that has ended, hangs or keeps failing
     protocol: int = 0  # `names.PROTOCOL` of its release

@@ -36,6 +36,7 @@ class MysqlWriter:
 
     pin: Pin | None = None  # the operator has the volume keep the binlog
     is_analyzing = False
+    upgrade_notes: tuple[str, ...] = ()
 
     def __init__(
         self, sessions: Sessions, gate: Gate, variables: Variables, *, epoch: Epoch, data: Path, pid: int

@@ -53,6 +53,7 @@ class PostgresWriter:
         self._sql_address, self._file, self._epoch, self._rules = sql_address, file, epoch, rules
         self._leadership, self._log_writer, self._given_up = leadership, log_writer, given_up
         self._slots, self.is_analyzing = slots, True
+        self.upgrade_notes: tuple[str, ...] = ()
 
     @property
     def pin(self) -> Pin | None:
@@ -80,7 +81,7 @@ class PostgresWriter:
         """Return the tasks that list the hot pages, heed the readers' feedback, and complete the statistics."""
 
         async def analyze() -> None:
-            await complete_statistics(self._sql_address)
+            self.upgrade_notes = await complete_statistics(self._sql_address)
             self.is_analyzing = False
 
         return (

@@ -21,6 +21,7 @@ class Conversion:
     origin: Lsn  # where the volume's log begins
     epoch: Epoch  # of the branch
     tell: Callable[[str], None]  # is called with the present step
+    is_rehearsal: bool = False  # the result is discarded, so the run also tries the work of the first writer
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,6 +30,7 @@ class Converted:
 
     lowest: Lsn  # a multiple of the alignment that lies above all of its pages; `SqlEngine.relocate` has to get it
     notes: tuple[str, ...]  # what the user has to do afterwards
+    online_s: float = 0.0  # the part of a rehearsal that the first writer does while it serves
 
 
 class MajorUpgrade(Protocol):

@@ -68,6 +68,10 @@ class Writer(Protocol):
     def is_analyzing(self) -> bool:
         """Whether it may still have to collect the statistics that a major upgrade has not carried over."""
 
+    @property
+    def upgrade_notes(self) -> tuple[str, ...]:
+        """What the last major upgrade has left undone. It is complete once `is_analyzing` is False."""
+
     def stream_log(self, *, lease: float, preloaded: bool) -> None:
         """Send the log to the leadership from now on, and release commits as they become durable.
 

@@ -25,6 +25,9 @@ OBJECTS = """
     create unlogged table visits (id serial primary key);
     create view instances as select * from aurora_replica_status();
     create role staff login; create extension citext version '1.4';
+    create table codes as select 'a' code;
+    create function weigh(text) returns int immutable language plpgsql as 'begin return (select 1 from notes); end';
+    create index on codes (weigh(code));
     select borealis_publish_all_tables('everything')
 """
 MOMENTS: dict[str, str] = {}
@@ -100,8 +103,15 @@ def test_the_upgrade_keeps_all_that_users_have(local: LocalCluster) -> None:
     agency = subscribe(local)
     agency.ask("insert into news values (2)")
     note_moment(local, "15")
-    follow(local, "upgrade", "shop", "--to", "18", faults={})
+    checked = follow(local, "upgrade", "shop", "--to", "18", "--check", faults={})
+    said = follow(local, "upgrade", "shop", "--to", "18", faults={})
 
+    # From PostgreSQL 17 on, ANALYZE runs the functions of indexes without the schema public in the search path
+    undone = 'in database app, ANALYZE fails for table public.codes: relation "notes" does not exist'
+    for report in (checked, said, " ".join(local.status()["upgrade"]["notes"])):
+        assert report.count(undone) == 1
+        assert "unlogged tables are empty after the upgrade: public.visits" in report
+    local.ask("drop table codes")
     local.until(lambda: local.healthy(1), "no reader serves")
     assert read_version(local) == read_version(local, reader=True) == "18"
     assert local.ask("select convert_from(lo_get(4242), 'utf8') || nextval('numbers')") == ["large78"]

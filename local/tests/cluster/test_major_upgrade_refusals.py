@@ -6,6 +6,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import psycopg
@@ -20,6 +21,7 @@ from .upgrading import (
     begin,
     check_integrity,
     find_pod,
+    follow,
     programs,
     read_version,
     refuse,
@@ -49,22 +51,47 @@ def test_an_index_whose_order_has_changed(local: LocalCluster) -> None:
     local.ask("drop collation german cascade")
 
 
-def test_a_consumer_that_does_not_confirm(local: LocalCluster) -> None:
+@contextmanager
+def streaming(local: LocalCluster) -> Iterator["subprocess.Popen[bytes]"]:
+    """Stream a new slot during the block, after which the same writer has to accept writes."""
     allow_replication(local)
     local.ask(f"select pg_create_logical_replication_slot('{SLOT}', 'test_decoding')")
-    epoch, slot = local.status()["epoch"], ["--dbname", local.uri(), "--slot", SLOT]
-    with subprocess.Popen([programs("18") / "pg_recvlogical", *slot, "--start", "--file", os.devnull]) as consumer:
+    epoch = local.status()["epoch"]
+    options = ["--dbname", local.uri(), "--slot", SLOT, "--status-interval", "1", "--fsync-interval", "1"]
+    with subprocess.Popen([programs("18") / "pg_recvlogical", *options, "--start", "--file", os.devnull]) as consumer:
         try:
             local.until(lambda: is_streaming(local), "the consumer does not connect")
-            consumer.send_signal(signal.SIGSTOP)
-            assert f"have not confirmed the last commits within 20 s: {SLOT}" in refuse(local, *UPGRADE)
+            yield consumer
         finally:
             consumer.kill()
     local.until(lambda: local.ask("show default_transaction_read_only") == ["off"], "the database stays read-only")
-    local.ask("create table written (id int)")
+    local.ask("create table written (id int); drop table written")
     assert local.status()["epoch"] == epoch
     local.until(lambda: not is_streaming(local), "the slot stays in use")
     local.ask(f"select pg_drop_replication_slot('{SLOT}')")
+
+
+def test_a_consumer_that_does_not_confirm_fails_the_check(local: LocalCluster) -> None:
+    with streaming(local) as consumer:
+        consumer.send_signal(signal.SIGSTOP)
+        assert f"have not confirmed the last commits within 75 s: {SLOT}" in refuse(local, *UPGRADE, "--check")
+
+
+def test_a_consumer_that_stops_in_the_cut_over(local: LocalCluster) -> None:
+    with streaming(local) as consumer, psycopg.connect(local.uri()) as session, begin(local, *UPGRADE) as command:
+        session.execute("select 1")  # the writer waits for this transaction
+        next(line for line in command.stdout if "switching: " in line)
+        consumer.send_signal(signal.SIGSTOP)
+        session.close()
+        assert re.search(
+            f"have not confirmed the last commits within 2. s: {SLOT}", command.communicate(timeout=240)[0]
+        )
+
+
+def test_a_warning_of_pg_upgrade_is_a_note(local: LocalCluster) -> None:
+    local.ask("create table names (name text collate pg_c_utf8); create index folded on names (lower(name))")
+    assert re.search("note: a new version of Unicode .*public.folded", follow(local, *UPGRADE, "--check", faults={}))
+    local.ask("drop table names")
 
 
 def test_a_disk_that_is_full_in_the_cut_over(local: LocalCluster) -> None:

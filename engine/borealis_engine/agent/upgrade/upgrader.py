@@ -72,6 +72,7 @@ class Upgrader:
         self._status = UpgraderStatus(attempt="", stage=UpgraderStage.PREPARING)
         self._asked, self._after = asyncio.Event(), NOBODY  # by the `CutoverRequest` of the present attempt
         self._leadership: Leadership | None = None  # while it switches
+        self._online_s = 0.0  # `Converted.online_s` of the last conversion
 
     @property
     def status(self) -> InstanceStatus:
@@ -137,7 +138,7 @@ class Upgrader:
             rehearsed = await self._convert(rehearsal, upgrade, Point(), NOBODY)
             identifier, largest = rehearsed.image.system_identifier, largest_blob(self._members.config)
             await rehearsed.make_image(DRAFT, NOBODY, system_identifier=identifier, made_at=0.0, largest_blob=largest)
-            self._report(rehearsed_s=round(time.monotonic() - began, 1))
+            self._report(rehearsed_s=round(time.monotonic() - began - self._online_s, 1))
         async with self._switch(rehearsed) as leadership:
             elected = leadership.elected.result()
             converting = self._convert(stack, upgrade, Point(lsn=elected.end), elected.epoch)
@@ -175,8 +176,10 @@ class Upgrader:
             origin=replica.records.history[0].start,
             epoch=epoch,
             tell=self._tell,
+            is_rehearsal=epoch == NOBODY,
         )
         converted = await upgrade.convert(replica.server, conversion)
+        self._online_s = converted.online_s
         self._report(message="making the page image", notes=converted.notes)
         await asyncio.to_thread(recovered.capture.follow_links, conversion.new)
         return await recovered.seal(self._engine, conversion.new, converted.lowest)

@@ -1,8 +1,4 @@
-"""Keeps logical slots in the database itself, so that the WAL carries them to each replica, page image and region.
-
-They are rows of the shared catalog pg_shseclabel that label no object. Unlike a table, a catalog is in no publication
-and no dump, and no user can lock or change it.
-"""
+"""Keeps logical slots among the database's own records (`sql.records`)."""
 
 import json
 import logging
@@ -12,16 +8,11 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.postgres.slots.state_file import SlotState
-from borealis_engine.postgres.sql.session import Session, rows
+from borealis_engine.postgres.sql.records import Kind, Record, delete_records, put_record, read_records, render_query
+from borealis_engine.postgres.sql.session import Session
 
 log = logging.getLogger(__name__)
-_CLASS: Final = "'pg_replication_slots'::regclass"
-STORED: Final = f"from pg_shseclabel where objoid = 0 and classoid = {_CLASS}"
-_PUT: Final = f"""
-    with old as (update pg_shseclabel set label = %(label)s
-        where objoid = 0 and classoid = {_CLASS} and provider = %(name)s returning 1)
-    insert into pg_shseclabel select 0, {_CLASS}, %(name)s, %(label)s where not exists (select from old)
-"""
+STORED: Final = f"from {render_query(Kind.SLOT)} stored"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,10 +40,10 @@ class StoredSlot:
 async def read_slots(connection: Session) -> dict[str, StoredSlot]:
     """Return the slots by name. One that cannot be read is left out, so its consumer does not find it."""
     found = dict[str, StoredSlot]()
-    for name, label in await rows(connection, f"select provider, label {STORED}"):
+    for _, name, label, _ in await read_records(connection, Kind.SLOT):
         try:
-            raw = json.loads(str(label))
-            found[str(name)] = StoredSlot(
+            raw = json.loads(label)
+            found[name] = StoredSlot(
                 state=SlotState(b64decode(raw["state"])),
                 snapshot=b64decode(raw["snapshot"]),
                 major=raw["major"],
@@ -70,10 +61,11 @@ async def read_slots(connection: Session) -> dict[str, StoredSlot]:
 async def put_slot(connection: Session, name: str, slot: StoredSlot) -> None:
     """Add or replace a slot."""
     files = {"state": b64encode(slot.state.content).decode(), "snapshot": b64encode(slot.snapshot).decode()}
-    label = json.dumps({**asdict(slot), **files})
-    await connection.execute(_PUT.encode(), {"name": name, "label": label})
+    fields = {key: value for key, value in asdict(slot).items() if key != "landing" or value}
+    label = json.dumps({**fields, **files})
+    await put_record(connection, Record(Kind.SLOT, name, label))
 
 
 async def delete_slots(connection: Session, name: str | None = None) -> None:
     """Delete one slot, or all."""
-    await connection.execute(f"delete {STORED} and provider = coalesce(%s, provider)".encode(), (name,))
+    await delete_records(connection, Kind.SLOT, name)

@@ -3,13 +3,14 @@
 These sessions are the superuser's in databases of users, so the rules of `extensions.creation` hold.
 """
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Collection, Mapping
 from typing import Final
 
 import psycopg
 from psycopg import sql
 
 from borealis_engine.contract.proxy import PROXY_ROLE
+from borealis_engine.postgres.sql.records import put_record
 from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
 from borealis_engine.postgres.upgrade.survey import SORTED, DatabaseSurvey, ServerSurvey, SubscriptionState, abridge
 
@@ -20,9 +21,9 @@ _OWNER: Final = sql.SQL("""
     from changed c, pg_database d where datname = current_database()
 """)
 _OUTDATED: Final = """
-    select extname, rolname from pg_extension join pg_roles r on r.oid = extowner
+    select extname, rolname, rolsuper from pg_extension join pg_roles r on r.oid = extowner
         join pg_available_extensions a on a.name = extname
-    where not rolsuper and extversion <> default_version order by extname
+    where extversion <> default_version order by extname
 """
 _UNMANAGED: Final = f"""
     select r.rolname, exists (select from pg_auth_members where roleid = r.oid and member = m.oid)
@@ -91,12 +92,16 @@ async def _carry_subscription(connection: Session, it: SubscriptionState) -> Non
     await connection.execute(_TABLES, given)
 
 
-async def update_extensions(connection: Session, database: str) -> AsyncIterator[str]:
-    """Update the extensions of users as their owners, and yield a note for each that fails.
+async def update_extensions(connection: Session, database: str, listed: Collection[str]) -> AsyncIterator[str]:
+    """Update the extensions of users as their owners, and yield a note for each that keeps its version.
 
-    The next writer updates those of `spec.extensions` that the superuser owns.
+    The next writer updates those that the superuser owns, if they are `listed` in `spec.extensions`.
     """
-    for name, owner in await rows(connection, _OUTDATED):
+    for name, owner, is_of_superuser in await rows(connection, _OUTDATED):
+        if is_of_superuser:
+            if name not in listed:
+                yield f"in database {database}, extension {name} keeps its version; list it in spec.extensions"
+            continue
         try:
             async with connection.transaction():
                 await connection.execute(sql.SQL("set local role {}").format(sql.Identifier(str(owner))))
@@ -107,10 +112,10 @@ async def update_extensions(connection: Session, database: str) -> AsyncIterator
             yield f"in database {database}, extension {name} keeps its version: {error.diag.message_primary}"
 
 
-async def carry_role_records(connection: Session, survey: ServerSurvey) -> None:
-    """Restore which roles a DatabaseRole manages. Roles keep their OIDs."""
-    for record in survey.role_records:
-        await connection.execute("insert into pg_shseclabel values (%s, 'pg_roles'::regclass, %s, %s)", record)
+async def carry_records(connection: Session, survey: ServerSurvey) -> None:
+    """Restore Borealis's own records, such as which roles a DatabaseRole manages. Roles keep their OIDs."""
+    for record in survey.records:
+        await put_record(connection, record)
 
 
 async def grant_administration(connection: Session, master: str) -> AsyncIterator[str]:

@@ -42,8 +42,8 @@ from borealis_engine.postgres.sql.session import OWN_AGAIN, POLL_S, SqlAddress, 
 from borealis_engine.postgres.upgrade import carrying
 from borealis_engine.postgres.upgrade.pg_upgrade import prepare_template, run_pg_upgrade
 from borealis_engine.postgres.upgrade.slot_transfer import create_slots, store_slots
-from borealis_engine.postgres.upgrade.statistics import mark_incomplete
-from borealis_engine.postgres.upgrade.survey import ServerSurvey, list_obstacles, take_survey
+from borealis_engine.postgres.upgrade.statistics import mark_incomplete, rehearse_statistics
+from borealis_engine.postgres.upgrade.survey import ServerSurvey, list_emptied, list_obstacles, take_survey
 from borealis_engine.sql_engine.major_upgrade import Conversion, Converted
 from borealis_engine.sql_engine.parameters import replace_refused
 from borealis_engine.sql_engine.server import Server
@@ -62,6 +62,7 @@ class PostgresUpgrade:
         self.source, target = PostgresEngine(old), PostgresEngine(new)
         self._old, self._new, self._setup, self._master = old, new, setup.beside("source"), task.master_username
         self._installation = find_installation(new)
+        self._extensions = task.settings.extensions
         settings = replace(task.settings, runs_jobs=False)
 
         def vet(engine: PostgresEngine, parameters: Mapping[str, str]) -> Vetted:
@@ -101,17 +102,24 @@ class PostgresUpgrade:
         await asyncio.gather(server.shut_down(is_current=True), asyncio.to_thread(self._initialize, conversion, survey))
         tell("running pg_upgrade")
         settings = self._choose_settings(survey)
-        await run_pg_upgrade(
+        warnings = await run_pg_upgrade(
             self._old, self._new, conversion, settings=settings, sockets=setup.run, account=setup.account
         )
         tell(f"starting PostgreSQL {self._new.major}")
         async with self._start(conversion) as (postmaster, sql_address):
             with sql_errors():
-                notes = await self._carry(sql_address, survey)
+                notes = [*warnings, *list_emptied(survey), *await self._carry(sql_address, survey)]
+                async with session(sql_address) as connection:
+                    await mark_incomplete(connection, notes)
+                began = time.monotonic()
+                if conversion.is_rehearsal:
+                    tell("analyzing the tables")
+                    notes += await rehearse_statistics(sql_address)
+                online_s = time.monotonic() - began
                 lowest = await _transfer_slots(sql_address, survey, conversion)
             if await recovery.shut_down(postmaster, conversion.new) >= lowest:
                 raise CommandFailed("the new server has written more WAL than expected: see its background workers")
-        return Converted(lowest=lowest, notes=tuple(notes))
+        return Converted(lowest=lowest, notes=tuple(notes), online_s=online_s)
 
     def _initialize(self, conversion: Conversion, survey: ServerSurvey) -> None:
         """Create the new directory. pg_upgrade copies each database from template0, so that gets what views need."""
@@ -167,12 +175,12 @@ class PostgresUpgrade:
                 await connection.execute(OWN_AGAIN)
                 obstacles += filter(None, [await carrying.find_reordered(connection, name, database)])
                 await carrying.carry_database(connection, database, source=self._old.major)
-                notes += [note async for note in carrying.update_extensions(connection, name)]
+                listed = self._extensions.get(name, ())
+                notes += [note async for note in carrying.update_extensions(connection, name, listed)]
         if obstacles:
             raise UpgradeBlocked(*obstacles)
         async with session(sql_address) as connection:
-            await carrying.carry_role_records(connection, survey)
-            await mark_incomplete(connection)
+            await carrying.carry_records(connection, survey)
             if self._old.major < OPTIONS_SINCE:
                 notes += [note async for note in carrying.grant_administration(connection, self._master)]
         return notes

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import re
+import shutil
 import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -27,6 +28,9 @@ _SESSION: Final = (
     *(f"{kind}_timeout=0" for kind in ("statement", "lock", "idle_session", "idle_in_transaction_session")),
 )
 _OUTPUT: Final = "pg_upgrade_output.d"  # in the new directory
+_WARNINGS: Final = {  # by the name of a list in it
+    "unicode_dependent_rels": "a new version of Unicode may affect these relations, so reindex or validate them"
+}
 _CHATTER: Final = re.compile(
     r".*\s(ok|skipped)|-+|Performing .*|Failure, exiting|Consult the last few lines.*|the probable cause.*|/.*"
     r"|If pg_upgrade fails after.*|new cluster before continuing\.|child process exited.*|\*failure\*"
@@ -53,8 +57,8 @@ async def run_pg_upgrade(
     settings: Mapping[str, str],
     sockets: Path,
     account: Account | None,
-) -> None:
-    """Upgrade in link mode. Both servers run with `settings`, and the new one has no others.
+) -> list[str]:
+    """Upgrade in link mode, and return its warnings. Both servers run with `settings`; the new one has no others.
 
     Raise UpgradeBlocked with the program's own words if it fails, and CommandFailed if it is killed.
     """
@@ -67,7 +71,7 @@ async def run_pg_upgrade(
     await asyncio.to_thread(_restore_unlogged_sequences, conversion.old)
     directory.put_file(conversion.new / "postgresql.conf", render_settings(settings).encode(), account)
     command = [
-        *(program, "--link", "--no-sync", "--username", SUPERUSER, "--socketdir", str(sockets)),
+        *(program, "--link", "--no-sync", "--retain", "--username", SUPERUSER, "--socketdir", str(sockets)),
         *("--old-bindir", str(old.directory), "--old-datadir", str(conversion.old)),
         *("--new-bindir", str(new.directory), "--new-datadir", str(conversion.new)),
         *("--jobs", str(min(len(os.sched_getaffinity(0)), MOST_JOBS))),
@@ -87,6 +91,17 @@ async def run_pg_upgrade(
     if child.returncode:
         said = await asyncio.to_thread(explain_failure, (output + errors).decode(errors="replace"), conversion.new)
         raise UpgradeBlocked(f"pg_upgrade from {old.version} to {new.version} has failed: {said}")
+    return await asyncio.to_thread(take_warnings, conversion.new)
+
+
+def take_warnings(new: Path) -> list[str]:
+    """Return a note for each list of objects that a successful run has left, and delete its output. This blocks."""
+    notes = list[str]()
+    for file in sorted((new / _OUTPUT).glob("*/*.txt")):
+        meaning = _WARNINGS.get(file.stem, f"pg_upgrade warns of these objects ({file.stem})")
+        notes.append(f"{meaning}: {' '.join(file.read_text(errors='replace').split())[:LONGEST]}")
+    shutil.rmtree(new / _OUTPUT)
+    return notes
 
 
 def _open_old(data: Path, settings: Mapping[str, str], account: Account | None) -> None:

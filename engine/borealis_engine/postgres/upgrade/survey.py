@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.postgres.extensions.descriptions import Installation
 from borealis_engine.postgres.slots.store import StoredSlot, read_slots
-from borealis_engine.postgres.sql.declared.roles import RECORDS
+from borealis_engine.postgres.sql.records import CARRIED, Record, read_records
 from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
 from borealis_engine.postgres.upgrade.statistics import DATABASES
 
@@ -22,6 +22,7 @@ _UNSTABLE: Final = """
             regoper, regoperator, regproc, regprocedure}'::regtype[]
     order by 1
 """
+_UNLOGGED: Final = "select oid::regclass::text from pg_class where relkind = 'r' and relpersistence = 'u' order by 1"
 _EXTENSIONS: Final = "select extname, extowner from pg_extension where oid >= 16384 order by oid"
 _PUBLICATIONS: Final = """
     select pubname, pubowner from pg_publication join pg_roles r on r.oid = pubowner where puballtables and not rolsuper
@@ -75,6 +76,7 @@ class DatabaseSurvey:
     orders: Mapping[tuple[str, str], str]  # the version that each index was built with, by index and collation
     subscriptions: tuple[SubscriptionState, ...]
     unstable: tuple[str, ...]  # columns whose values would name other objects after the upgrade
+    unlogged: tuple[str, ...]  # tables
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,7 +85,7 @@ class ServerSurvey:
 
     databases: Mapping[str, DatabaseSurvey]
     slots: Mapping[str, StoredSlot]
-    role_records: tuple[tuple[object, ...], ...]  # the rows of `declared.roles`
+    records: tuple[Record, ...]  # Borealis's own, which pg_upgrade loses
     prepared: tuple[str, ...]
     most_relations: int  # of one database; pg_dump locks all of its tables at once
 
@@ -93,7 +95,7 @@ async def take_survey(sql_address: SqlAddress, origin: Lsn) -> ServerSurvey:
     async with session(sql_address) as connection:
         names = [str(name) for (name,) in await rows(connection, DATABASES)]
         slots = await read_slots(connection)
-        records = await rows(connection, f"select objoid, provider, label from {RECORDS}")
+        records = [record for kind in CARRIED for record in await read_records(connection, kind)]
         prepared = await rows(connection, _PREPARED)
     databases, most = dict[str, DatabaseSurvey](), 0
     for name in names:
@@ -104,7 +106,7 @@ async def take_survey(sql_address: SqlAddress, origin: Lsn) -> ServerSurvey:
     return ServerSurvey(
         databases=databases,
         slots={name: slot for name, slot in slots.items() if slot.state.is_created and slot.origin == origin},
-        role_records=tuple(records),
+        records=tuple(records),
         prepared=tuple(str(each) for (each,) in prepared),
         most_relations=most,
     )
@@ -119,6 +121,7 @@ async def _survey_database(connection: Session) -> DatabaseSurvey:
         orders={(str(index), str(collation)): str(version) for index, collation, version, _ in sorted_by if version},
         subscriptions=tuple(map(SubscriptionState._make, await rows(connection, _SUBSCRIPTIONS))),
         unstable=tuple(str(column) for (column,) in await rows(connection, _UNSTABLE)),
+        unlogged=tuple(str(table) for (table,) in await rows(connection, _UNLOGGED)),
     )
 
 
@@ -141,6 +144,13 @@ def list_obstacles(survey: ServerSurvey, target: Installation, major: int) -> It
         for each in database.subscriptions:
             if each.is_copying:
                 yield f"in database {name}, subscription {each.name} still copies tables; wait for that, or drop it"
+
+
+def list_emptied(survey: ServerSurvey) -> Iterator[str]:
+    """Yield a note for each database whose unlogged tables lose their rows."""
+    for name, database in survey.databases.items():
+        if database.unlogged:
+            yield f"in database {name}, unlogged tables are empty after the upgrade: {abridge(database.unlogged)}"
 
 
 def abridge(names: tuple[str, ...]) -> str:

@@ -166,6 +166,17 @@ async def test_parameters_are_tried_and_a_transaction_beyond_the_limit_is_refuse
     assert await ask(pods.writer, SPEC, in_force) == [(2 << 30, "utf8mb4_0900_ai_ci")]
 
 
+async def test_a_refused_value_keeps_the_last_accepted_one(pods):
+    good = PARAMETERS | {"innodb_io_capacity": "321", "time_zone": "+02:00"}
+    await pods.tune(**good)
+    wrong = {"innodb_io_capacity": "much", "time_zone": "Mars/Olympus"}
+    assert await pods.writer.put(names.SETTINGS, Settings(parameters=good | wrong, fallbacks=good).to_json()) == 200
+    refused = (await pods.writer.status()).refused
+    assert [refused[name].endswith(f"(it remains {good[name]})") for name in wrong] == [True, True]
+    assert await as_agent(pods.writer, "select @@innodb_io_capacity, @@global.time_zone") == [(321, "+02:00")]
+    await pods.tune()
+
+
 async def test_parameters_mean_the_same_on_a_running_server_and_at_a_start(pods):
     rounded = {"max_allowed_packet": "100000000", "max_user_connections": "2"}
     status = await pods.tune(time_zone="Mars/Olympus", **rounded, authentication_policy="none_such")

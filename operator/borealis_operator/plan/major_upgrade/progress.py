@@ -154,7 +154,9 @@ def _fail(facts: Facts, state: UpgradeState, *obstacles: str) -> UpgradeState:
 def _finish(facts: Facts, state: UpgradeState) -> UpgradeState:
     writer = facts.writer.instance_status if facts.writer and facts.writer.serves(Role.WRITER) else None
     if facts.follows or (writer and not writer.analyzing):
-        return replace(state, step=UpgradeStep.COMPLETED, message=f"the cluster runs {state.to}")
+        notes = tuple(dict.fromkeys((*state.notes, *(writer.upgrade_notes if writer else ()))))
+        more = "; status.upgrade.notes lists what is left to do" if notes else ""
+        return replace(state, step=UpgradeStep.COMPLETED, message=f"the cluster runs {state.to}{more}", notes=notes)
     if writer is None:
         return state
     return replace(state, step=UpgradeStep.ANALYZING, message="the writer serves, and collects statistics")
