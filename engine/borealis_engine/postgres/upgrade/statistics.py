@@ -22,6 +22,7 @@ CARRIED_SINCE: Final = 18  # the major version whose pg_upgrade keeps statistics
 AGAIN_S: Final = 2.0
 MOST_NOTES: Final = 50  # about tables; they are part of each status
 LONGEST: Final = 200  # characters of an error
+_REMEDY: Final = "correct that, and run it again"
 _MARK: Final = Record(Kind.UPGRADE, "borealis", "analyze")
 _NOTES: Final = "notes"  # the key of a JSON list
 DATABASES: Final = "select datname from pg_database where datallowconn and datconnlimit <> -2 order by 1"  # -2: invalid
@@ -88,9 +89,7 @@ async def _analyze_all(sql_address: SqlAddress, stage: str) -> list[str]:
             await connection.execute(f"{OWN_AGAIN}; set synchronous_commit = off; {stage}".encode())
             for (table,) in await rows(connection, _TABLES, (sql_address.major < CARRIED_SINCE,)):
                 if why := await _analyze(connection, str(table)):
-                    notes.append(
-                        f"in database {database}, ANALYZE fails for table {table}: {why}; correct that, and run it again"
-                    )
+                    notes.append(f"in database {database}, ANALYZE fails for table {table}: {why}; {_REMEDY}")
                     log.warning("%s", notes[-1])
     if len(notes) > MOST_NOTES:
         notes[MOST_NOTES:] = [f"ANALYZE fails for {len(notes) - MOST_NOTES} more tables; the agent's log names them"]

@@ -46,15 +46,22 @@ def choose_values(facts: Facts) -> ParameterValues:
     spec = facts.cluster.spec
     asked = spec.sorted_parameters
     accepted = {name: value for name, value in spec.accepted_parameters.items() if name not in asked.switch_names}
-    holds = list(_list_holds(asked.passed, accepted, list_logical_slots(facts)))
+    unreadable = {name: value for name, value in accepted.items() if _is_unreadable(facts, name)}
+    passed = {**asked.passed, **unreadable}
+    holds = list(_list_holds(passed, accepted, list_logical_slots(facts)))
     kept = {hold.name: hold.value for hold in holds}
-    wanted = {**asked.passed, **kept}
+    wanted = passed | kept
     fallbacks = accepted | kept
     return ParameterValues(
         wanted=wanted,
         fallbacks={} if fallbacks == wanted else fallbacks,
         held={hold.name: _explain(hold) for hold in holds},
     )
+
+
+def _is_unreadable(facts: Facts, name: str) -> bool:
+    """Return whether the parser has left a parameter out (`api.forgiving`)."""
+    return not {"spec.parameters", f"spec.parameters.{name}"}.isdisjoint(facts.cluster.wrong_fields)
 
 
 def _list_holds(asked: Mapping[str, str], accepted: Mapping[str, str], slots: Sequence[SlotStatus]) -> Iterator[_Hold]:

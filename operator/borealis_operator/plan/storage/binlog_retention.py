@@ -7,6 +7,8 @@ start of the notice, so it outlasts the operator.
 from collections.abc import Iterator
 from typing import Final
 
+from borealis_engine.contract.consumers import BINLOG_RETENTION
+
 from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
@@ -18,19 +20,25 @@ NOTICE_S: Final = 3600.0
 
 def choose_binlog_retention(facts: Facts) -> float:
     """Return the seconds of binlog that the volume is to keep now."""
-    asked = facts.cluster.spec.binlog_retention_s
+    asked = _read_asked(facts)
     return asked if facts.now >= _find_deadline(facts) else max(asked, _read_retention(facts))
 
 
 def retention_conditions(facts: Facts) -> Iterator[Condition]:
     """Say when a shorter retention takes effect; nothing if none is pending."""
     hours = round(_read_retention(facts) / 3600)
-    if facts.cluster.spec.binlog_retention_s < _read_retention(facts):
+    if _read_asked(facts) < _read_retention(facts):
         message = (
             f"spec.binlogRetention: the shorter retention takes effect at {rfc3339(_find_deadline(facts))}, and "
             f"consumers that need the discarded binlog then get error 1236; set it to {hours} again to keep the binlog"
         )
         yield condition(RETENTION_APPLIED, False, "RetentionShortens", message)
+
+
+def _read_asked(facts: Facts) -> float:
+    """An invalid value changes nothing."""
+    is_invalid = BINLOG_RETENTION in facts.cluster.wrong_fields
+    return _read_retention(facts) if is_invalid else facts.cluster.spec.binlog_retention_s
 
 
 def _read_retention(facts: Facts) -> float:

@@ -187,3 +187,13 @@ async def test_a_shorter_binlog_retention_is_announced_and_can_be_taken_back(sta
         assert "BinlogRetentionApplied" not in told(stage)
     assert volume_of(stage).binlog_retention == hours * 3600
     assert "RetentionShortens" in stage.events()
+
+
+async def test_fields_that_the_operator_cannot_parse_keep_their_values(stage):
+    stage.declare({"engine": "mysql", "readers": 1, "binlogRetention": 72, "parameters": {"long_query_time": "2"}})
+    await stage.settle()
+    change(stage, binlogRetention="72h")
+    await ask(stage, {"long_query_time": 0.5})
+    stage.now += 7200
+    assert (await read_new_pod(stage)).parameters == {"long_query_time": "2"}
+    assert volume_of(stage).binlog_retention == 72 * 3600
