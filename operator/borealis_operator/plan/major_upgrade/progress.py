@@ -21,14 +21,6 @@ from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Agenda
-from borealis_operator.plan.major_upgrade.request import (
-    Assignment,
-    explain_missing_image,
-    find_assignment,
-    find_departure,
-    find_leading_upgrader,
-    find_state,
-)
 from borealis_operator.plan.major_upgrade.drain import (
     CONFIRMING,
     UNREHEARSED,
@@ -36,6 +28,14 @@ from borealis_operator.plan.major_upgrade.drain import (
     find_drain_rehearsal,
     is_writer_too_old,
     lacks_drain_rehearsal,
+)
+from borealis_operator.plan.major_upgrade.request import (
+    Assignment,
+    explain_missing_image,
+    find_assignment,
+    find_departure,
+    find_leading_upgrader,
+    find_state,
 )
 from borealis_operator.plan.restarts import describe_hold
 from borealis_operator.plan.running import find_ailment

@@ -18,6 +18,7 @@ from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.materializer import place_beside_instances, request_beside_instances
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
+from borealis_operator.plan.major_upgrade.drain import is_drain_rehearsal_due
 from borealis_operator.plan.major_upgrade.request import (
     SILENT_S,
     Assignment,
@@ -30,7 +31,6 @@ from borealis_operator.plan.major_upgrade.request import (
     is_switching,
     list_upgraders,
 )
-from borealis_operator.plan.major_upgrade.drain import is_drain_rehearsal_due
 from borealis_operator.render.upgrader import render_upgrader_pod
 
 
