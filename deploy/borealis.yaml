@@ -1334,7 +1334,7 @@ spec:
                   description: >-
                     For MySQL, the number of hours of binlog that each instance offers to external replicas and change data
                     capture consumers. The volume retains it. If omitted, an instance offers only the last 256 MiB of its own
-                    binlog.
+                    binlog. A reduction takes effect after one hour.
                   type: integer
                   minimum: 0
                   maximum: 2160
@@ -2376,6 +2376,21 @@ spec:
                   items:
                     description: Name of a pod.
                     type: string
+                acceptedParameters:
+                  description: >-
+                    The parameters that every instance has accepted. If a new value in spec.parameters is refused, the
+                    parameter keeps the value in this list.
+                  type: array
+                  items:
+                    description: One parameter.
+                    type: object
+                    properties:
+                      name:
+                        description: Name of the parameter.
+                        type: string
+                      value:
+                        description: Its last accepted value.
+                        type: string
                 replicationSlots:
                   description: The writer's replication slots, up to 100. Their sizes are refreshed once a minute.
                   type: array
@@ -2932,6 +2947,7 @@ spec:
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
                     EngineVersionCurrent after a major upgrade that has failed or was undone;
                     TablesHaveKeys while a table of MySQL has no primary key; SlotsHealthy with replication slots;
+                    BinlogRetentionApplied while a reduction of binlogRetention is pending;
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Paused and CapacityFollowsLoad with spec.serverless;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;

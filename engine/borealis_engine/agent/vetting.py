@@ -74,7 +74,10 @@ class Vetting:
         if not parameters:
             return Vetted()
         key = frozenset(parameters.items())
-        vetted = self._results.pop(key, None) or await asyncio.to_thread(self._engine.vet, self._setup, parameters)
+        if key in self._results:
+            vetted = self._results.pop(key)
+        else:
+            vetted = await asyncio.to_thread(self._engine.vet, self._setup, parameters)
         self._results[key] = vetted
         for old in list(self._results)[:-REMEMBERED]:
             del self._results[old]

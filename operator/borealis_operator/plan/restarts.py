@@ -6,11 +6,12 @@ Only rollouts ask this module. Repairs and failovers never wait for a window.
 from collections.abc import Iterable
 from typing import Final
 
+from borealis_engine.contract.versions import Level
+
 from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.maintenance import read_image
 from borealis_operator.api.upgrade import UPGRADE, UpgradeStep, read_upgrade_state
 from borealis_operator.plan.facts import Facts, Pod
-from borealis_operator.plan.major_upgrade.drain import choose_writer_level
 from borealis_operator.render.objects import rfc3339
 
 SCHEDULED: Final = "Scheduled"  # the reason of a rollout's condition while the window holds it back
@@ -47,6 +48,13 @@ def is_upgrade_wanted(facts: Facts) -> bool:
         and (writer is None or writer.protocol < choose_writer_level(facts))
     )
     return cluster.spec.auto_upgrade or cluster.applies_maintenance or is_needed
+
+
+def choose_writer_level(facts: Facts) -> Level:
+    """Return the level that a writer needs for a major upgrade. Earlier ones cannot drain the slot of Debezium."""
+    writer = facts.writer.instance_status if facts.writer else None
+    slots = writer.consumers.slots if writer and writer.consumers else ()
+    return Level.SAFEGUARDS if any(slot.is_logical_and_valid for slot in slots) else Level.MAJOR_UPGRADE
 
 
 def image_of(facts: Facts, pod: Pod) -> str:

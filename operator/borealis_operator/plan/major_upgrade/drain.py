@@ -16,11 +16,6 @@ UNREHEARSED: Final = (
 )
 
 
-def choose_writer_level(facts: Facts) -> Level:
-    """Return the level that a writer needs to depart. Earlier ones wait in vain for a consumer such as Debezium."""
-    return Level.SAFEGUARDS if _list_slots(facts) else Level.MAJOR_UPGRADE
-
-
 def explain_drain_blocker(facts: Facts) -> str:
     """Say why the writer cannot begin a drain, or its rehearsal; empty if it can."""
     writer = _find_writer(facts)

@@ -24,10 +24,10 @@ from borealis_operator.plan.instances.parameter_values import choose_values
 from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait
 from borealis_operator.plan.major_upgrade.drain import (
     CONFIRMING,
-    choose_writer_level,
     explain_drain_blocker,
     lacks_drain_rehearsal,
 )
+from borealis_operator.plan.restarts import choose_writer_level
 from borealis_operator.render.secrets import render_extensions
 from borealis_operator.render.upgrader import render_task
 
