@@ -8,11 +8,18 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.postgres.slots.state_file import SlotState
-from borealis_engine.postgres.sql.records import Kind, Record, delete_records, put_record, read_records, render_query
+from borealis_engine.postgres.sql.records import (
+    CatalogRecord,
+    Subject,
+    delete_records,
+    put_record,
+    read_records,
+    render_query,
+)
 from borealis_engine.postgres.sql.session import Session
 
 log = logging.getLogger(__name__)
-STORED: Final = f"from {render_query(Kind.SLOT)} stored"
+STORED: Final = f"from {render_query(Subject.SLOT)} stored"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,7 +47,7 @@ class StoredSlot:
 async def read_slots(connection: Session) -> dict[str, StoredSlot]:
     """Return the slots by name. One that cannot be read is left out, so its consumer does not find it."""
     found = dict[str, StoredSlot]()
-    for _, name, label, _ in await read_records(connection, Kind.SLOT):
+    for _, name, label, _ in await read_records(connection, Subject.SLOT):
         try:
             raw = json.loads(label)
             found[name] = StoredSlot(
@@ -63,9 +70,9 @@ async def put_slot(connection: Session, name: str, slot: StoredSlot) -> None:
     files = {"state": b64encode(slot.state.content).decode(), "snapshot": b64encode(slot.snapshot).decode()}
     fields = {key: value for key, value in asdict(slot).items() if key != "landing" or value}
     label = json.dumps({**fields, **files})
-    await put_record(connection, Record(Kind.SLOT, name, label))
+    await put_record(connection, CatalogRecord(Subject.SLOT, name, label))
 
 
 async def delete_slots(connection: Session, name: str | None = None) -> None:
     """Delete one slot, or all."""
-    await delete_records(connection, Kind.SLOT, name)
+    await delete_records(connection, Subject.SLOT, name)

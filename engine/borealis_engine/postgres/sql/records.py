@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from borealis_engine.postgres.sql.session import Session, rows
 
 
-class Kind(StrEnum):
+class Subject(StrEnum):
     """The class of a row, by name: its OID may differ between major versions."""
 
     SLOT = "pg_replication_slots"  # `slots.store`
@@ -20,7 +20,9 @@ class Kind(StrEnum):
     OWNING = "pg_auth_members"  # `declared.records`
 
 
-CARRIED: Final = tuple(kind for kind in Kind if kind not in (Kind.SLOT, Kind.UPGRADE))  # an upgrade rewrites those
+CARRIED: Final = tuple(
+    kind for kind in Subject if kind not in (Subject.SLOT, Subject.UPGRADE)
+)  # an upgrade rewrites those
 _SAME: Final = "classoid = %(kind)s::regclass and objoid = %(role)s and provider = %(key)s"
 _PUT: Final = f"""
     with old as (update pg_shseclabel set label = %(value)s where {_SAME} returning 1)
@@ -28,36 +30,36 @@ _PUT: Final = f"""
 """
 
 
-class Record(NamedTuple):
+class CatalogRecord(NamedTuple):
     """One row. Kind, key and role identify it."""
 
-    kind: Kind
+    kind: Subject
     key: str
     value: str
     role: int = 0  # the OID of the role that it describes, if any
 
 
-def render_query(kind: Kind) -> str:
+def render_query(kind: Subject) -> str:
     """Return a subquery with the columns key, value and role."""
     columns = "provider as key, label as value, objoid as role"
     return f"(select {columns} from pg_shseclabel where classoid = '{kind}'::regclass)"
 
 
-async def read_records(connection: Session, kind: Kind, *, role: int | None = None) -> list[Record]:
+async def read_records(connection: Session, kind: Subject, *, role: int | None = None) -> list[CatalogRecord]:
     """Return the records of a kind, or only those of one role."""
     query = (
         f"select key, value, role from {render_query(kind)} r where role = coalesce(%s::oid, role) order by role, key"
     )
     found = await rows(connection, query, (role,))
-    return [Record(kind, str(key), str(value), int(str(oid))) for key, value, oid in found]
+    return [CatalogRecord(kind, str(key), str(value), int(str(oid))) for key, value, oid in found]
 
 
-async def put_record(connection: Session, record: Record) -> None:
+async def put_record(connection: Session, record: CatalogRecord) -> None:
     """Add or replace a record, in one statement."""
     await connection.execute(_PUT.encode(), {**record._asdict(), "kind": record.kind.value})
 
 
-async def delete_records(connection: Session, kind: Kind, key: str | None = None, *, role: int = 0) -> None:
+async def delete_records(connection: Session, kind: Subject, key: str | None = None, *, role: int = 0) -> None:
     """Delete the record with a key, or those with any key."""
     statement = (
         "delete from pg_shseclabel where classoid = %s::regclass and objoid = %s and provider = coalesce(%s, provider)"
@@ -71,4 +73,4 @@ async def delete_orphans(connection: Session) -> None:
         delete from pg_shseclabel where classoid = any(%s::regclass[]) and objoid <> 0
             and not exists (select from pg_authid where oid = objoid)
     """
-    await connection.execute(statement, ([kind.value for kind in Kind],))
+    await connection.execute(statement, ([kind.value for kind in Subject],))

@@ -14,7 +14,7 @@ import psycopg
 from psycopg import sql
 
 from borealis_engine.host.errors import ServerDied
-from borealis_engine.postgres.sql.records import Kind, Record, delete_records, put_record, read_records
+from borealis_engine.postgres.sql.records import CatalogRecord, Subject, delete_records, put_record, read_records
 from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
 
 log = logging.getLogger(__name__)
@@ -23,7 +23,7 @@ AGAIN_S: Final = 2.0
 MOST_NOTES: Final = 50  # about tables; they are part of each status
 LONGEST: Final = 200  # characters of an error
 _REMEDY: Final = "correct that, and run it again"
-_MARK: Final = Record(Kind.UPGRADE, "borealis", "analyze")
+_MARK: Final = CatalogRecord(Subject.UPGRADE, "borealis", "analyze")
 _NOTES: Final = "notes"  # the key of a JSON list
 DATABASES: Final = "select datname from pg_database where datallowconn and datconnlimit <> -2 order by 1"  # -2: invalid
 _TABLES: Final = """
@@ -61,7 +61,7 @@ async def complete_statistics(sql_address: SqlAddress) -> tuple[str, ...]:
 
 async def _analyze_marked(sql_address: SqlAddress) -> tuple[str, ...]:
     async with session(sql_address) as connection:
-        stored = {record.key: record.value for record in await read_records(connection, Kind.UPGRADE)}
+        stored = {record.key: record.value for record in await read_records(connection, Subject.UPGRADE)}
     notes = tuple(json.loads(stored.get(_NOTES, "[]")))
     if _MARK.key not in stored:
         return notes
@@ -69,7 +69,7 @@ async def _analyze_marked(sql_address: SqlAddress) -> tuple[str, ...]:
         await _analyze_all(sql_address, _ROUGH)
     notes += tuple(await _analyze_all(sql_address, _FULL))
     async with session(sql_address) as connection, connection.transaction():
-        await delete_records(connection, Kind.UPGRADE)
+        await delete_records(connection, Subject.UPGRADE)
         await _put_notes(connection, notes)
     log.info("the statistics are collected after the major upgrade")
     return notes
@@ -77,7 +77,7 @@ async def _analyze_marked(sql_address: SqlAddress) -> tuple[str, ...]:
 
 async def _put_notes(connection: Session, notes: Sequence[str]) -> None:
     if notes:
-        await put_record(connection, Record(Kind.UPGRADE, _NOTES, json.dumps(list(notes))))
+        await put_record(connection, CatalogRecord(Subject.UPGRADE, _NOTES, json.dumps(list(notes))))
 
 
 async def _analyze_all(sql_address: SqlAddress, stage: str) -> list[str]:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.postgres.extensions.descriptions import Installation
 from borealis_engine.postgres.slots.store import StoredSlot, read_slots
-from borealis_engine.postgres.sql.records import CARRIED, Record, read_records
+from borealis_engine.postgres.sql.records import CARRIED, CatalogRecord, read_records
 from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
 from borealis_engine.postgres.upgrade.statistics import DATABASES
 
@@ -85,7 +85,7 @@ class ServerSurvey:
 
     databases: Mapping[str, DatabaseSurvey]
     slots: Mapping[str, StoredSlot]
-    records: tuple[Record, ...]  # Borealis's own, which pg_upgrade loses
+    records: tuple[CatalogRecord, ...]  # Borealis's own, which pg_upgrade loses
     prepared: tuple[str, ...]
     most_relations: int  # of one database; pg_dump locks all of its tables at once
 

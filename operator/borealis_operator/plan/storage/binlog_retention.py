@@ -1,4 +1,4 @@
-"""Give notice before a shorter `spec.binlogRetention` discards binlog.
+"""Announce a shorter `spec.binlogRetention` before it discards binlog.
 
 MySQL has no slots, so nothing shows what a disconnected consumer still needs. The condition's transition time is the
 start of the notice, so it outlasts the operator.
