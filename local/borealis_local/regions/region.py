@@ -15,7 +15,6 @@ from borealis_engine.host.signals import signal_all
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations.access import find_login
 from borealis_manage.operations.clusters import cluster_path, render_object
-from borealis_manage.operations.waiting import conditions_of
 
 from borealis_local import sessions
 from borealis_local.local_cluster import LocalCluster
@@ -85,7 +84,7 @@ class Region:
 
     def condition(self, kind: str) -> Mapping[str, str]:
         """Return a condition of the DBCluster; empty while there is none."""
-        return conditions_of(self.read()).get(kind, {})
+        return next((each for each in self.status().get("conditions", ()) if each["type"] == kind), {})
 
     def find_gateway_host(self) -> str:
         """Return the address of the gateway's Service; empty until it exists and the status has a certificate."""

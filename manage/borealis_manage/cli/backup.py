@@ -7,6 +7,7 @@ from typing import Annotated, Any, Final
 import typer
 from borealis_engine.backup.store.report import render_checked, render_summaries
 from borealis_engine.backup.store.survey import BackupSummary, Checked
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.volume import format_lsn
 
 from borealis_manage.cli import output
@@ -262,8 +263,9 @@ def restore(
 
 
 def _say_restored(made: Object, content: str, url: str) -> None:
-    status, user = made["status"], made["spec"]["masterUsername"]
-    output.say(f"{made['metadata']['name']} is ready at {status['endpoint']}, with {content}")
-    output.say(f"  the new password of {user} is in Secret {status['masterUserSecret']['name']}")
+    status = read_status(made)
+    user = made["spec"]["masterUsername"]
+    output.say(f"{made['metadata']['name']} is ready at {status.endpoint}, with {content}")
+    output.say(f"  the new password of {user} is in Secret {status.master_user_secret.name}")
     output.say(f"  it reads pages from {url} until its status.source.state is independent")
     output.say("  it has no backup of its own until you set spec.backup")

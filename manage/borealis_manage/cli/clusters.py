@@ -3,6 +3,8 @@
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.dbcluster.regions import RegionRole
+from borealis_engine.contract.dbcluster.status import read_status
 
 from borealis_manage.cli import output
 from borealis_manage.cli.options import (
@@ -47,7 +49,7 @@ def list_clusters(
     if form:
         output.show_list(found, form)
     elif found:
-        has_roles = any("role" in clusters.global_status(each) for each in found)
+        has_roles = any(read_status(each).regions.role for each in found)
         shown = slice(first, None if has_roles else COLUMNS.index("REGION"))
         output.show_columns(COLUMNS[shown], [_render_row(each)[shown] for each in found])
     else:
@@ -56,16 +58,18 @@ def list_clusters(
 
 
 def _render_row(cluster: Object) -> tuple[str, ...]:
-    metadata, status = cluster["metadata"], cluster.get("status") or {}
+    metadata = cluster["metadata"]
+    status = read_status(cluster)
     return (
         metadata["namespace"],
         metadata["name"],
         clusters.phase_of(cluster),
-        status.get("engineVersion", "-"),
+        status.engine_version or "-",
         "/".join(map(str, clusters.count_readers(cluster))),
-        status.get("storage", "-"),
+        status.storage or "-",
         output.render_age(metadata["creationTimestamp"]),
-        *(clusters.global_status(cluster).get(field, "-") for field in ("region", "role")),
+        status.regions.region or "-",
+        status.regions.role or "-",
     )
 
 
@@ -150,7 +154,7 @@ def _say_what_regions_need(cluster: str, plan: DeletionPlan) -> None:
 
 
 def _is_primary(plan: DeletionPlan) -> bool:
-    return clusters.global_status(plan.cluster).get("role") == "primary"
+    return read_status(plan.cluster).regions.role == RegionRole.PRIMARY
 
 
 def _render_question(plan: DeletionPlan, *, with_snapshots: bool) -> str:

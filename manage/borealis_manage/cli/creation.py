@@ -4,6 +4,8 @@ from dataclasses import dataclass
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.dbcluster.status import read_status
+from borealis_engine.contract.dbcluster.upgrade import UpgradeStep
 
 from borealis_manage.cli import output
 from borealis_manage.cli.options import (
@@ -19,9 +21,8 @@ from borealis_manage.cli.options import (
 from borealis_manage.cli.spec_options import SpecOptions
 from borealis_manage.cli.upgrade import follow_upgrade
 from borealis_manage.kube.client import ApiClient, Object
-from borealis_manage.operations import clusters, creation
+from borealis_manage.operations import creation
 from borealis_manage.operations.creation import ClusterPlan
-from borealis_manage.operations.maintenance import upgrades
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,18 +104,17 @@ def carry_out(
         return made
     with output.awaiting(doing, aside=aside) as progress:
         made = creation.await_cluster(client, plan.name, progress, seconds, readers=readers)
-    state = made["status"].get(upgrades.UPGRADE)  # a copy begins with the version of its source
-    return (
-        follow_upgrade(client, plan.name, state["request"], seconds)
-        if state and state["step"] not in ("declined", "completed")
-        else made
-    )
+    state = read_status(made).upgrade  # a copy begins with the version of its source
+    if state and state.step not in (UpgradeStep.DECLINED, UpgradeStep.COMPLETED):
+        return follow_upgrade(client, plan.name, state.request, seconds)
+    return made
 
 
 def _say_how_to_connect(target: Target, name: str, cluster: Object) -> None:
-    status, secondary = cluster["status"], clusters.is_secondary(cluster)
+    status = read_status(cluster)
+    secondary = status.is_secondary
     output.say(f"{name} is ready")
-    output.say("  writer    " + ("in the primary region" if secondary else f"{status['endpoint']}:{status['port']}"))
-    output.say(f"  readers   {status['readerEndpoint']}:{status['port']}")
-    output.say(f"  login     Secret {status['masterUserSecret']['name']} has user, password and URI")
+    output.say("  writer    " + ("in the primary region" if secondary else f"{status.endpoint}:{status.port}"))
+    output.say(f"  readers   {status.reader_endpoint}:{status.port}")
+    output.say(f"  login     Secret {status.master_user_secret.name} has user, password and URI")
     output.say(f"  for SQL   {target.spell(f'sql {name}' + ' --reader' * secondary)}")

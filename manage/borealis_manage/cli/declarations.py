@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
 
 from borealis_manage.cli import output
 from borealis_manage.cli.options import (
@@ -19,7 +20,6 @@ from borealis_manage.cli.options import (
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, declarations
 from borealis_manage.operations.declarations import DATABASE, ROLE
-from borealis_manage.operations.waiting import conditions_of
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Name in SQL.")]
 FilterArgument = Annotated[
@@ -197,8 +197,9 @@ def _list(
     client: ApiClient, kind: str, cluster: str, heading: str, describe: Callable[[Object], str], form: Format | None
 ) -> None:
     def render(each: Object) -> Sequence[str]:
-        ready, spec = conditions_of(each).get("Ready", {}), each["spec"]
-        state = "ready" if ready.get("status") == "True" else ready.get("message", "new")
+        ready = read_condition(each, ConditionType.READY)
+        spec = each["spec"]
+        state = "ready" if ready.is_true else ready.message or "new"
         return (
             declarations.name_in_sql(each),
             spec["clusterName"],

@@ -3,6 +3,7 @@
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.dbcluster.status import read_status
 
 from borealis_manage.cli import output
 from borealis_manage.cli.options import (
@@ -66,4 +67,5 @@ def failover(
     elif request and not wait:
         output.say(f"{cluster} will fail over")
     else:
-        output.say(f"{live['status']['writer']} is the writer of {cluster}, in epoch {live['status']['epoch']}")
+        status = read_status(live)
+        output.say(f"{status.writer} is the writer of {cluster}, in epoch {status.epoch}")

@@ -1,6 +1,7 @@
 """`borealis maintenance`, `stop` and `start`."""
 
 import typer
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
 
 from borealis_manage.cli import output
 from borealis_manage.cli.options import (
@@ -15,7 +16,6 @@ from borealis_manage.cli.options import (
 )
 from borealis_manage.operations import clusters
 from borealis_manage.operations.maintenance import restarts, stopping
-from borealis_manage.operations.waiting import conditions_of
 
 COLUMNS = ("ACTION", "STATE", "AT", "PODS", "DESCRIPTION")
 app = typer.Typer(help="List and apply pending restarts.", no_args_is_help=True, rich_markup_mode=None)
@@ -34,10 +34,10 @@ def list_pending(target: Target, cluster: ClusterArgument = "", form: OutputOpti
     live = clusters.select_cluster(client, client.namespace, cluster)
     pending = restarts.list_pending(live)
     if form:
-        output.show_list(pending, form)
+        output.show_list(restarts.copy_pending(live), form)
     elif pending:
         rows = [
-            (e["action"], e["state"], e.get("applyTime", "-"), str(len(e["pods"])), e["description"]) for e in pending
+            (each.action, each.state, each.apply_time or "-", str(len(each.pods)), each.description) for each in pending
         ]
         output.show_columns(COLUMNS, rows)
     else:
@@ -67,7 +67,7 @@ def apply(
     name = live["metadata"]["name"]
     output.note(client.locate(f"applying the pending maintenance of DBCluster {name}"))
     if (pending := restarts.list_pending(live)) and not yes and output.is_interactive():
-        output.confirm(f"Pods restart for: {'; '.join(each['description'] for each in pending)}. Continue?")
+        output.confirm(f"Pods restart for: {'; '.join(each.description for each in pending)}. Continue?")
     live = restarts.request_maintenance(client, live)
     if wait:
         with output.awaiting(f"waiting for {name}") as progress:
@@ -111,7 +111,7 @@ def stop(
     if form:
         output.show(live, form)
     else:
-        state = f"stopped: {conditions_of(live)['Stopped']['message']}" if wait else "being stopped"
+        state = f"stopped: {read_condition(live, ConditionType.STOPPED).message}" if wait else "being stopped"
         output.say(f"{cluster} is {state}; `{target.spell(f'start {cluster}')}` starts it")
 
 

@@ -3,6 +3,7 @@
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.dbcluster.conditions import read_condition
 
 from borealis_manage.cli import output
 from borealis_manage.cli.creation import CreationOptions, create_cluster
@@ -22,7 +23,6 @@ from borealis_manage.cli.options import (
 from borealis_manage.cli.spec_options import SpecOptions
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, snapshots
-from borealis_manage.operations.waiting import conditions_of
 
 COLUMNS = ("NAME", "CLUSTER", "STATUS", "TAKEN", "KEPT IN")
 SnapshotArgument = Annotated[
@@ -102,8 +102,8 @@ def _render_row(snapshot: Object, *, has_disks: bool) -> tuple[str, ...]:
     stored = status["backup"] if status.get("backup", {}).get("url") else None
     on_disks = has_disks and not (stored and stored.get("only"))
     places = ", ".join(["disks"] * on_disks + ["backup"] * bool(stored)) or "nowhere"
-    if stored and (said := conditions_of(snapshot).get("Stored")) and said["status"] != "True":
-        places += f" ({said['reason']})"
+    if stored and (said := read_condition(snapshot, "Stored")) and not said.is_true:
+        places += f" ({said.reason})"
     state = "deleting" if clusters.is_deleted(snapshot) else status.get("status", "new")
     kept = places if state == "available" else "-"
     return snapshot["metadata"]["name"], snapshot["spec"]["clusterName"], state, status.get("time", "-"), kept

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import SHUTDOWN_PHASES, Phase
 from borealis_engine.contract.encryption import INACCESSIBLE
 from borealis_engine.contract.operations import WaitReason
 from borealis_engine.contract.text import escape_line
@@ -16,6 +17,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from borealis_manage.cli import output
+from borealis_manage.operations.clusters import NEW
 from borealis_manage.operations.lifecycle import NOT_BEGUN
 from borealis_manage.operations.status.overview import (
     STOPPED,
@@ -36,10 +38,10 @@ LABEL: Final = 11
 ONE_COPY: Final = "(development profile: the data is lost if this disk is lost)"
 COLOURS: Final = {Health.OK: "green", Health.WARNING: "yellow", Health.FAILED: "red"}
 STATES: Final = {"not-responding": "no answer", "failing-over": "promoting", INACCESSIBLE: "no key"}  # shorter words
-PHASES: Final = {  # in the headline
-    "creating": "being created",
-    "deleting": "being deleted",
-    INACCESSIBLE: "stopped until its key is back",
+PHASES: Final[dict[str, str]] = {  # in the headline
+    Phase.CREATING: "being created",
+    Phase.DELETING: "being deleted",
+    Phase.INACCESSIBLE: "stopped until its key is back",
 }
 PROXY_STATES: Final = {"Ready": "ready", "Degraded": "one pod is ready", "Secondary": "runs only in the primary"}
 BEHIND: Final = 1 << 20  # bytes; a current copy under load lacks less all the time
@@ -82,7 +84,7 @@ def draw(overview: Overview, canvas: Canvas) -> RenderableType:
     across = max(1, (canvas.width - 1) // (CELL + 3))
     for first in range(0, len(overview.zones), across):
         parts.append(_draw_zones(overview, overview.zones[first : first + across], canvas))
-    if overview.status != "new":
+    if overview.status != NEW:
         facts = [(Text(f"  {label}", "bold"), words) for label, words in _list_facts(overview, canvas)]
         parts += [_hang(facts, LABEL + 2, canvas), Text()]
     for finding in overview.findings:
@@ -112,12 +114,12 @@ def _hang(rows: Sequence[tuple[Text, Text]], indent: int, canvas: Canvas) -> Tab
 def _draw_headline(overview: Overview, canvas: Canvas) -> Iterator[RenderableType]:
     phase = PHASES.get(overview.status, overview.status)
     words = f"{overview.name} is {phase.replace('-', ' ')}"
-    if overview.status == "available" and overview.health is Health.FAILED:
+    if overview.status == Phase.AVAILABLE and overview.health is Health.FAILED:
         words = f"{overview.name} is failing"
     if down := [zone.name for zone in overview.zones if zone.down]:
-        link = "but" if overview.status == "available" and overview.health is not Health.FAILED else "and"
+        link = "but" if overview.status == Phase.AVAILABLE and overview.health is not Health.FAILED else "and"
         words += f", {link} {down[0] + ' is' if len(down) == 1 else f'{len(down)} zones are'} down"
-    elif overview.status == "available" and overview.health is Health.WARNING:
+    elif overview.status == Phase.AVAILABLE and overview.health is Health.WARNING:
         words += f", with {_count(len(overview.findings), 'warning')}"
     title = canvas.text(words, f"bold {COLOURS[overview.health]}")
     about = Text(f"{overview.engine} {overview.engine_version}".strip() + f" in namespace {overview.namespace}", "dim")
@@ -192,9 +194,9 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
         return canvas.text(main) + canvas.text(f" ({rest})" if main and rest else rest, "dim")
 
     yield from ((label, fact(*parts)) for label, *parts in _list_operations(overview))
-    if overview.status == STOPPED:
+    if overview.status == Phase.STOPPED:
         yield "Stopped", fact("its disks stay", output.respell(f"`borealis start {overview.name}` starts it"))
-    elif overview.writer or overview.status not in ("stopping", "deleting"):  # otherwise no commit needs one
+    elif overview.writer or overview.status not in (Phase.STOPPING, Phase.DELETING):  # otherwise no commit needs one
         yield "Quorum", _describe_quorum(overview.quorum, canvas)
     yield from ((label, fact(*parts)) for label, *parts in _list_endpoints(overview))
     if overview.epoch and (overview.volume_size or overview.storage_used or overview.durable_lsn):
@@ -240,9 +242,9 @@ def _list_operations(overview: Overview) -> Iterator[tuple[str, ...]]:
 def _describe_backtrack(overview: Overview) -> tuple[str, str]:
     if overview.role == "secondary":
         return "only in the primary", ""
-    if overview.status == "deleting" and not overview.writer:
+    if overview.status == Phase.DELETING and not overview.writer:
         return "not possible", "the cluster is being deleted"
-    until = "its stop" if overview.status in ("stopping", STOPPED) else "now"
+    until = "its stop" if overview.status in SHUTDOWN_PHASES else "now"
     return _describe_range(overview.backtrack, "spec.backtrackWindow", until=until)
 
 
@@ -275,7 +277,7 @@ def _list_endpoints(overview: Overview) -> Iterator[tuple[str, ...]]:
         instead = "leads to the writer" if overview.writer and overview.readers <= lagging else ""
         yield "Readers", overview.reader_endpoint, ready, f"{lagging} left out for lag" if lagging else "", instead
     if overview.proxy_endpoint:
-        state = PROXY_STATES.get(overview.proxy_state, STOPPED if overview.status == STOPPED else "not ready")
+        state = PROXY_STATES.get(overview.proxy_state, STOPPED if overview.status == Phase.STOPPED else "not ready")
         yield "Proxy", overview.proxy_endpoint, state
     for custom in overview.custom_endpoints:
         members = [name.removeprefix(f"{overview.name}-") for name in custom.members]

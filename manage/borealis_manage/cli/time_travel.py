@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.dbcluster.status import read_status
 
 from borealis_manage.cli import output
 from borealis_manage.cli.creation import carry_out, say_created
@@ -84,20 +85,19 @@ def backtrack(
     path = backtracks.begin_backtrack(client, client.namespace, cluster, point)
     if wait:
         with output.awaiting(FOR_THE_OPERATOR, aside=bool(form)) as progress:
-            done = backtracks.await_backtrack(client, path, progress, timeout=timeout)
+            backtrack = backtracks.await_backtrack(client, path, progress, timeout=timeout)
     else:
-        done = client.request("GET", path)
+        backtrack = client.request("GET", path)
     if form:
-        output.show(done, form)
+        output.show(backtrack, form)
     elif not wait:
-        name = done["metadata"]["name"]  # the cluster's status does not show that a Backtrack has failed
+        name = backtrack["metadata"]["name"]  # the cluster's status does not show that a Backtrack has failed
         showing = target.spell_get(client, f"backtrack {name} -o wide")
         output.say(f"Backtrack {name} is created; `{showing}` shows the progress and the result")
     else:
         undoing = target.spell(f"backtrack {cluster} --undo")
-        output.say(
-            f"backtrack complete; the previous position was {done['status']['leftLsn']}. To undo it, run `{undoing}`"
-        )
+        left = backtrack["status"]["leftLsn"]
+        output.say(f"backtrack complete; the previous position was {left}. To undo it, run `{undoing}`")
 
 
 @on_kubernetes
@@ -151,7 +151,7 @@ def clone(
         say_created(target, name)
     else:
         age = " already exists, and" if plan.exists else ""
-        output.say(f"{name}{age} serves at {made['status']['endpoint']}; Secret {name}-master has its password")
+        output.say(f"{name}{age} serves at {read_status(made).endpoint}; Secret {name}-master has its password")
 
 
 def _parse_point(to: str, snapshot: str) -> dict[str, str]:

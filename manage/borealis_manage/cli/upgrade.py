@@ -3,6 +3,7 @@
 from typing import Annotated
 
 import typer
+from borealis_engine.contract.dbcluster.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep
 
 from borealis_manage.cli import output
 from borealis_manage.cli.options import (
@@ -63,9 +64,10 @@ def upgrade(
                 "If the rehearsal succeeds, all connections except those through the proxy are closed. Continue?"
             )
         live = follow_upgrade(client, cluster, upgrades.request_upgrade(client, live, to, now=now), timeout)
-        state, undoing = live["status"][upgrades.UPGRADE], target.spell(f"upgrade {cluster} --undo")
-        is_done = state["step"] == "completed"
-        said = f"{cluster} runs {to}; `{undoing}` goes back" if is_done else f"{_expect(state)}, and {state['message']}"
+        state = upgrades.read_upgrade(live, UPGRADE)
+        undoing = target.spell(f"upgrade {cluster} --undo")
+        is_done = state.step == UpgradeStep.COMPLETED
+        said = f"{cluster} runs {to}; `{undoing}` goes back" if is_done else f"{_expect(state)}, and {state.message}"
     if form:
         output.show(live, form)
     else:
@@ -75,7 +77,7 @@ def upgrade(
 def follow_upgrade(client: ApiClient, name: str, request: str, timeout: float) -> Object:
     """Show the steps of an upgrade, and return the DBCluster. One that fails is withdrawn."""
     try:
-        return _follow(client, name, upgrades.UPGRADE, request, timeout)
+        return _follow(client, name, UPGRADE, request, timeout)
     except OperationFailed:
         upgrades.withdraw_upgrade(client, name)
         raise
@@ -84,7 +86,7 @@ def follow_upgrade(client: ApiClient, name: str, request: str, timeout: float) -
 def _follow(client: ApiClient, name: str, field: str, request: str, timeout: float) -> Object:
     with output.awaiting(FOR_THE_OPERATOR) as progress:
         live = upgrades.await_upgrade(client, name, field, request, progress, timeout)
-    for note in live["status"][field]["notes"]:
+    for note in upgrades.read_upgrade(live, field).notes:
         output.note(f"note: {note}")
     return live
 
@@ -92,25 +94,25 @@ def _follow(client: ApiClient, name: str, field: str, request: str, timeout: flo
 def _check(client: ApiClient, live: Object, to: str, timeout: float) -> tuple[Object, str]:
     name = live["metadata"]["name"]
     output.note(f"{client.locate(f'rehearsing the upgrade of DBCluster {name}')} to {to}")
-    live = _follow(client, name, upgrades.CHECK, upgrades.request_check(client, live, to), timeout)
-    return live, f"{name} can be upgraded to {to}; {_expect(live['status'][upgrades.CHECK])}"
+    live = _follow(client, name, CHECK, upgrades.request_check(client, live, to), timeout)
+    return live, f"{name} can be upgraded to {to}; {_expect(upgrades.read_upgrade(live, CHECK))}"
 
 
-def _expect(state: Object) -> str:
-    return f"the expected downtime is {state['expectedDowntimeSeconds']} s"
+def _expect(state: UpgradeState) -> str:
+    return f"the expected downtime is {state.expected_s} s"
 
 
 def _undo(client: ApiClient, live: Object, *, asks: bool, timeout: float) -> tuple[Object, str]:
     name, change = live["metadata"]["name"], upgrades.plan_undo(client, live)
-    output.note(f"{client.locate(f'taking DBCluster {name}')} back from {change['to']} to {change['from']}")
-    where = f" (LSN {change['leftLsn']})" if change.get("leftLsn") else ""
-    output.note(f"all commits since {change['time']}{where} are undone, and preserved in a Snapshot")
+    output.note(f"{client.locate(f'taking DBCluster {name}')} back from {change.new} to {change.old}")
+    where = f" (LSN {change.left_lsn})" if change.left_lsn else ""
+    output.note(f"all commits since {change.time}{where} are undone, and preserved in a Snapshot")
     if asks:
         output.confirm("All its databases are rewound, and replication slots are invalidated. Continue?")
     path = backtracks.begin_backtrack(client, client.namespace, name, {"undoUpgrade": True})
     with output.awaiting(FOR_THE_OPERATOR) as progress:
-        done = backtracks.await_backtrack(client, path, progress, timeout=timeout)
+        backtrack = backtracks.await_backtrack(client, path, progress, timeout=timeout)
         upgrades.withdraw_upgrade(client, name)
-        snapshots.await_snapshot(client, done["status"]["snapshot"], progress, timeout)
-    said = f"{name} runs {change['from']} again; Snapshot {done['status']['snapshot']} has the later commits"
+        snapshots.await_snapshot(client, backtrack["status"]["snapshot"], progress, timeout)
+    said = f"{name} runs {change.old} again; Snapshot {backtrack['status']['snapshot']} has the later commits"
     return clusters.read_named(client, name), said

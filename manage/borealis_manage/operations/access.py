@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.engines import DEFAULT_ENGINE, POSTGRESQL, EngineProfile
 
 from borealis_manage.errors import CommandError, InvalidArgument, InvalidState, NotFound, Unavailable
@@ -50,7 +51,7 @@ def read_secret(client: ApiClient, namespace: str, name: str) -> dict[str, bytes
 def read_master(client: ApiClient, cluster: Mapping[str, Any]) -> dict[str, str]:
     """Return the values of the master user's Secret; CommandError while there is none."""
     name, namespace = cluster["metadata"]["name"], cluster["metadata"]["namespace"]
-    secret_name = ((cluster.get("status") or {}).get("masterUserSecret") or {}).get("name") or f"{name}-master"
+    secret_name = read_status(cluster).master_user_secret.name or f"{name}-master"
     if (secret := read_secret(client, namespace, secret_name)) is None:
         raise _no_endpoint(cluster)
     return {key: value.decode() for key, value in secret.items()}
@@ -75,9 +76,11 @@ def choose_endpoint(cluster: Mapping[str, Any], *, custom: str, instance: str) -
     """
     if not custom and not instance:
         return ""
-    name, status = cluster["metadata"]["name"], cluster.get("status") or {}
+    name = cluster["metadata"]["name"]
+    status = read_status(cluster)
     kind, field = ("custom endpoint", "customEndpoints") if custom else ("instance", "instanceEndpoints")
-    hosts = {entry["name"]: str(entry["endpoint"]) for entry in status.get(field) or ()}
+    entries = status.custom_endpoints if custom else status.instance_endpoints
+    hosts = {entry.name: entry.endpoint for entry in entries}
     if host := hosts.get(custom) if custom else hosts.get(instance) or hosts.get(f"{name}-{instance}"):
         return host
     known = f"use one of {', '.join(hosts)}" if hosts else f"status.{field} lists none"
@@ -87,8 +90,8 @@ def choose_endpoint(cluster: Mapping[str, Any], *, custom: str, instance: str) -
 def choose_proxy(cluster: Mapping[str, Any]) -> str:
     """Return the DNS name of the proxy; CommandError says how to get one."""
     name = cluster["metadata"]["name"]
-    if host := (cluster.get("status") or {}).get("proxyEndpoint"):
-        return str(host)
+    if host := read_status(cluster).proxy_endpoint:
+        return host
     if (engine := clusters.engine_of(cluster)) is not POSTGRESQL:
         raise InvalidArgument(f"there is no proxy for {engine.title}", field=Argument("proxy"), remedy="leave it out")
     if (cluster["spec"].get("proxy") or {}).get("enabled"):
@@ -160,18 +163,19 @@ def reach(
 def _find_pods(client: ApiClient, namespace: str, name: str, *, reader: bool, endpoint: str) -> list[str]:
     """Return the pods behind an endpoint. As at the reader endpoint, the writer stands in for missing readers."""
     cluster = clusters.select_cluster(client, namespace, name)
-    status, pods = cluster.get("status") or {}, list[str]()
-    if endpoint and endpoint == status.get("proxyEndpoint"):
+    status = read_status(cluster)
+    pods: list[str] = []
+    if endpoint and endpoint == status.proxy_endpoint:
         selector = f"borealis.dev/cluster={name},borealis.dev/component=proxy,borealis.dev/role=serving"
         if not (pods := _list_ready(client, namespace, selector)):
             raise Unavailable(f"no pod of {endpoint} is ready", remedy=see("status"))
         return pods
     if endpoint:
         return _find_members(client, cluster, endpoint)
-    if reader and status.get("selector"):
-        lagging = {entry["pod"] for entry in status.get("laggingReaders") or ()}
-        pods += [pod for pod in _list_ready(client, namespace, status["selector"]) if pod not in lagging]
-    pods += [status["writer"]] if status.get("writer") else []
+    if reader and status.selector:
+        lagging = {entry.pod for entry in status.lagging_readers}
+        pods += [pod for pod in _list_ready(client, namespace, status.selector) if pod not in lagging]
+    pods += [status.writer] if status.writer else []
     if not pods:
         raise Unavailable(
             f"{name} has no {'reader' if clusters.is_secondary(cluster) else 'writer'} ({clusters.progress(cluster)})"
@@ -181,9 +185,10 @@ def _find_pods(client: ApiClient, namespace: str, name: str, *, reader: bool, en
 
 def _find_members(client: ApiClient, cluster: Object, endpoint: str) -> list[str]:
     """Return the pods behind a custom endpoint, or that of an instance."""
-    metadata, status = cluster["metadata"], cluster["status"]
-    members = [e["name"] for e in status.get("instanceEndpoints") or () if e["endpoint"] == endpoint]
-    members += [each for e in status.get("customEndpoints") or () if e["endpoint"] == endpoint for each in e["members"]]
+    metadata = cluster["metadata"]
+    status = read_status(cluster)
+    members = [each.name for each in status.instance_endpoints if each.endpoint == endpoint]
+    members += [name for each in status.custom_endpoints if each.endpoint == endpoint for name in each.members]
     selector = f"borealis.dev/cluster={metadata['name']},borealis.dev/instance in ({','.join(members)})"
     if not members or not (pods := _list_ready(client, metadata["namespace"], selector)):
         raise Unavailable(f"{endpoint} leads to no instance that serves", remedy=see("status"))

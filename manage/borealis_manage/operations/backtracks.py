@@ -3,10 +3,12 @@
 from collections.abc import Mapping
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import StatusCondition, read_conditions
+
 from borealis_manage.errors import InvalidState, OperationFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, snapshots
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.phrases import Argument
 from borealis_manage.progress import Progress
 
@@ -36,9 +38,8 @@ def require_none_running(client: ApiClient, cluster: Object) -> dict[str, Object
     clusters.require_running(cluster)
     clusters.require_primary(cluster, "take the database back")
     listed = client.items(clusters.object_path("backtracks", client.namespace))
-    earlier = {
-        each["metadata"]["name"]: each.get("status") or {} for each in listed if clusters.belongs_to(each, cluster)
-    }
+    own = (each for each in listed if clusters.belongs_to(each, cluster))
+    earlier = {backtrack["metadata"]["name"]: backtrack.get("status") or {} for backtrack in own}
     if under_way := [name for name, status in earlier.items() if status.get("status") not in ("completed", "failed")]:
         raise InvalidState(
             f"Backtrack {under_way[0]} is under way",
@@ -76,5 +77,5 @@ def backtrack_progress(backtrack: Object) -> Verdict:
 
 
 def _explain(backtrack: Object) -> tuple[str, str]:
-    condition = next(iter(conditions_of(backtrack).values()), {})
-    return condition.get("reason", ""), condition.get("message", FOR_THE_OPERATOR)
+    condition = next(iter(read_conditions(backtrack)), StatusCondition())
+    return condition.reason, condition.message or FOR_THE_OPERATOR

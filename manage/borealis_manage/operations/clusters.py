@@ -4,16 +4,20 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
+from borealis_engine.contract.dbcluster.phases import Phase
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, EngineProfile
 from borealis_engine.contract.volume import MEMBERS
 
 from borealis_manage.errors import InvalidArgument, InvalidState, NotFound, NotInstalled
 from borealis_manage.kube.client import ApiClient, Object
-from borealis_manage.operations.waiting import FOR_THE_OPERATOR, conditions_of
+from borealis_manage.operations.waiting import FOR_THE_OPERATOR
 from borealis_manage.phrases import Action, Argument, Phrase, list_parts, see
 
 API_VERSION = "borealis.dev/v1alpha1"
 GROUP = f"/apis/{API_VERSION}"
+NEW = "new"  # shown in place of a phase until an operator has written one
 
 
 def object_path(plural: str, namespace: str, name: str = "") -> str:
@@ -83,16 +87,16 @@ def change_cluster(client: ApiClient, cluster: Object, *, dry_run: bool = False,
     return dict(client.request("PATCH", path, patch, kind="application/merge-patch+json"))
 
 
-def belongs_to(obj: Object, cluster: Object) -> bool:
+def belongs_to(dependent: Object, cluster: Object) -> bool:
     """Return whether a Snapshot or Backtrack is of this DBCluster's volume, and not of an earlier one of its name."""
     own = cluster["metadata"]
-    if obj["spec"]["clusterName"] != own["name"]:
+    if dependent["spec"]["clusterName"] != own["name"]:
         return False
-    if uid := (obj.get("status") or {}).get("clusterUid"):
+    if uid := (dependent.get("status") or {}).get("clusterUid"):
         return bool(uid == volume_id(cluster))
-    is_restored = "backupUid" in _adoption(cluster)  # then a position that was recorded earlier may mean other data
+    is_restored = bool(read_status(cluster).adoption.backup_uid)  # then an earlier position may mean other data
     since = own["creationTimestamp"] if is_restored else volume_created(cluster)
-    return bool(obj["metadata"]["creationTimestamp"] >= since)
+    return bool(dependent["metadata"]["creationTimestamp"] >= since)
 
 
 def engine_of(cluster: Mapping[str, Any]) -> EngineProfile:
@@ -116,7 +120,7 @@ def wanted_readers(cluster: Mapping[str, Any]) -> int:
 def count_copies(cluster: Object) -> int:
     """Return how many storage nodes keep the log of a DBCluster: six, or one for development."""
     asked = 1 if ((cluster.get("spec") or {}).get("storage") or {}).get("profile") == "development" else MEMBERS
-    return int(((cluster.get("status") or {}).get("storage") or "").partition("/")[2] or asked)
+    return int(read_status(cluster).storage.partition("/")[2] or asked)
 
 
 def is_deleted(obj: Mapping[str, Any]) -> bool:
@@ -150,7 +154,7 @@ def require_undeleted(cluster: Mapping[str, Any], consequence: str, *, remedy: P
 
 def phase_of(cluster: Mapping[str, Any]) -> str:
     """Return status.status; `deleting` as soon as that is asked for, and `new` until an operator has acted."""
-    return "deleting" if is_deleted(cluster) else (cluster.get("status") or {}).get("status") or "new"
+    return Phase.DELETING if is_deleted(cluster) else read_status(cluster).phase or NEW
 
 
 def count_readers(cluster: Mapping[str, Any]) -> tuple[int, int]:
@@ -158,26 +162,22 @@ def count_readers(cluster: Mapping[str, Any]) -> tuple[int, int]:
 
     In a secondary, the instance that would be the writer reads too, although status.readers does not count it.
     """
-    serving, extra = (cluster.get("status") or {}).get("readers") or 0, is_secondary(cluster)
+    serving = read_status(cluster).readers
+    extra = is_secondary(cluster)
     serving += extra and (serving > 0 or is_ready(cluster))
     return serving, max(serving, wanted_readers(cluster) + extra)
 
 
-def global_status(cluster: Mapping[str, Any]) -> Object:
-    """Return status.global of a cluster; empty if it is in no global database."""
-    return (cluster.get("status") or {}).get("global") or {}
-
-
 def is_secondary(cluster: Mapping[str, Any]) -> bool:
     """Return whether a cluster is meant to have no writer, because another region writes or is about to."""
-    return global_status(cluster).get("role") == "secondary"
+    return read_status(cluster).is_secondary
 
 
 def require_primary(cluster: Mapping[str, Any], doing: str, *, instead: Phrase = "") -> None:
     """Raise InvalidState if a cluster is a secondary. `doing` follows "to", and `instead` is another remedy."""
     if is_secondary(cluster):
-        known = global_status(cluster)
-        primary = known.get("switchingTo") or known.get("primary")
+        known = read_status(cluster).regions
+        primary = known.switching_to or known.primary
         where = f"region {primary}" if primary else "the primary"
         other = ("; ", *list_parts(instead)) if instead else ()
         raise InvalidState(
@@ -189,47 +189,44 @@ def require_primary(cluster: Mapping[str, Any], doing: str, *, instead: Phrase =
 
 def backup_uid(cluster: Mapping[str, Any]) -> str:
     """Return the uid under which a cluster's present volume is backed up."""
-    return str(global_status(cluster).get("backupUid") or _adoption(cluster).get("backupUid") or volume_id(cluster))
+    status = read_status(cluster)
+    return status.regions.backup_uid or status.adoption.backup_uid or volume_id(cluster)
 
 
 def volume_id(cluster: Mapping[str, Any]) -> str:
     """Return the uid of the DBCluster that created a cluster's volume. Its Snapshots and exported logs have that."""
-    return str(_adoption(cluster).get("volumeId") or cluster["metadata"]["uid"])
+    return str(read_status(cluster).adoption.volume_id or cluster["metadata"]["uid"])
 
 
 def volume_created(cluster: Mapping[str, Any]) -> str:
     """Return when that DBCluster was created, in RFC 3339."""
-    return str(_adoption(cluster).get("volumeCreateTime") or cluster["metadata"]["creationTimestamp"])
-
-
-def _adoption(cluster: Mapping[str, Any]) -> Mapping[str, Any]:
-    return (cluster.get("status") or {}).get("adoption") or {}
+    return str(read_status(cluster).adoption.volume_create_time or cluster["metadata"]["creationTimestamp"])
 
 
 def is_observed(cluster: Mapping[str, Any]) -> bool:
     """Return whether the status describes the current spec."""
-    return bool((cluster.get("status") or {}).get("observedGeneration", 0) >= cluster["metadata"].get("generation", 0))
+    return bool(read_status(cluster).observed_generation >= cluster["metadata"].get("generation", 0))
 
 
 def is_available(cluster: Mapping[str, Any]) -> bool:
     """Return whether the status reports the current spec as available, with all readers and storage nodes."""
-    status = cluster.get("status") or {}
-    current, _, members = str(status.get("storage", "0/0")).partition("/")
-    complete = current == members != "0" and status.get("readers", 0) >= wanted_readers(cluster)
-    return bool(is_observed(cluster) and status.get("status") == "available" and complete)
+    status = read_status(cluster)
+    current, _, members = (status.storage or "0/0").partition("/")
+    complete = current == members != "0" and status.readers >= wanted_readers(cluster)
+    return is_observed(cluster) and status.phase == Phase.AVAILABLE and complete
 
 
 def is_ready(obj: Mapping[str, Any]) -> bool:
     """Return whether condition Ready of a pod or a DBCluster is True."""
-    return conditions_of(obj).get("Ready", {}).get("status") == "True"
+    return read_condition(obj, ConditionType.READY).is_true
 
 
 def progress(cluster: Mapping[str, Any]) -> str:
     """Return one line that says how far a cluster is on its way to available."""
-    status = cluster.get("status") or {}
-    if not status.get("status"):
+    status = read_status(cluster)
+    if not status.phase:
         return FOR_THE_OPERATOR
-    parts = [f"status {status['status']}", f"storage {status.get('storage') or '0/6'}"]
-    parts.append("a secondary" if is_secondary(cluster) else f"writer {status.get('writer') or 'none yet'}")
-    parts.append(f"readers {status.get('readers', 0)}/{wanted_readers(cluster)}")
+    parts = [f"status {status.phase}", f"storage {status.storage or '0/6'}"]
+    parts.append("a secondary" if status.is_secondary else f"writer {status.writer or 'none yet'}")
+    parts.append(f"readers {status.readers}/{wanted_readers(cluster)}")
     return ", ".join(parts)

@@ -10,18 +10,21 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_conditions
+from borealis_engine.contract.dbcluster.phases import SHUTDOWN_PHASES
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.reasons import StatusReason, read_reason
 
 from borealis_manage.errors import AlreadyExists, InvalidArgument, InvalidState, Refused, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, inheritance, snapshots
 from borealis_manage.operations.copy_keys import SAME_KEY, AskedKey, change_key
-from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait
 from borealis_manage.phrases import Action, see
 from borealis_manage.progress import Progress
 
 DEFAULT_READERS: Final = 1  # of spec.readers, as the CRD has it
-SHOWN: Final = ("Ready", "PodsRunning")  # conditions that say what a new cluster waits for
+SHOWN: Final = (ConditionType.READY, ConditionType.PODS_RUNNING)  # they say what a new cluster waits for
 # Reasons of conditions for which the user has to act
 REFUSALS: Final = (
     "ConfigInvalid",
@@ -178,30 +181,30 @@ def await_cluster(client: ApiClient, name: str, progress: Progress, seconds: flo
 
 def creation_progress(cluster: Object, *, readers: bool = False) -> Verdict:
     """Judge a new cluster; Refused if it will not serve until its user acts."""
-    status = cluster.get("status") or {}
-    if clusters.is_ready(cluster) and not (readers and status.get("readers", 0) < clusters.wanted_readers(cluster)):
+    status = read_status(cluster)
+    if clusters.is_ready(cluster) and not (readers and status.readers < clusters.wanted_readers(cluster)):
         return DONE
-    if status.get("status") in ("stopping", "stopped"):
+    if status.phase in SHUTDOWN_PHASES:
         clusters.require_running(cluster)
     require_hope(cluster)
-    return Pending(f"{cluster['metadata']['name']}: {describe_wait(cluster)}", noticed=bool(status))
+    return Pending(f"{cluster['metadata']['name']}: {describe_wait(cluster)}", noticed=not status.is_empty)
 
 
 def require_hope(cluster: Mapping[str, Any]) -> None:
     """Raise Refused if a new cluster will not serve until its user acts."""
-    for each in conditions_of(cluster).values():
-        reason = each.get("reason", "")
+    for each in read_conditions(cluster):
+        reason = each.reason
         if reason == "Copying":  # operator 0.2.0 has this reason for a failed restore too
-            reason = read_reason(None, each["message"])
+            reason = read_reason(None, each.message)
         if reason in REFUSALS:
             name = cluster["metadata"]["name"]
-            raise Refused(each["message"], reason=reason).add_detail(
+            raise Refused(each.message, reason=reason).add_detail(
                 f"DBCluster {name} goes on trying until you delete it"
             )
 
 
 def describe_wait(cluster: Mapping[str, Any]) -> str:
     """Return what keeps a cluster from serving with all its instances."""
-    conditions = conditions_of(cluster)
-    unmet = [conditions[kind]["message"] for kind in SHOWN if conditions.get(kind, {}).get("status") == "False"]
+    status = read_status(cluster)
+    unmet = [each.message for each in map(status.condition, SHOWN) if each.is_false]
     return "; ".join(unmet) or clusters.progress(cluster)

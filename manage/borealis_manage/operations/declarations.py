@@ -4,10 +4,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
+
 from borealis_manage.errors import AlreadyExists, NotFound, Refused, Unavailable
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import access, clusters
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.progress import Progress
 
 DATABASE, ROLE = "Database", "DatabaseRole"
@@ -84,16 +86,16 @@ def await_applied(client: ApiClient, kind: str, declared: Object, progress: Prog
 
 def declaration_progress(declared: Object) -> Verdict:
     """Judge an object; Refused has the reason of its condition."""
-    ready = conditions_of(declared).get("Ready", {})
-    if not clusters.is_observed(declared):
+    ready = read_condition(declared, ConditionType.READY)
+    if (declared.get("status") or {}).get("observedGeneration", 0) < declared["metadata"].get("generation", 0):
         return Pending(FOR_THE_OPERATOR, noticed=False)
-    if ready.get("status") == "True":
+    if ready.is_true:
         return DONE
-    if ready.get("reason") in _PASSING:
-        return Pending(_explain(declared), reason=ready["reason"])
+    if ready.reason in _PASSING:
+        return Pending(_explain(declared), reason=ready.reason)
     kind, name = declared["kind"], declared["metadata"]["name"]
     remedy = f"edit or delete it with kubectl, as in `kubectl edit {kind.lower()} {name}`"
-    raise Refused(f"{kind} {name}: {_explain(declared)}", reason=ready.get("reason", ""), remedy=remedy)
+    raise Refused(f"{kind} {name}: {_explain(declared)}", reason=ready.reason, remedy=remedy)
 
 
 def _find(client: ApiClient, kind: str, cluster: str, name: str) -> Object | None:
@@ -101,7 +103,7 @@ def _find(client: ApiClient, kind: str, cluster: str, name: str) -> Object | Non
 
 
 def _explain(declared: Object) -> str:
-    return conditions_of(declared).get("Ready", {}).get("message", FOR_THE_OPERATOR)
+    return read_condition(declared, ConditionType.READY).message or FOR_THE_OPERATOR
 
 
 def _path(client: ApiClient, kind: str, name: str = "") -> str:

@@ -9,13 +9,16 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
+from borealis_engine.contract.dbcluster.phases import Phase
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.operations import Operation
 
 from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, lifecycle, snapshots
 from borealis_manage.operations.problems import HOLDS
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.phrases import Action, Argument, Parts
 from borealis_manage.progress import Progress
 
@@ -42,7 +45,7 @@ def plan_deletion(client: ApiClient, name: str) -> DeletionPlan:
     """Return what holds up the deletion of a cluster until a person acts."""
     cluster = clusters.read_named(client, name)
     own = (each for each in snapshots.list_snapshots(client, name) if clusters.belongs_to(each, cluster))
-    readers = (cluster.get("status") or {}).get("clones") or ()
+    readers = read_status(cluster).clones
     clones = (each for each in clusters.list_clusters(client) if each["metadata"]["name"] in readers)
     return DeletionPlan(
         cluster=cluster,
@@ -117,8 +120,8 @@ def await_deletion(client: ApiClient, cluster: Object, progress: Progress, secon
 
 
 def _read_warning(cluster: Object) -> str:
-    found = conditions_of(cluster).get("ReplicationIncomplete", {})
-    return found["message"] if found.get("reason") == "NotCaughtUp" else ""
+    found = read_condition(cluster, ConditionType.REPLICATION_INCOMPLETE)
+    return found.message if found.reason == "NotCaughtUp" else ""
 
 
 def deletion_progress(live: Object | None, *, uid: str) -> Verdict:
@@ -127,7 +130,8 @@ def deletion_progress(live: Object | None, *, uid: str) -> Verdict:
         return DONE
     if wait := lifecycle.find_wait(live, Operation.DELETE):
         return wait
-    conditions, begun = conditions_of(live), (live.get("status") or {}).get("status") == "deleting"
-    held = [conditions[kind]["message"] for kind in HOLDS if conditions.get(kind, {}).get("status") == "True"]
+    status = read_status(live)
+    begun = status.phase == Phase.DELETING
+    held = [each.message for each in map(status.condition, HOLDS) if each.is_true]
     name, step = live["metadata"]["name"], "removing pods and disks" if begun else FOR_THE_OPERATOR
     return Pending(f"{name}: {'; '.join(held) or step}", noticed=begun or bool(held))

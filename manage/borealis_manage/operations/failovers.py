@@ -2,12 +2,15 @@
 
 from functools import partial
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES, Phase
+from borealis_engine.contract.dbcluster.status import DBClusterStatus, read_status
 from borealis_engine.contract.operations import Operation
 
 from borealis_manage.errors import InvalidState, NotFound, NotInstalled, OperationFailed, Superseded
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, lifecycle
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.phrases import Action, Argument, see
 from borealis_manage.progress import Progress
 
@@ -17,25 +20,26 @@ def plan_failover(client: ApiClient, cluster: Object, to: str) -> Object | None:
 
     NotFound if the cluster has no such instance, and CommandError if it has no writer or no second instance.
     """
-    name, status = cluster["metadata"]["name"], cluster.get("status") or {}
+    name = cluster["metadata"]["name"]
+    status = read_status(cluster)
     clusters.require_undeleted(cluster, "its writer stays")
     clusters.require_running(cluster)
     clusters.require_primary(cluster, "change the writer", instead=(Action("global switchover"), " moves it here"))
-    if status.get("status") in ("pausing", "paused", "resuming"):  # the resume would use the request up
+    if status.phase in PAUSE_PHASES:  # the resume would use the request up
         remedy = ("resume it by any connection, such as ", Action("sql", name), ", and try again")
-        raise InvalidState(f"{name} is {status['status']}", reason="Paused", remedy=remedy)
-    if not status.get("writer") or not status.get("epoch"):
+        raise InvalidState(f"{name} is {status.phase}", reason="Paused", remedy=remedy)
+    if not status.writer or not status.epoch:
         raise InvalidState(f"{name} has no writer that could hand over", reason="NoWriter", remedy=see("status", name))
     listed = client.items(clusters.object_path("dbinstances", cluster["metadata"]["namespace"]))
     own = (each for each in listed if each["spec"]["clusterName"] == name)
-    pods = {each["metadata"]["name"]: (each.get("status") or {}).get("pod") for each in own}
+    pods = {instance["metadata"]["name"]: (instance.get("status") or {}).get("pod") for instance in own}
     spellings = (to, f"{name}-{to}") if to else ()  # `borealis status` shows the second without the cluster's name
     target = next((instance for each in spellings for instance, pod in pods.items() if each in (instance, pod)), "")
     if to and not target:
         raise NotFound(
             f'{name} has no instance "{to}"', field=Argument("to"), remedy=f"name one of {', '.join(sorted(pods))}"
         )
-    if target and pods[target] == status["writer"]:
+    if target and pods[target] == status.writer:
         if is_failing_over(cluster):
             raise InvalidState(
                 f"{target} is giving up the writer's role",
@@ -49,12 +53,12 @@ def plan_failover(client: ApiClient, cluster: Object, to: str) -> Object | None:
             reason="NoReader",
             remedy=("run ", Action("scale", name, Argument("readers", "1"))),
         )
-    return {"epoch": status["epoch"], **({"to": target} if target else {})}
+    return {"epoch": status.epoch, **({"to": target} if target else {})}
 
 
 def is_failing_over(cluster: Object) -> bool:
     """Return whether the writer is changing. That goes on without spec.failover."""
-    return (cluster.get("status") or {}).get("status") == "failing-over"
+    return read_status(cluster).phase == Phase.FAILING_OVER
 
 
 def request_failover(client: ApiClient, cluster: Object, request: Object | None) -> Object:
@@ -77,30 +81,32 @@ def await_failover(client: ApiClient, name: str, request: Object, progress: Prog
 
 def failover_progress(cluster: Object, *, request: Object) -> Verdict:
     """Judge a request. It fails if it is withdrawn, if the cluster is stopped, or if a wrong instance takes over."""
-    name, status = cluster["metadata"]["name"], cluster.get("status") or {}
-    if status.get("epoch", 0) > request["epoch"] and status.get("writer"):
+    name = cluster["metadata"]["name"]
+    status = read_status(cluster)
+    if status.epoch > request["epoch"] and status.writer:
         _require_successor(status, request.get("to", ""))
         return DONE
     clusters.require_running(cluster)
     if is_failing_over(cluster):
-        return Pending(f"{name}: {(status.get('lastFailover') or {}).get('candidate', 'a reader')} takes over")
+        return Pending(f"{name}: {status.last_failover.candidate or 'a reader'} takes over")
     if cluster["spec"].get("failover") != request:
         raise Superseded(
             f"{name} has not failed over: somebody has changed or removed spec.failover", field="spec.failover"
         )
     if wait := lifecycle.find_wait(cluster, Operation.SWITCHOVER, cancel=Argument("cancel")):
         return wait
-    if postponed := conditions_of(cluster).get("SwitchoverReady"):
-        message = (f"{name}: {postponed['message']} (", Argument("cancel"), " withdraws the request)")
-        return Pending(message, reason=postponed["reason"])
+    if postponed := status.condition(ConditionType.SWITCHOVER_READY):
+        message = (f"{name}: {postponed.message} (", Argument("cancel"), " withdraws the request)")
+        return Pending(message, reason=postponed.reason)
     return Pending(FOR_THE_OPERATOR, noticed=clusters.is_observed(cluster))
 
 
-def _require_successor(status: Object, to: str) -> None:
-    writer, last = status["writer"], status.get("lastFailover") or {}
+def _require_successor(status: DBClusterStatus, to: str) -> None:
+    writer = status.writer
+    last = status.last_failover
     unwanted = to and writer.rpartition("-")[0] != to  # a pod has the name of its DBInstance, and a suffix
-    if unwanted or (last.get("newEpoch") == status["epoch"] and last.get("oldWriter") == writer):
+    if unwanted or (last.new_epoch == status.epoch and last.old_writer == writer):
         raise OperationFailed(
-            f"{to or 'the reader'} has not taken over, and {writer} writes in epoch {status['epoch']}",
+            f"{to or 'the reader'} has not taken over, and {writer} writes in epoch {status.epoch}",
             remedy=(*see("logs"), ", and try again"),
         )

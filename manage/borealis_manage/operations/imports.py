@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final, TypeAlias
 from urllib.parse import unquote, urlsplit
 
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.engines import MYSQL, POSTGRESQL
 from borealis_engine.contract.extensions import PLAIN, SCHEMA
 
@@ -163,7 +164,7 @@ def _complete_mysql(to: str, login: access.Login | None) -> MysqlUri:
 def _read_log(client: ApiClient, name: str) -> str:
     """Return the last messages in the log of the writer's pod; nothing if the user may not read it, or it is gone."""
     try:
-        writer = clusters.select_cluster(client, client.namespace, name).get("status", {}).get("writer")
+        writer = read_status(clusters.select_cluster(client, client.namespace, name)).writer
         path = f"/api/v1/namespaces/{client.namespace}/pods/{writer}/log?tailLines={LOG_LINES}"
         lines = client.request("GET", path, accept="*/*").splitlines()
     except CommandError:

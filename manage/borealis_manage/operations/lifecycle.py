@@ -1,9 +1,9 @@
-"""Reads `status.operation` of a DBCluster: what runs, and what waits. Operators before 0.3.0 write none."""
+"""Says why an operation waits, by `status.operation` of a DBCluster. Operators before 0.3.0 write none."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.operations import Operation, WaitReason
 
 from borealis_manage.errors import Refused
@@ -15,44 +15,12 @@ NOT_BEGUN: Final = "waiting"  # the step of an operation that has had no effect 
 REFUSALS: Final = (WaitReason.REFUSED, WaitReason.PEER_STOPPING, WaitReason.PEER_DELETING)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WaitingOperation:
-    """An operation that does not proceed. Later releases add kinds and reasons."""
-
-    kind: str
-    reason: str
-    message: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class OperationSummary:
-    """The operation that runs, and all that wait, which may include that one."""
-
-    kind: str
-    step: str
-    since: str
-    waiting: tuple[WaitingOperation, ...]
-
-
-def read_operation(cluster: Mapping[str, Any]) -> OperationSummary | None:
-    """Return `status.operation`; None if nothing runs or waits."""
-    if not (raw := (cluster.get("status") or {}).get("operation")):
-        return None
-    waiting = tuple(
-        WaitingOperation(kind=each["kind"], reason=each.get("reason", ""), message=each.get("message", ""))
-        for each in raw.get("waiting") or ()
-    )
-    return OperationSummary(
-        kind=raw.get("kind", ""), step=raw.get("step", ""), since=raw.get("since", ""), waiting=waiting
-    )
-
-
 def find_wait(cluster: Mapping[str, Any], *kinds: Operation, cancel: Reference | None = None) -> Pending | None:
     """Return why an operation of these kinds waits; None if the status of the present spec names no reason.
 
     Refused if the operator will not carry it out. `cancel` withdraws the request.
     """
-    operation = read_operation(cluster) if clusters.is_observed(cluster) else None
+    operation = read_status(cluster).operation if clusters.is_observed(cluster) else None
     waits = [each for each in (operation.waiting if operation else ()) if each.kind in kinds]
     name, undo = cluster["metadata"]["name"], (" (", cancel, " withdraws the request)") if cancel else ()
     if refusal := next((each for each in waits if each.reason in REFUSALS), None):

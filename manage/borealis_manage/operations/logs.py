@@ -15,6 +15,8 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from borealis_engine.contract.dbcluster.status import read_status
+
 from borealis_manage.errors import CommandError, NotFound, OperationFailed, RequestFailed, Unreachable
 from borealis_manage.kube.client import TIMEOUT_S, ApiClient, Object
 from borealis_manage.operations import clusters, pods
@@ -72,7 +74,7 @@ def find_sources(client: ApiClient, cluster: Object, which: str, notify: Notify)
     if which == "operator":
         return _find_operator(client, cluster)
     name, own = cluster["metadata"]["name"], pods.list_pods(client, cluster)
-    writer = (cluster.get("status") or {}).get("writer")
+    writer = read_status(cluster).writer
     if which == "writer" and own and all(pod["metadata"]["name"] != writer for pod in own):
         why, which = "is a secondary" if clusters.is_secondary(cluster) else "has no writer now", "instances"
         if clusters.is_secondary(cluster) and all(pods.label(pod, pods.COMPONENT) != "instance" for pod in own):

@@ -6,15 +6,18 @@ Most conditions are good when True. The NOTICES report something that exists, so
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, StatusCondition, read_conditions
+from borealis_engine.contract.dbcluster.status import read_status
+
 Object = Mapping[str, Any]
-HOLDS: Final = (
-    "SnapshotsExist",
-    "ClonesExist",
-    "BackupIncomplete",
-    "ReplicationIncomplete",
-    "OnlyCopy",
-)  # of a deletion
-NOTICES: Final = (*HOLDS, "NameReserved", "StorageReplacement")
+HOLDS: Final = (  # of a deletion
+    ConditionType.SNAPSHOTS_EXIST,
+    ConditionType.CLONES_EXIST,
+    ConditionType.BACKUP_INCOMPLETE,
+    ConditionType.REPLICATION_INCOMPLETE,
+    ConditionType.ONLY_COPY,
+)
+NOTICES: Final = (*HOLDS, ConditionType.NAME_RESERVED, ConditionType.STORAGE_REPLACEMENT)
 IN_ORDER: Final = (  # reasons that are no problem
     "NotCompared",  # of an Unknown that a sound cluster has for up to a day
     "Scheduled",  # restarts wait for the maintenance window
@@ -29,25 +32,23 @@ STORAGE_FIELDS: Final = ("name", "zone", "node", "state", "since", "message")
 KINDS: Final = ("DBCluster", "DBInstance", "Snapshot")
 
 
-def list_abnormal(obj: Object) -> list[Object]:
+def list_abnormal(obj: Object) -> list[StatusCondition]:
     """Return the conditions that the user should know about."""
-    conditions = (obj.get("status") or {}).get("conditions") or ()
-    unusual = [each for each in conditions if each["status"] != ("False" if each["type"] in NOTICES else "True")]
-    return [each for each in unusual if each.get("reason") not in IN_ORDER]
+    unusual = [each for each in read_conditions(obj) if not (each.is_false if each.type in NOTICES else each.is_true)]
+    return [each for each in unusual if each.reason not in IN_ORDER]
 
 
 def condition_problems(obj: Object) -> Iterator[str]:
     """Return a line for each condition that the user should know about."""
     for condition in list_abnormal(obj):
-        kind, word = condition["type"], condition["status"]
-        reason, message = condition.get("reason", ""), condition.get("message", "")
-        yield f"{kind} is {word} ({reason}): {message}" if message else f"{kind} is {word} ({reason})"
+        line = f"{condition.type} is {condition.status} ({condition.reason})"
+        yield f"{line}: {condition.message}" if condition.message else line
 
 
 def storage_rows(cluster: Object) -> Iterator[tuple[str, ...]]:
     """Return a row for each storage node of a DBCluster, with the fields of STORAGE_FIELDS."""
-    for node in (cluster.get("status") or {}).get("storageNodes") or ():
-        yield tuple(str(node.get(key) or "") for key in STORAGE_FIELDS)
+    for node in read_status(cluster).storage_nodes:
+        yield node.name, node.zone, node.node, node.state, node.since, node.message
 
 
 def object_problems(obj: Object) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
 from borealis_engine.contract.engines import MYSQL
 from borealis_engine.contract.mysql_parameters import DOUBTS
 
@@ -9,7 +10,6 @@ from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import backtracks
 from borealis_manage.operations.sql.session import Answer, SqlSession
-from borealis_manage.operations.waiting import conditions_of
 from borealis_manage.phrases import see
 
 SHOWN: Final = 100  # entries of the table of doubts
@@ -22,21 +22,22 @@ _DOUBTS: Final = f"""
 
 def describe_stop(client: ApiClient, cluster: Object) -> str:
     """Return what the replicas say about the transaction. InvalidState unless the cluster can be recovered now."""
-    name, conditions = cluster["metadata"]["name"], conditions_of(cluster)
+    name = cluster["metadata"]["name"]
     backtracks.require_none_running(client, cluster)
-    replay, status = conditions.get("ReplayRunning", {}), see(f"status {name}")
-    if replay.get("reason") != "ReplayStopped":
-        raise InvalidState(f"replay has not stopped in {name}", reason="ReplayRunning", remedy=status)
-    if conditions.get("WriterAvailable", {}).get("status") == "True":
+    replay = read_condition(cluster, ConditionType.REPLAY_RUNNING)
+    remedy = see(f"status {name}")
+    if replay.reason != "ReplayStopped":
+        raise InvalidState(f"replay has not stopped in {name}", reason="ReplayRunning", remedy=remedy)
+    if read_condition(cluster, ConditionType.WRITER_AVAILABLE).is_true:
         problem = f"{name} has a writer, from which the replicas are resynchronized without any loss"
-        raise InvalidState(problem, reason="WriterAvailable", remedy=status)
+        raise InvalidState(problem, reason="WriterAvailable", remedy=remedy)
     if cluster["spec"].get("engine") != MYSQL.name:
         raise InvalidState(
-            f"a record of PostgreSQL's WAL cannot be left out: {replay['message']}",
+            f"a record of PostgreSQL's WAL cannot be left out: {replay.message}",
             reason="PhysicalLog",
             remedy=see("backtrack --help"),
         )
-    return replay["message"]
+    return replay.message
 
 
 def list_doubts(session: SqlSession, backtrack: Object) -> Answer | None:

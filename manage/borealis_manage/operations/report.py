@@ -13,6 +13,7 @@ from importlib.metadata import version
 from typing import IO, Final
 
 import yaml
+from borealis_engine.contract.dbcluster.status import read_status
 
 from borealis_manage.errors import CommandError
 from borealis_manage.kube.client import ApiClient, Object
@@ -120,7 +121,7 @@ class Report:
         """Return the Kubernetes nodes of the cluster's pods, without the lists of everybody's images."""
         used = {pod["spec"].get("nodeName") for pod in self._objects.get("pods", ())}
         nodes = [each for each in self._client.items("/api/v1/nodes") if each["metadata"]["name"] in used]
-        return [{**each, "status": {**each.get("status", {}), "images": None}} for each in nodes]
+        return [{**node, "status": {**node.get("status", {}), "images": None}} for node in nodes]
 
     def _list_classes(self) -> list[Object]:
         """Return the StorageClasses without what is passed to their provisioners, which may be credentials."""
@@ -132,7 +133,7 @@ class Report:
 
         def read() -> Iterator[str]:
             yield f"command: borealis {version('borealis')}, Python {platform.python_version()}, {platform.platform()}"
-            yield f"engine version: {(self._cluster.get('status') or {}).get('engineVersion', 'unknown')}"
+            yield f"engine version: {read_status(self._cluster).engine_version or 'unknown'}"
             for pod in (*self._objects.get("operator-pods", ()), *self._objects.get("pods", ())):
                 images = ", ".join(each.get("image", "") for each in pod["spec"]["containers"])
                 yield f"pod {pod['metadata']['name']}: {images}"

@@ -2,6 +2,8 @@
 
 from functools import partial
 
+from borealis_engine.contract.dbcluster.status import read_status
+
 from borealis_manage.errors import InvalidState
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, creation
@@ -41,6 +43,6 @@ def scaling_progress(cluster: Object, *, own: int) -> Verdict:
     """Judge a change of spec.readers. `own` is the number of DBInstances that the user has created."""
     clusters.require_running(cluster)
     observed = clusters.is_observed(cluster)
-    if observed and 0 <= (cluster.get("status") or {}).get("readers", 0) - clusters.wanted_readers(cluster) <= own:
+    if observed and 0 <= read_status(cluster).readers - clusters.wanted_readers(cluster) <= own:
         return DONE
     return Pending(f"{cluster['metadata']['name']}: {creation.describe_wait(cluster)}", noticed=observed)

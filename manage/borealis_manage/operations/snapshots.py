@@ -5,12 +5,13 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from http import HTTPStatus
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
 
 from borealis_manage.errors import InvalidArgument, NotFound, OperationFailed, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.phrases import Action, see
 from borealis_manage.progress import Progress
 
@@ -119,7 +120,7 @@ def snapshot_progress(snapshot: Object) -> Verdict:
 
 
 def _describe(snapshot: Object) -> str:
-    return conditions_of(snapshot).get("Ready", {}).get("message", FOR_THE_OPERATOR)
+    return read_condition(snapshot, ConditionType.READY).message or FOR_THE_OPERATOR
 
 
 def _refuse_failed(snapshot: Object) -> None:

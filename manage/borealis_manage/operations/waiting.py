@@ -5,10 +5,10 @@ request has failed. A front end that must not block calls that function itself.
 """
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from borealis_manage.errors import NotInstalled, RequestFailed, Superseded, TimedOut, Unreachable
 from borealis_manage.kube.client import ApiClient, Object
@@ -111,8 +111,3 @@ class Wait:
             raise TimedOut((overdue, *list_parts(pending.message)), reason=pending.reason)
         self._progress(pending.message)
         time.sleep(min(POLL_S, max(SHORTEST_S, POLL_SHARE * waited)))
-
-
-def conditions_of(obj: Mapping[str, Any]) -> dict[str, dict[str, str]]:
-    """Return the conditions of an object by their types."""
-    return {each["type"]: each for each in (obj.get("status") or {}).get("conditions") or ()}

@@ -267,7 +267,7 @@ def test_add_does_not_blame_the_spec_that_it_has_corrected(us, meanwhile):
     us.home.report("DBCluster", "shop", conditions=[refusal | SINCE])
     us.change(readers=3)
     meanwhile(us.obey)
-    assert joining.await_secondary(members.read_member(us.client, "shop"), Mock(), 20).known["state"] == "following"
+    assert joining.await_secondary(members.read_member(us.client, "shop"), Mock(), 20).known.state == "following"
 
 
 def test_add_opens_no_gateway_if_it_cannot_read_the_password(add, eu, new_region):

@@ -1,6 +1,7 @@
 """`borealis upgrade` against an API server. The tests write the operator's statuses."""
 
 import pytest
+from borealis_engine.contract.dbcluster.upgrade import UPGRADE
 from borealis_manage.errors import OperationFailed, RequestFailed, Superseded
 from borealis_manage.operations.maintenance import upgrades
 
@@ -47,6 +48,6 @@ def test_a_failure_lists_all_obstacles_and_a_changed_spec_ends_the_wait():
     state = {"request": "18/", "step": "failed", "obstacles": ["first", "second"]}
     cluster = {"metadata": {"name": "shop"}, "spec": {"engineVersion": "18"}, "status": {"upgrade": state}}
     with pytest.raises(OperationFailed, match="unchanged:\n  - first\n  - second"):
-        upgrades.upgrade_progress(upgrades.UPGRADE, "18/", cluster)
+        upgrades.upgrade_progress(UPGRADE, "18/", cluster)
     with pytest.raises(Superseded):
-        upgrades.upgrade_progress(upgrades.UPGRADE, "17/", cluster)
+        upgrades.upgrade_progress(UPGRADE, "17/", cluster)

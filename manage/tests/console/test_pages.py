@@ -32,13 +32,23 @@ def test_every_page_is_shown_before_an_operator_has_acted(browser, home, engine)
         assert (page.status_code < 500, "</html>" in page.text) == (True, True), path
 
 
+def test_the_overview_of_a_primary_has_the_lag_of_each_region_that_answers(browser, home, shop):
+    peers = [{"region": "us", "state": "following"}, {"region": "asia", "state": "unreachable"}]
+    lags = [{"region": each["region"], "lagSeconds": 42} for each in peers]
+    place = {"region": "eu", "role": "primary", "primary": "eu", "peers": peers}
+    home.report("DBCluster", "shop", replication={"peers": lags}, **{"global": place})
+    page = browser.open(shop).text
+    assert "<td>following</td><td>42 s</td>" in page
+    assert "<td>unreachable</td><td></td>" in page
+
+
 def test_the_list_has_the_worst_first_and_one_odd_cluster_spoils_only_its_row(browser, home, shop, monkeypatch):
     for name in ("wiki", "odd"):
         home.put("DBCluster", name)
     complain(home, "wiki", "Ready", "no instance is the writer")
 
     def fail_for_odd(seen):
-        return assemble(seen) if seen.cluster["metadata"]["name"] != "odd" else seen.status["of a later release"]
+        return assemble(seen) if seen.cluster["metadata"]["name"] != "odd" else seen.cluster["of a later release"]
 
     monkeypatch.setattr("borealis_manage.console.pages.clusters.assemble", fail_for_odd)
     page = browser.open("/", params={"namespace": home.name})

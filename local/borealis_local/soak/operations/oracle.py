@@ -6,11 +6,11 @@ from datetime import datetime
 from itertools import groupby
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_conditions
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters
 from borealis_manage.operations.backtracks import INTERRUPTED
 from borealis_manage.operations.maintenance.restarts import list_pending
-from borealis_manage.operations.waiting import conditions_of
 
 from borealis_local.ledger.book import Attempt, Outcome
 from borealis_local.ledger.past import Jump, audit_past, find_spans
@@ -43,13 +43,10 @@ def find_unsettled(cluster: Object, requests: Sequence[Object]) -> Iterator[str]
         yield str(work)
     if not clusters.is_secondary(cluster) and cluster["spec"].get("failover", {}).get("epoch") == status["epoch"]:
         yield "spec.failover is not carried out"
-    for kind, each in conditions_of(cluster).items():
-        if (
-            kind in REQUIRED
-            and each["status"] != "True"
-            and not (kind == "ProxyReady" and clusters.is_secondary(cluster))
-        ):
-            yield f"{kind}: {each['message']}"
+    for each in read_conditions(cluster):
+        is_exempt = each.type == ConditionType.PROXY_READY and clusters.is_secondary(cluster)
+        if each.type in REQUIRED and not each.is_true and not is_exempt:
+            yield f"{each.type}: {each.message}"
     for request in requests:
         if request.get("status", {}).get("status") not in ("available", "completed", "failed"):
             yield f"{request['metadata']['name']} is not finished: {request.get('status')}"

@@ -111,11 +111,12 @@ def _announce(plan: joining.JoinPlan) -> None:
 
 
 def _say_how_to_read(place: Target, secondary: Member, *, serves: bool) -> None:
-    name, status = secondary.name, secondary.cluster["status"]
+    name = secondary.name
+    status = secondary.status
     primary = secondary.primary or secondary.asked["primary"]
     output.say(f"{name} {'serves' if serves else 'is created'} in {secondary.region}, and follows {primary}")
     if serves:
-        output.say(f"  readers   {status['readerEndpoint']}:{status['port']}")
+        output.say(f"  readers   {status.reader_endpoint}:{status.port}")
         output.say(f"  for SQL   {place.spell(f'sql {name} --reader')}")
     output.say(f"  its lag   {place.spell(f'global status {name}')}")
 

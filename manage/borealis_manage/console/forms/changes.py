@@ -7,6 +7,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.status import read_status
+from borealis_engine.contract.dbcluster.upgrade import CHECK, UPGRADE, UpgradeStep
 from borealis_engine.contract.operations import Operation
 
 from borealis_manage.console.forms.form import (
@@ -24,9 +27,9 @@ from borealis_manage.console.forms.time_travel import judge_backtrack, plan_goin
 from borealis_manage.console.visit import Visit
 from borealis_manage.errors import InvalidState, NotFound, Refused, Superseded
 from borealis_manage.kube.client import Object
-from borealis_manage.operations import clusters, creation, deletion, failovers, lifecycle, scaling
+from borealis_manage.operations import clusters, creation, deletion, failovers, scaling
 from borealis_manage.operations.maintenance import restarts, stopping, upgrades
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict
 from borealis_manage.phrases import Argument
 
 REFUSALS: Final = ("ConfigInvalid", "ParameterRefused", "ParameterReserved", "ParameterHeld")  # reasons of conditions
@@ -91,9 +94,9 @@ def _list_losses(old: Object, new: Object) -> Iterator[str]:
 
 def _describe_pending(cluster: Object) -> list[str]:
     return [
-        f"the major upgrade to {each['description']}, which closes all connections except those through the proxy"
-        if each.get("action") == Operation.MAJOR_UPGRADE
-        else f"a restart for {each['description']}"
+        f"the major upgrade to {each.description}, which closes all connections except those through the proxy"
+        if each.action == Operation.MAJOR_UPGRADE
+        else f"a restart for {each.description}"
         for each in restarts.list_pending(cluster)
     ]
 
@@ -101,15 +104,16 @@ def _describe_pending(cluster: Object) -> list[str]:
 def _judge_settings(visit: Visit, _: Ticket) -> Verdict:
     if not clusters.is_observed(cluster := visit.cluster):
         return Pending(FOR_THE_OPERATOR)
-    for each in conditions_of(cluster).values():
-        if each.get("reason") in REFUSALS:
-            raise Refused(each["message"], remedy="modify the cluster again")
-    if operation := lifecycle.read_operation(cluster):
+    status = read_status(cluster)
+    for each in status.conditions:
+        if each.reason in REFUSALS:
+            raise Refused(each.message, remedy="modify the cluster again")
+    if operation := status.operation:
         return Pending(f"{operation.kind}: {operation.step}")
     if clusters.is_stopped(cluster):
         return DONE
-    if (parameters := conditions_of(cluster).get("ParametersApplied", {})).get("reason") == "Pending":
-        return Pending(parameters["message"])
+    if (parameters := status.condition(ConditionType.PARAMETERS_APPLIED)).reason == "Pending":
+        return Pending(parameters.message)
     return DONE if clusters.is_available(cluster) else Pending(creation.describe_wait(cluster))
 
 
@@ -119,16 +123,16 @@ def _conclude_settings(visit: Visit, _: Ticket) -> str:
 
 
 def _ask_for_successor(visit: Visit) -> tuple[Field, ...]:
-    status = visit.cluster.get("status") or {}
-    names = (each["name"] for each in status.get("instanceEndpoints") or ())
+    status = read_status(visit.cluster)
+    names = (each.name for each in status.instance_endpoints)
     return (
         Field(name="to", label="New writer", choices=("", *names), help="Empty: the operator chooses a reader."),
-        Field(name="epoch", label="", kind="hidden", value=str(status.get("epoch", ""))),
+        Field(name="epoch", label="", kind="hidden", value=str(status.epoch)),
     )
 
 
 def _plan_switchover(visit: Visit, values: Values) -> Plan:
-    if values["epoch"] != str((visit.cluster.get("status") or {}).get("epoch", "")):
+    if values["epoch"] != str(read_status(visit.cluster).epoch):
         raise Superseded(
             "the writer has changed since this form was opened", remedy="open it again if you still want to"
         )
@@ -169,7 +173,8 @@ def _plan_stop(stopped: bool, visit: Visit, _: Values) -> Plan:
 
 
 def _list_later(cluster: Object) -> list[str]:
-    versions, running = clusters.engine_of(cluster).versions, (cluster.get("status") or {}).get("engineVersion")
+    versions = clusters.engine_of(cluster).versions
+    running = read_status(cluster).engine_version
     return list(versions[versions.index(running) + 1 :]) if running in versions else []
 
 
@@ -193,8 +198,8 @@ def _plan_upgrade(visit: Visit, values: Values) -> Plan:
 
     def carry_out() -> Ticket:
         if is_check:
-            return {"field": upgrades.CHECK, "request": upgrades.request_check(client, cluster, to)}
-        return {"field": upgrades.UPGRADE, "request": upgrades.request_upgrade(client, cluster, to, now=now)}
+            return {"field": CHECK, "request": upgrades.request_check(client, cluster, to)}
+        return {"field": UPGRADE, "request": upgrades.request_upgrade(client, cluster, to, now=now)}
 
     effects = [f"Rehearses the upgrade to {to} while the cluster serves."]
     effects += (
@@ -213,23 +218,20 @@ def _plan_upgrade(visit: Visit, values: Values) -> Plan:
 
 
 def _judge_upgrade(visit: Visit, ticket: Ticket) -> Verdict:
-    field = upgrades.CHECK if ticket["field"] == upgrades.CHECK else upgrades.UPGRADE
-    return upgrades.upgrade_progress(field, ticket["request"], visit.cluster)
+    return upgrades.upgrade_progress(ticket["field"], ticket["request"], visit.cluster)
 
 
 def _conclude_upgrade(visit: Visit, ticket: Ticket) -> str:
-    state = visit.cluster["status"][upgrades.CHECK if ticket["field"] == upgrades.CHECK else upgrades.UPGRADE]
-    expected = (
-        [] if state["step"] == "completed" else [f"the expected downtime is {state['expectedDowntimeSeconds']} s"]
-    )
-    return "; ".join([state["message"], *expected, *state["notes"]])
+    state = upgrades.read_upgrade(visit.cluster, ticket["field"])
+    expected = [] if state.step == UpgradeStep.COMPLETED else [f"the expected downtime is {state.expected_s} s"]
+    return "; ".join([state.message, *expected, *state.notes])
 
 
 def _plan_undo(visit: Visit, _: Values) -> Plan:
     change = upgrades.plan_undo(visit.client, visit.cluster)
     effects = [
-        f"Takes {visit.name} back from version {change['to']} to {change['from']}, in place.",
-        f"All commits since {change['time']} are undone, and preserved in a Snapshot.",
+        f"Takes {visit.name} back from version {change.new} to {change.old}, in place.",
+        f"All commits since {change.time} are undone, and preserved in a Snapshot.",
     ]
     return plan_going_back(
         visit, {"undoUpgrade": True}, effects, spell_command(visit, "upgrade", visit.name, undo=True)
@@ -237,8 +239,7 @@ def _plan_undo(visit: Visit, _: Values) -> Plan:
 
 
 def _was_upgraded(cluster: Object) -> bool:
-    change = (cluster.get("status") or {}).get("lastVersionChange") or {}
-    return bool(change.get("from", "") < change.get("to", ""))
+    return read_status(cluster).last_version_change.is_upgrade
 
 
 def _plan_maintenance(visit: Visit, _: Values) -> Plan:

@@ -5,6 +5,8 @@ from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Final
 
+from borealis_engine.contract.dbcluster.status import read_status
+
 from borealis_manage.console.visit import Page, Visit
 from borealis_manage.errors import RequestFailed
 from borealis_manage.kube.client import Object
@@ -69,4 +71,5 @@ def _describe(row: Row) -> str:
 def show_overview(visit: Visit) -> Page:
     """Show zones, problems and regions."""
     overview = assemble(observe(visit.client, visit.cluster, patience=0.5))
-    return Page("overview.html", {"it": overview, "regions": clusters.global_status(visit.cluster)})
+    status = read_status(visit.cluster)
+    return Page("overview.html", {"it": overview, "peers": status.regions.peers, "replication": status.replication})

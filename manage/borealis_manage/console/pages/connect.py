@@ -6,6 +6,7 @@ from typing import Final
 from urllib.parse import quote
 
 import yaml
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.engines import POSTGRESQL
 
 from borealis_manage.console.visit import Page, Visit
@@ -19,9 +20,10 @@ PASSWORD: Final = "DB_PASSWORD"  # the variable from which the snippets take it
 def show_connect(visit: Visit) -> Page:
     """Show the snippets for the chosen endpoint, database and role."""
     client, cluster, given = visit.client, visit.cluster, visit.given
-    engine, spec, status = clusters.engine_of(cluster), cluster["spec"], cluster.get("status") or {}
+    engine = clusters.engine_of(cluster)
+    spec = cluster["spec"]
     master = spec.get("masterUsername", "borealis")
-    secrets = {master: (status.get("masterUserSecret") or {}).get("name") or f"{visit.name}-master"}
+    secrets = {master: read_status(cluster).master_user_secret.name or f"{visit.name}-master"}
     for role in declarations.list_declared(client, declarations.ROLE, visit.name):
         if name := (role.get("status") or {}).get("secretName"):
             secrets[declarations.name_in_sql(role)] = name
@@ -49,12 +51,12 @@ def show_connect(visit: Visit) -> Page:
 
 
 def _list_endpoints(cluster: Object) -> dict[str, str]:
-    status = cluster.get("status") or {}
+    status = read_status(cluster)
     return {
-        **({} if clusters.is_secondary(cluster) else {"writer": access.endpoint_name(cluster, reader=False)}),
+        **({} if status.is_secondary else {"writer": access.endpoint_name(cluster, reader=False)}),
         "readers": access.endpoint_name(cluster, reader=True),
-        **({"proxy": status["proxyEndpoint"]} if status.get("proxyEndpoint") else {}),
-        **{f"custom: {each['name']}": each["endpoint"] for each in status.get("customEndpoints") or ()},
+        **({"proxy": status.proxy_endpoint} if status.proxy_endpoint else {}),
+        **{f"custom: {each.name}": each.endpoint for each in status.custom_endpoints},
     }
 
 

@@ -2,12 +2,14 @@
 
 from datetime import UTC, datetime
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
+
 from borealis_manage.console.visit import Page, Visit
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import declarations
 from borealis_manage.operations.status.assembly import assemble
 from borealis_manage.operations.status.observation import Observation
-from borealis_manage.operations.waiting import FOR_THE_OPERATOR, conditions_of
+from borealis_manage.operations.waiting import FOR_THE_OPERATOR
 
 
 def show_declared(visit: Visit) -> Page:
@@ -21,12 +23,13 @@ def show_declared(visit: Visit) -> Page:
 
 
 def _summarize(declared: Object) -> Object:
-    spec, ready = declared["spec"], conditions_of(declared).get("Ready", {})
+    spec = declared["spec"]
+    ready = read_condition(declared, ConditionType.READY)
     details = [each["name"] for each in spec.get("extensions", ())]
     details += [f"{each['access']} on {each['database']}" for each in spec.get("grants", ())]
     return {
         "name": declarations.name_in_sql(declared),
-        "is_ready": ready.get("status") == "True",
-        "message": ready.get("message", FOR_THE_OPERATOR),
+        "is_ready": ready.is_true,
+        "message": ready.message or FOR_THE_OPERATOR,
         "details": ", ".join(details),
     }

@@ -2,22 +2,35 @@
 
 from typing import Final
 
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.parts import MaintenanceEntry
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.operations import Operation
 
 from borealis_manage.errors import NotInstalled, Refused
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, lifecycle
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.progress import Progress
 
-REQUEST: Final = "borealis.dev/apply-maintenance"  # an annotation, which the operator removes once it is done
 # Conditions that say what a request waits for, and their reasons that do not
-SHOWN: Final = ("StorageUpToDate", "SwitchoverReady", "InstancesUpToDate", "Reconciled")
+SHOWN: Final = (
+    ConditionType.STORAGE_UP_TO_DATE,
+    ConditionType.SWITCHOVER_READY,
+    ConditionType.INSTANCES_UP_TO_DATE,
+    ConditionType.RECONCILED,
+)
 IDLE: Final = ("Scheduled", "EpochAhead")
 
 
-def list_pending(cluster: Object) -> list[Object]:
+def list_pending(cluster: Object) -> tuple[MaintenanceEntry, ...]:
     """Return the entries of `status.pendingMaintenance`."""
+    return read_status(cluster).pending_maintenance or ()
+
+
+def copy_pending(cluster: Object) -> list[Object]:
+    """Return those entries as the operator wrote them, for output as JSON or YAML."""
     return list((cluster.get("status") or {}).get("pendingMaintenance") or ())
 
 
@@ -25,13 +38,13 @@ def request_maintenance(client: ApiClient, cluster: Object) -> Object:
     """Ask for all pending restarts, and return the DBCluster. CommandError if no operator would do them."""
     clusters.require_running(cluster)
     name = cluster["metadata"]["name"]
-    if "pendingMaintenance" not in (cluster.get("status") or {}):
+    if read_status(cluster).pending_maintenance is None:
         raise NotInstalled(
             f"{name} has no status.pendingMaintenance",
             field="status.pendingMaintenance",
             remedy="see that this release's CRDs are applied and its operator runs",
         )
-    return clusters.change_cluster(client, cluster, metadata={"annotations": {REQUEST: "true"}})
+    return clusters.change_cluster(client, cluster, metadata={"annotations": {ANNOTATION_APPLY: "true"}})
 
 
 def await_maintenance(client: ApiClient, name: str, progress: Progress, seconds: float) -> Object:
@@ -42,20 +55,20 @@ def await_maintenance(client: ApiClient, name: str, progress: Progress, seconds:
 
 def maintenance_progress(cluster: Object) -> Verdict:
     """Judge a request for the pending restarts; Refused if a pod does not come up with a new image."""
-    if REQUEST not in (cluster["metadata"].get("annotations") or {}):
+    if ANNOTATION_APPLY not in (cluster["metadata"].get("annotations") or {}):
         return DONE
     clusters.require_running(cluster)
-    conditions = conditions_of(cluster)
-    if stalled := conditions.get("UpgradeHealthy"):
+    status = read_status(cluster)
+    if stalled := status.condition(ConditionType.UPGRADE_HEALTHY):
         stands = "The request remains, and the operator continues once the pod is up"
-        raise Refused(stalled["message"], reason=stalled["reason"]).add_detail(stands)
+        raise Refused(stalled.message, reason=stalled.reason).add_detail(stands)
     kinds = (Operation.INSTANCE_ROLLOUT, Operation.STORAGE_ROLLOUT)
-    running = lifecycle.read_operation(cluster)
+    running = status.operation
     if (wait := lifecycle.find_wait(cluster, *kinds)) and running and running.kind not in kinds:
         return wait
     if running and running.kind == Operation.MAJOR_UPGRADE:
         return Pending(f"{cluster['metadata']['name']}: the major upgrade is {running.step}")
-    unmet = [conditions[kind] for kind in SHOWN if conditions.get(kind, {}).get("status") == "False"]
-    begun = [each["message"] for each in unmet if each["reason"] not in IDLE]
-    noticed = bool(begun) or any(each["state"] == "applying" for each in list_pending(cluster))
+    unmet = [each for each in map(status.condition, SHOWN) if each.is_false]
+    begun = [each.message for each in unmet if each.reason not in IDLE]
+    noticed = bool(begun) or any(each.state == "applying" for each in list_pending(cluster))
     return Pending(f"{cluster['metadata']['name']}: {next(iter(begun), FOR_THE_OPERATOR)}", noticed=noticed)

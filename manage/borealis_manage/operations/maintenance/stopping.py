@@ -2,12 +2,14 @@
 
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.operations import Operation
 
 from borealis_manage.errors import NotInstalled, Superseded
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters, creation, lifecycle
-from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.progress import Progress
 
 FIELD: Final = "spec.stopped"
@@ -33,12 +35,13 @@ def await_stop(client: ApiClient, name: str, progress: Progress, seconds: float)
 
 def stop_progress(cluster: Object) -> Verdict:
     """Judge a stop; Superseded if somebody has started the cluster."""
-    name, stop = cluster["metadata"]["name"], conditions_of(cluster).get("Stopped", {})
+    name = cluster["metadata"]["name"]
+    stop = read_condition(cluster, ConditionType.STOPPED)
     if not clusters.is_stopped(cluster):
         raise Superseded(f"{name} is not stopped: somebody has set {FIELD} back, perhaps a GitOps tool", field=FIELD)
-    if clusters.is_observed(cluster) and stop.get("status") == "True":
+    if clusters.is_observed(cluster) and stop.is_true:
         return DONE
-    step = Pending(f"{name}: {stop.get('message', FOR_THE_OPERATOR)}", noticed=bool(stop))
+    step = Pending(f"{name}: {stop.message or FOR_THE_OPERATOR}", noticed=bool(stop))
     return lifecycle.find_wait(cluster, Operation.STOP) or step
 
 
@@ -55,8 +58,8 @@ def start_progress(cluster: Object) -> Verdict:
         raise Superseded(f"{name} is not started: somebody has set {FIELD} again, perhaps a GitOps tool", field=FIELD)
     if not clusters.is_observed(cluster):
         return Pending(f"{name}: {FOR_THE_OPERATOR}", noticed=False)
-    if clusters.is_ready(cluster) and cluster["status"].get("readers", 0) >= clusters.wanted_readers(cluster):
+    if clusters.is_ready(cluster) and read_status(cluster).readers >= clusters.wanted_readers(cluster):
         return DONE
-    replay = conditions_of(cluster).get("ReplayRunning", {})
-    cause = replay["message"] if replay.get("reason") == "ReplayStopped" else creation.describe_wait(cluster)
+    replay = read_condition(cluster, ConditionType.REPLAY_RUNNING)
+    cause = replay.message if replay.reason == "ReplayStopped" else creation.describe_wait(cluster)
     return Pending(f"{name}: {cause}")

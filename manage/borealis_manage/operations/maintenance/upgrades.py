@@ -4,27 +4,32 @@ import secrets
 from functools import partial
 from typing import Final
 
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY, ANNOTATION_CHECK, ANNOTATION_RETRY
+from borealis_engine.contract.dbcluster.status import read_status
+from borealis_engine.contract.dbcluster.upgrade import CHECK, UpgradeState, UpgradeStep, VersionChange
 from borealis_engine.contract.operations import Operation
 
 from borealis_manage.errors import InvalidArgument, InvalidState, OperationFailed, Superseded
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import backtracks, clusters, lifecycle
-from borealis_manage.operations.maintenance.restarts import REQUEST as APPLY_NOW
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict, Wait
 from borealis_manage.phrases import Action, Argument, see
 from borealis_manage.progress import Progress
 
-CHECK_REQUEST: Final = "borealis.dev/check-upgrade"  # annotations
-RETRY_REQUEST: Final = "borealis.dev/retry-upgrade"
-UPGRADE, CHECK = "upgrade", "upgradeCheck"  # fields of the status
-ENDS: Final = ("passed", "scheduled", "completed")  # steps after which a command has nothing to wait for
+# Steps after which a command has nothing to wait for
+ENDS: Final = (UpgradeStep.PASSED, UpgradeStep.SCHEDULED, UpgradeStep.COMPLETED)
 
 
 def find_running(cluster: Object) -> str:
     """Return the major version of a cluster's data; InvalidState before it has any."""
-    if not (running := (cluster.get("status") or {}).get("engineVersion")):
+    if not (running := read_status(cluster).engine_version):
         raise InvalidState(f"{cluster['metadata']['name']} has no database yet", remedy="wait until it serves")
-    return str(running)
+    return running
+
+
+def read_upgrade(cluster: Object, field: str) -> UpgradeState:
+    """Return the state in the field UPGRADE or CHECK of the status; one without a request if there is none."""
+    return read_status(cluster).find_upgrade(field) or UpgradeState()
 
 
 def plan_upgrade(cluster: Object, to: str) -> bool:
@@ -50,7 +55,7 @@ def plan_upgrade(cluster: Object, to: str) -> bool:
 def request_check(client: ApiClient, cluster: Object, to: str) -> str:
     """Ask for a rehearsal, and return the name of the request."""
     request = f"{to}/{secrets.token_hex(4)}"
-    clusters.change_cluster(client, cluster, metadata={"annotations": {CHECK_REQUEST: request}})
+    clusters.change_cluster(client, cluster, metadata={"annotations": {ANNOTATION_CHECK: request}})
     return request
 
 
@@ -59,19 +64,17 @@ def request_upgrade(client: ApiClient, cluster: Object, to: str, *, now: bool) -
 
     With `now` it does not wait for the maintenance window, and neither do other pending restarts.
     """
-    known, annotations = (cluster.get("status") or {}).get(UPGRADE) or {}, dict[str, str]()
-    is_open = known.get("to") == to == cluster["spec"].get("engineVersion") and known["step"] not in (
-        "failed",
-        "declined",
-    )
+    known = read_status(cluster).upgrade
+    is_open = known and known.to == to == cluster["spec"].get("engineVersion") and not known.step.is_unsuccessful
+    annotations: dict[str, str] = {}
     if not is_open:
-        annotations[RETRY_REQUEST] = secrets.token_hex(4)
+        annotations[ANNOTATION_RETRY] = secrets.token_hex(4)
     if now and cluster["spec"].get("preferredMaintenanceWindow"):
-        annotations[APPLY_NOW] = "true"
+        annotations[ANNOTATION_APPLY] = "true"
     changed = clusters.change_cluster(
         client, cluster, metadata={"annotations": annotations}, spec={"engineVersion": to}
     )
-    return f"{to}/{(changed['metadata'].get('annotations') or {}).get(RETRY_REQUEST, '')}"
+    return f"{to}/{(changed['metadata'].get('annotations') or {}).get(ANNOTATION_RETRY, '')}"
 
 
 def await_upgrade(client: ApiClient, name: str, field: str, request: str, progress: Progress, seconds: float) -> Object:
@@ -85,27 +88,28 @@ def await_upgrade(client: ApiClient, name: str, field: str, request: str, progre
 def upgrade_progress(field: str, request: str, cluster: Object) -> Verdict:
     """Judge a request. OperationFailed has each obstacle on a line of its own."""
     name, to = cluster["metadata"]["name"], request.partition("/")[0]
-    annotations, state = cluster["metadata"].get("annotations") or {}, (cluster.get("status") or {}).get(field) or {}
+    annotations = cluster["metadata"].get("annotations") or {}
+    state = read_upgrade(cluster, field)
     asked = (
-        annotations.get(CHECK_REQUEST)
+        annotations.get(ANNOTATION_CHECK)
         if field == CHECK
-        else f"{cluster['spec'].get('engineVersion')}/{annotations.get(RETRY_REQUEST, '')}"
+        else f"{cluster['spec'].get('engineVersion')}/{annotations.get(ANNOTATION_RETRY, '')}"
     )
     if asked != request:
         withdrawn = Superseded(f"somebody has withdrawn or replaced the request for {name}", reason="Withdrawn")
         raise withdrawn.add_detail(("A cut-over that had begun may complete all the same: ", *see("status", name)))
-    if clusters.is_stopped(cluster) and not (state.get("request") == request and state["step"] in ENDS):
+    if clusters.is_stopped(cluster) and not (state.request == request and state.step in ENDS):
         remedy = ("the request remains, and continues after ", Action("start", name))
         raise InvalidState(f"spec.stopped of {name} is true", field="spec.stopped", reason="Stopped", remedy=remedy)
-    if state.get("request") != request:
+    if state.request != request:
         return Pending(FOR_THE_OPERATOR, noticed=False)
-    if state["step"] in ("failed", "declined"):
-        found = "".join(f"\n  - {each}" for each in state["obstacles"] or [state["message"]])
+    if state.step.is_unsuccessful:
+        found = "".join(f"\n  - {each}" for each in state.obstacles or [state.message])
         raise OperationFailed(f"{name} cannot be upgraded to {to}, and is unchanged:{found}", reason="UpgradeFailed")
-    if state["step"] in ENDS and not (state["step"] == "scheduled" and APPLY_NOW in annotations):
+    if state.step in ENDS and not (state.step == UpgradeStep.SCHEDULED and ANNOTATION_APPLY in annotations):
         return DONE
-    wait = lifecycle.find_wait(cluster, Operation.MAJOR_UPGRADE) if state["step"] == "waiting" else None
-    return wait or Pending(f"{state['step']}: {state['message']}")
+    wait = lifecycle.find_wait(cluster, Operation.MAJOR_UPGRADE) if state.step == UpgradeStep.WAITING else None
+    return wait or Pending(f"{state.step}: {state.message}")
 
 
 def withdraw_upgrade(client: ApiClient, name: str) -> None:
@@ -115,11 +119,11 @@ def withdraw_upgrade(client: ApiClient, name: str) -> None:
         clusters.change_spec(client, cluster, {"engineVersion": running})
 
 
-def plan_undo(client: ApiClient, cluster: Object) -> Object:
+def plan_undo(client: ApiClient, cluster: Object) -> VersionChange:
     """Return `status.lastVersionChange` if it is an upgrade that can be undone now; else raise CommandError."""
-    name, versions = cluster["metadata"]["name"], clusters.engine_of(cluster).versions
-    change: Object = (cluster.get("status") or {}).get("lastVersionChange") or {}
-    if not change or versions.index(change["from"]) > versions.index(change["to"]):
+    name = cluster["metadata"]["name"]
+    change = read_status(cluster).last_version_change
+    if not change.is_upgrade:
         raise InvalidState(f"{name} runs {find_running(cluster)}, and has no upgrade to undo", reason="NoUpgrade")
     backtracks.require_none_running(client, cluster)
     return change

@@ -9,6 +9,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+
 from borealis_manage.errors import InvalidArgument, TimedOut
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters
@@ -32,7 +34,7 @@ def replace_address(
 ) -> None:
     """Move the gateway of `member` to the `given` address; InvalidArgument unless `peers[0]` reaches it there."""
     witness, region, argument = peers[0], member.region, Argument(given.name)
-    old, new = witness.peers[region]["address"], given.value or member.known["address"]
+    old, new = witness.peers[region]["address"], given.value or member.known.address
     wait, answered = Wait(progress, min(seconds, TRIAL_S), f"region {region} is unreachable"), False
     try:
         _set_address(witness, region, new)
@@ -57,7 +59,7 @@ def contact_progress(member: Member, *, region: str, argument: Argument) -> Verd
     """Judge whether `member` reaches another region at the address in its spec, which `argument` sets."""
     if clusters.is_observed(member.cluster) and member.find_state(region) not in ("", standing.UNREACHABLE):
         return DONE
-    why = member.explain("GlobalReplication") or f"waiting for an answer of {region}"
+    why = member.explain(ConditionType.GLOBAL_REPLICATION) or f"waiting for an answer of {region}"
     return member.report_wait(f"{why} (", argument, " names another address)")
 
 

@@ -10,6 +10,8 @@ from http import HTTPStatus
 from itertools import chain, count
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.regions import GlobalState
 from borealis_engine.contract.regions import MAX_SECONDARIES, REGION, GatewayStatus, RelayState, is_address
 
 from borealis_manage.errors import (
@@ -25,7 +27,7 @@ from borealis_manage.operations import clusters, creation, inheritance
 from borealis_manage.operations.creation import ClusterPlan
 from borealis_manage.operations.regions import addresses, members, passwords, standing
 from borealis_manage.operations.regions.members import Member
-from borealis_manage.operations.waiting import DONE, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, Verdict, Wait
 from borealis_manage.phrases import Action, Argument, list_parts
 from borealis_manage.progress import Progress
 
@@ -165,7 +167,7 @@ def _check_room(primary: Member, own: str, new: str, *, exists: bool) -> None:
 
 def _plan_secondary(primary: Member, asked: Mapping[str, Any], place: Object) -> ClusterPlan:
     original = primary.cluster["spec"]
-    if not (version := original.get("engineVersion") or primary.cluster.get("status", {}).get("engineVersion")):
+    if not (version := original.get("engineVersion") or primary.status.engine_version):
         raise InvalidState(f"{primary.name} has no status.engineVersion yet", remedy="wait until it serves")
     dropped = (*OF_THE_REGION, *OF_THE_KEY)
     inherited = {key: value for key, value in inheritance.inherit(original).items() if key not in dropped}
@@ -273,31 +275,32 @@ def _open_gateway(plan: JoinPlan, member: Member, side: Side, wait: Wait) -> Mem
 
 def gateway_progress(member: Member, *, has_address: bool, argument: Argument) -> Verdict:
     """Judge whether other regions can be told of a gateway. A former name of the region ends the wait, too."""
-    observed, certificate = clusters.is_observed(member.cluster), member.known.get("certificate")
+    observed = clusters.is_observed(member.cluster)
+    certificate = member.known.certificate
     if observed:
         if _find_former_name(member):
             return DONE
-        if conditions_of(member.cluster).get("GlobalRole", {}).get("reason") == "Refused":
-            raise Refused(f"{member.place}: {member.explain('GlobalRole')}")
+        if member.status.condition(ConditionType.GLOBAL_ROLE).reason == "Refused":
+            raise Refused(f"{member.place}: {member.explain(ConditionType.GLOBAL_ROLE)}")
         if certificate and has_address:
             return DONE
         if argument == NEW_ADDRESS:
             creation.require_hope(member.cluster)
     address = (f"waiting for an address of Service {member.name}-gateway (", argument, " names one)")
     lack = address if certificate else "waiting for its gateway"
-    why = list_parts(member.explain("Reconciled") or member.explain("GlobalRole") or lack)
-    return replace(member.report_wait(*why), noticed=bool(member.known) or observed)
+    why = list_parts(member.explain(ConditionType.RECONCILED) or member.explain(ConditionType.GLOBAL_ROLE) or lack)
+    return replace(member.report_wait(*why), noticed=member.known != GlobalState() or observed)
 
 
 def _find_former_name(member: Member) -> str:
     """A volume keeps the name of its region after it has left, which shows only once it has spec.global again."""
-    former = str(member.known.get("region", ""))
+    former = member.known.region
     return former if not member.peers and former != member.region else ""
 
 
 def _has_service_address(member: Member) -> bool:
     """For a moment, the status of a Service that becomes a load balancer still has its cluster IP."""
-    address = str(member.known.get("address") or "")
+    address = member.known.address
     if member.asked.get("gateway", {}).get("type") != "LoadBalancer":
         return bool(address)
     service = member.client.find(f"/api/v1/namespaces/{member.client.namespace}/services/{member.name}-gateway") or {}
@@ -310,7 +313,7 @@ def await_secondary(member: Member, progress: Progress, seconds: float) -> Membe
 
     def read() -> tuple[Member, GatewayStatus | None]:
         live = member.reread(wait)
-        return live, None if live.known.get("state") == RelayState.FOLLOWING else standing.read_gateway(live)
+        return live, None if live.known.state == RelayState.FOLLOWING else standing.read_gateway(live)
 
     return wait.until(read, lambda seen: secondary_progress(*seen))[0]
 
@@ -318,10 +321,10 @@ def await_secondary(member: Member, progress: Progress, seconds: float) -> Membe
 def secondary_progress(member: Member, gateway: GatewayStatus | None) -> Verdict:
     """Judge a new secondary; Refused if it will not serve until its user acts."""
     if clusters.is_observed(member.cluster):
-        if member.known.get("state") == RelayState.FOLLOWING and clusters.is_ready(member.cluster):
+        if member.known.state == RelayState.FOLLOWING and clusters.is_ready(member.cluster):
             return DONE
         creation.require_hope(member.cluster)
-    why = (gateway and gateway.message) or member.explain("GlobalReplication")
+    why = (gateway and gateway.message) or member.explain(ConditionType.GLOBAL_REPLICATION)
     return member.report_wait(why or creation.describe_wait(member.cluster))
 
 

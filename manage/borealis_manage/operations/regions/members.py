@@ -6,10 +6,14 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.regions import GlobalState
+from borealis_engine.contract.dbcluster.status import DBClusterStatus, read_status
+
 from borealis_manage.errors import InvalidArgument, InvalidState, NotInstalled, RequestFailed, Superseded
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations import clusters
-from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait, conditions_of
+from borealis_manage.operations.waiting import DONE, Pending, Verdict, Wait
 from borealis_manage.phrases import Action, Reference, see
 from borealis_manage.progress import Progress
 
@@ -40,14 +44,19 @@ class Member:
         return self.cluster["spec"].get("global") or {}
 
     @property
-    def known(self) -> Object:
+    def status(self) -> DBClusterStatus:
+        """The status of the DBCluster."""
+        return read_status(self.cluster)
+
+    @property
+    def known(self) -> GlobalState:
         """Its status.global; empty if it has none."""
-        return clusters.global_status(self.cluster)
+        return self.status.regions
 
     @property
     def region(self) -> str:
         """Its name among the regions; empty if it is in no global database."""
-        return str(self.asked.get("region") or (self.known.get("role") and self.known["region"]) or "")
+        return str(self.asked.get("region") or (self.known.role and self.known.region))
 
     @property
     def primary(self) -> str:
@@ -55,16 +64,16 @@ class Member:
 
         A cluster that is made anew from a primary's manifest has no database, so it is none, whatever it is told.
         """
-        if not self.known.get("role"):
+        if not self.known.role:
             return str(self.asked.get("primary") or self.region)
-        heard = str(self.known.get("primary") or "")
-        is_empty = clusters.is_secondary(self.cluster) and not self.known.get("switchingTo")
+        heard = self.known.primary
+        is_empty = self.status.is_secondary and not self.known.switching_to
         return "" if heard == self.region and is_empty else heard
 
     @property
     def term(self) -> int:
         """The highest term that it has acted on or heard of."""
-        return int(self.known.get("term", 0))
+        return self.known.term
 
     @property
     def next_term(self) -> int:
@@ -77,7 +86,7 @@ class Member:
         if self.primary != self.region:
             return ""
         is_open = self.asked.get("term", 1) > self.term
-        wanted = self.asked.get("primary") if is_open else self.known.get("switchingTo")
+        wanted = self.asked.get("primary") if is_open else self.known.switching_to
         return str(wanted or "") if wanted != self.region else ""
 
     @property
@@ -88,7 +97,7 @@ class Member:
     @property
     def address(self) -> str:
         """Where other regions reach its gateway; empty while that is not known."""
-        return self.named_address or str(self.known.get("address") or "")
+        return self.named_address or self.known.address
 
     @property
     def named_address(self) -> str:
@@ -97,16 +106,16 @@ class Member:
 
     def render_entry(self) -> Object:
         """Return what the other regions need of this one in spec.global.peers."""
-        return {"region": self.region, "address": self.address, "certificate": self.known["certificate"]}
+        return {"region": self.region, "address": self.address, "certificate": self.known.certificate}
 
     def find_state(self, region: str) -> str:
         """Return the state of another region as this one's status has it; empty if it has none."""
-        return next((each.get("state", "") for each in self.known.get("peers") or () if each["region"] == region), "")
+        return self.known.find_peer(region).state
 
-    def explain(self, kind: str) -> str:
+    def explain(self, kind: ConditionType) -> str:
         """Return the message of a condition that is False; empty otherwise."""
-        condition = conditions_of(self.cluster).get(kind, {})
-        return condition.get("message", "") if condition.get("status") == "False" else ""
+        condition = self.status.condition(kind)
+        return condition.message if condition.is_false else ""
 
     def report_wait(self, *why: str | Reference) -> Pending:
         """Return the verdict that a request to this region is not carried out yet."""
@@ -138,7 +147,7 @@ def require_global(member: Member) -> None:
             field="spec.global",
             remedy=(Action("global add", member.name), " adds a region"),
         )
-    if not member.known.get("role"):
+    if not member.known.role:
         raise InvalidState(f"{member.place} has no status.global yet", remedy=see("status", member.name))
 
 
@@ -166,7 +175,7 @@ def require_related(one: Member, other: Member) -> None:
 
 def _knows(one: Member, other: Member) -> bool:
     """Names alone prove nothing. The address counts because it outlasts a new certificate."""
-    entry, certificate = one.peers.get(other.region), other.known.get("certificate", "").strip()
+    entry, certificate = one.peers.get(other.region), other.known.certificate.strip()
     return bool(entry and (entry["address"] == other.address or (certificate and certificate in entry["certificate"])))
 
 
@@ -206,10 +215,10 @@ def render_request(primary: str, term: int, *, allows_loss: bool = False) -> Obj
 
 def writer_progress(member: Member) -> Verdict:
     """Judge whether a region is the primary, and its writer serves."""
-    writes = member.cluster.get("status", {}).get("writer") and not clusters.is_secondary(member.cluster)
+    writes = member.status.writer and not member.status.is_secondary
     if writes and clusters.is_ready(member.cluster):
         return DONE
-    why = member.explain("GlobalRole") or member.explain("Ready") or "waiting for its writer"
+    why = member.explain(ConditionType.GLOBAL_ROLE) or member.explain(ConditionType.READY) or "waiting for its writer"
     return member.report_wait(why)
 
 

@@ -8,6 +8,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.phases import SHUTDOWN_PHASES, Phase
+from borealis_engine.contract.dbcluster.regions import RegionRole
 from borealis_engine.contract.regions import GatewayStatus, RelayState
 
 from borealis_manage.errors import CommandError
@@ -15,10 +18,17 @@ from borealis_manage.operations import clusters, pods, problems
 from borealis_manage.operations.regions.members import Member
 
 UNREACHABLE: Final = "unreachable"
-WITHOUT_GATEWAY: Final = ("stopping", "stopped", "deleting")  # phases that end it; then nothing is known of the peers
+WITHOUT_GATEWAY: Final = (*SHUTDOWN_PHASES, Phase.DELETING)  # then nothing is known of the peers
 UNPARTED: Final = (RelayState.FOLLOWING, RelayState.DISCONNECTED)  # its log may be a prefix of the primary's
 # `Reconciled` names a wrong field, and the last three say why this region could not write
-CONDITIONS: Final = ("GlobalRole", "GlobalReplication", "Reconciled", "Ready", "StorageSpace", "TasksRunning")
+CONDITIONS: Final = (
+    ConditionType.GLOBAL_ROLE,
+    ConditionType.GLOBAL_REPLICATION,
+    ConditionType.RECONCILED,
+    ConditionType.READY,
+    ConditionType.STORAGE_SPACE,
+    ConditionType.TASKS_RUNNING,
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,7 +73,7 @@ class Standing:
 
 def read_gateway(member: Member) -> GatewayStatus | None:
     """Return the present status of a region's gateway; None if it has none, or the user cannot reach it."""
-    if not (name := member.known.get("gateway")):
+    if not (name := member.known.gateway):
         return None
     pod = {"metadata": {"namespace": member.client.namespace, "name": name}}
     try:
@@ -75,9 +85,9 @@ def read_gateway(member: Member) -> GatewayStatus | None:
 def assess(member: Member, gateway: GatewayStatus | None, now: datetime) -> Standing:
     """Return the standing of a region from its DBCluster, and from its gateway if that has answered. Pure."""
     leads, peers = member.primary == member.region, list(_summarize_peers(member, gateway))
-    state = gateway.state.value if gateway else member.known.get("state", "")
+    state = gateway.state.value if gateway else member.known.state
     phase = clusters.phase_of(member.cluster)
-    if gateway is None and phase in WITHOUT_GATEWAY and not member.known.get("gateway"):
+    if gateway is None and phase in WITHOUT_GATEWAY and not member.known.gateway:
         state, peers = phase, [RegionSummary(region=each.region, role=each.role, state="") for each in peers]
     own = RegionSummary(region=member.region, role=_name_role(member, member.region), state=state)
     if leads:
@@ -91,10 +101,10 @@ def assess(member: Member, gateway: GatewayStatus | None, now: datetime) -> Stan
         namespace=member.client.namespace,
         status=phase,
         region=member.region,
-        role=member.known.get("role") or own.role,
+        role=member.known.role or own.role,
         primary=member.primary,
         term=member.term,
-        switching_to=member.known.get("switchingTo", ""),
+        switching_to=member.known.switching_to,
         state=state,
         lag_seconds=nearest.lag_seconds,
         lag_bytes=nearest.lag_bytes,
@@ -103,9 +113,7 @@ def assess(member: Member, gateway: GatewayStatus | None, now: datetime) -> Stan
         fresh=gateway is not None,
         regions=(own, *peers),
         ahead=_list_ahead(member, gateway) if gateway and not leads else (),
-        findings=tuple(
-            each.get("message", "") for each in problems.list_abnormal(member.cluster) if each["type"] in CONDITIONS
-        ),
+        findings=tuple(each.message for each in problems.list_abnormal(member.cluster) if each.type in CONDITIONS),
     )
 
 
@@ -124,7 +132,7 @@ def _lag_of(region: RegionSummary) -> float:
 
 
 def _name_role(member: Member, region: str) -> str:
-    return "primary" if region == member.primary else "secondary"
+    return RegionRole.PRIMARY if region == member.primary else RegionRole.SECONDARY
 
 
 def _measure_secondary(
@@ -134,20 +142,21 @@ def _measure_secondary(
     own = replace(own, message=gateway.message if gateway else "")
     if gateway and gateway.at_stake_s is not None:
         return replace(own, lag_seconds=gateway.lag_s, lag_bytes=gateway.lag_bytes), gateway.at_stake_s
-    last = member.cluster["status"].get("replication") or {}
-    own = replace(own, lag_seconds=last.get("lagSeconds"), lag_bytes=last.get("lagBytes"))
-    if own.lag_seconds is None or "lastContact" not in last:
+    last = member.status.replication
+    own = replace(own, lag_seconds=last.lag_seconds, lag_bytes=last.lag_bytes)
+    if own.lag_seconds is None or not last.last_contact:
         return own, None
-    return own, own.lag_seconds + max(0.0, (now - datetime.fromisoformat(last["lastContact"])).total_seconds())
+    return own, own.lag_seconds + max(0.0, (now - datetime.fromisoformat(last.last_contact)).total_seconds())
 
 
 def _summarize_peers(member: Member, gateway: GatewayStatus | None) -> Iterator[RegionSummary]:
-    said = {each["region"]: each for each in member.known.get("peers") or ()}
-    lags = {each["region"]: each for each in (member.cluster["status"].get("replication") or {}).get("peers") or ()}
+    status = member.status
     for region in member.peers:
-        last = {**said.get(region, {}), **lags.get(region, {})}
-        state, message = last.get("state", ""), last.get("message", "")
-        seconds, size = (None, None) if state == UNREACHABLE else (last.get("lagSeconds"), last.get("lagBytes"))
+        said = status.regions.find_peer(region)
+        lag = status.replication.find_peer(region)
+        state = said.state
+        message = said.message
+        seconds, size = (None, None) if state == UNREACHABLE else (lag.lag_seconds, lag.lag_bytes)
         if peer := gateway and gateway.find_peer(region):
             state = peer.report.state.value if peer.report and not peer.trouble else UNREACHABLE
             message, seconds, size = peer.trouble, peer.lag_s, peer.lag_bytes

@@ -7,6 +7,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.phases import SHUTDOWN_PHASES
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.regions import RelayState
 
@@ -78,9 +80,9 @@ def list_differences(primary: Member, successor: Member) -> list[str]:
 
 def _require_target(member: Member, region: str, successor: Member | None) -> None:
     """Without access to the `successor`, go by the operation that it has reported to `member`."""
-    if member.known.get("switchingTo") == region:  # the handover has begun, and the operator decides its end
+    if member.known.switching_to == region:  # the handover has begun, and the operator decides its end
         return
-    told = next((each.get("operation") for each in member.known.get("peers") or () if each["region"] == region), "")
+    told = member.known.find_peer(region).operation
     deleted = clusters.is_deleted(successor.cluster) if successor else told == Operation.DELETE
     stopped = clusters.is_stopped(successor.cluster) if successor else told == Operation.STOP
     if deleted:
@@ -150,10 +152,10 @@ def handover_progress(member: Member, *, to: str) -> Verdict:
             f"term {member.term}",
             remedy=(*see("global status", member.name), ", and try again"),
         )
-    if "switchingTo" not in member.known and member.cluster["status"].get("status") in ("stopping", "stopped"):
+    if not member.known.switching_to and member.status.phase in SHUTDOWN_PHASES:
         clusters.require_running(member.cluster)
     wait = lifecycle.find_wait(member.cluster, Operation.REGION_SWITCHOVER, cancel=Argument("cancel"))
-    return wait or member.report_wait(member.explain("GlobalRole") or FOR_THE_OPERATOR)
+    return wait or member.report_wait(member.explain(ConditionType.GLOBAL_ROLE) or FOR_THE_OPERATOR)
 
 
 def _align_spec(successor: Member, term: int) -> Member:
@@ -201,7 +203,7 @@ def cancel_switchover(member: Member) -> tuple[Member, bool]:
         return members.render_request(live.region, live.next_term) if live.moving_to else {}
 
     changed = members.amend(member, decide)
-    return changed, changed.asked != member.asked or "switchingTo" in changed.known
+    return changed, changed.asked != member.asked or bool(changed.known.switching_to)
 
 
 def await_cancellation(member: Member, progress: Progress, seconds: float) -> Member:

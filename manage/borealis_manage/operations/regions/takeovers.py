@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
+from borealis_engine.contract.dbcluster.phases import Phase
+
 from borealis_manage.errors import InvalidArgument, InvalidState
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters
@@ -44,7 +46,7 @@ def check_failover(member: Member) -> None:
             reason="SwitchingOver",
             remedy=(Action("global switchover", member.name, Argument("cancel")), " cancels that"),
         )
-    if not is_taking_over(member) and member.cluster["status"].get("status") == "creating":  # also in a rebuild
+    if not is_taking_over(member) and member.status.phase == Phase.CREATING:  # also in a rebuild
         raise InvalidState(
             f"region {member.region} has no copy of the database yet, so it cannot write",
             reason="NoCopy",

@@ -2,16 +2,17 @@
 
 from collections.abc import Sequence
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.phases import SHUTDOWN_PHASES, Phase
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
 from borealis_engine.contract.volume import format_lsn, majority
 
-from borealis_manage.kube.client import ApiClient
-from borealis_manage.operations import clusters, lifecycle, problems
+from borealis_manage.kube.client import ApiClient, Object
+from borealis_manage.operations import clusters, problems
 from borealis_manage.operations.maintenance.restarts import list_pending
 from borealis_manage.operations.status.findings import OUTAGES, list_findings
 from borealis_manage.operations.status.observation import Observation, observe
 from borealis_manage.operations.status.overview import (
-    STOPPED,
     CustomEndpointSummary,
     Finding,
     Health,
@@ -46,45 +47,45 @@ def assemble(seen: Observation) -> Overview:
     quorum, durable = _count_quorum(seen, zones), find_durable_lsn(seen)
     findings = list_findings(seen, zones, quorum)
     phase = clusters.phase_of(seen.cluster)
-    engine, known = spec.get("engine") or DEFAULT_ENGINE.name, clusters.global_status(seen.cluster)
+    engine = spec.get("engine") or DEFAULT_ENGINE.name
     return Overview(
         name=seen.cluster["metadata"]["name"],
         namespace=seen.cluster["metadata"]["namespace"],
         time=render_time(seen.now.replace(microsecond=0)),
         status=phase,
         health=_judge(phase, findings),
-        operation=lifecycle.read_operation(seen.cluster),
+        operation=status.operation,
         engine=ENGINES[engine].title if engine in ENGINES else engine,
-        engine_version=status.get("engineVersion") or spec.get("engineVersion") or "",
-        endpoint=_add_port(seen, status.get("endpoint") or ""),
-        reader_endpoint=_add_port(seen, status.get("readerEndpoint") or ""),
-        proxy_endpoint=_add_port(seen, status.get("proxyEndpoint") or ""),
-        proxy_state=next((c["reason"] for c in status.get("conditions") or () if c["type"] == "ProxyReady"), ""),
+        engine_version=status.engine_version or spec.get("engineVersion") or "",
+        endpoint=_add_port(seen, status.endpoint),
+        reader_endpoint=_add_port(seen, status.reader_endpoint),
+        proxy_endpoint=_add_port(seen, status.proxy_endpoint),
+        proxy_state=status.condition(ConditionType.PROXY_READY).reason,
         custom_endpoints=_list_custom_endpoints(seen),
-        region=known.get("region", ""),
-        role=known.get("role", ""),
-        primary_region=known.get("primary", ""),
-        writer=status.get("writer") or "",
-        epoch=status.get("epoch") or 0,
-        readers=status.get("readers") or 0,
+        region=status.regions.region,
+        role=status.regions.role,
+        primary_region=status.regions.primary,
+        writer=status.writer,
+        epoch=status.epoch,
+        readers=status.readers,
         readers_wanted=clusters.wanted_readers(seen.cluster),
-        readers_lagging=tuple(each["pod"] for each in status.get("laggingReaders") or ()),
+        readers_lagging=tuple(each.pod for each in status.lagging_readers),
         zones=zones,
         quorum=quorum,
-        volume_size=(status.get("volume") or {}).get("size") or "",
-        storage_used=status.get("storageUsed") or "",
-        durable_lsn=format_lsn(durable) if durable else status.get("durableLsn") or "",
+        volume_size=status.volume.size,
+        storage_used=status.storage_used,
+        durable_lsn=format_lsn(durable) if durable else status.durable_lsn,
         backtrack=_find_backtrack_range(seen),
         backup=_find_backup_range(seen),
         backup_url=(spec.get("backup") or {}).get("url") or "",
         kms_key_id=spec.get("kmsKeyId") or "",
-        key_version=(status.get("encryption") or {}).get("keyVersion") or "",
+        key_version=status.encryption.key_version,
         snapshots=_list_snapshots(seen),
         source=_name_source(seen),
         replication_slots=_list_slots(seen),
-        capacity=status.get("capacity"),
-        pause=next((c["message"] for c in status.get("conditions") or () if c["type"] == "Paused"), ""),
-        expiration_time=status.get("expirationTime") or "",
+        capacity=status.capacity,
+        pause=status.condition(ConditionType.PAUSED).message,
+        expiration_time=status.expiration_time,
         maintenance_window=spec.get("preferredMaintenanceWindow") or "",
         pending_maintenance=_list_restarts(seen),
         findings=findings,
@@ -96,7 +97,7 @@ def _judge(phase: str, findings: Sequence[Finding]) -> Health:
     """Return FAILED only if queries fail. A zone that is down is no failure of the cluster."""
     if any(each.health is Health.FAILED and each.subject in (*OUTAGES, "Quorum") for each in findings):
         return Health.FAILED
-    return Health.OK if phase in ("available", "paused", STOPPED) and not findings else Health.WARNING
+    return Health.OK if phase in (Phase.AVAILABLE, Phase.PAUSED, Phase.STOPPED) and not findings else Health.WARNING
 
 
 def _count_quorum(seen: Observation, zones: Sequence[Zone]) -> Quorum:
@@ -104,8 +105,8 @@ def _count_quorum(seen: Observation, zones: Sequence[Zone]) -> Quorum:
         sum(not each.joining and (each.state == "current" or each.health is Health.OK) for each in zone.copies)
         for zone in zones
     ]
-    current = sum(counts) if seen.storage_nodes else int((seen.status.get("storage") or "0").partition("/")[0])
-    stand_ins = any(each["type"] == "ThreeZones" for each in problems.list_abnormal(seen.cluster))
+    current = sum(counts) if seen.storage_nodes else int((seen.status.storage or "0").partition("/")[0])
+    stand_ins = any(each.type == ConditionType.THREE_ZONES for each in problems.list_abnormal(seen.cluster))
     copies = clusters.count_copies(seen.cluster)
     survives = any(counts) and not stand_ins and current - max(counts) >= majority(copies)
     return Quorum(current=current, copies=copies, needed=majority(copies), survives_zone=survives)
@@ -113,36 +114,36 @@ def _count_quorum(seen: Observation, zones: Sequence[Zone]) -> Quorum:
 
 def _list_custom_endpoints(seen: Observation) -> tuple[CustomEndpointSummary, ...]:
     return tuple(
-        CustomEndpointSummary(name=e["name"], endpoint=_add_port(seen, e["endpoint"]), members=tuple(e["members"]))
-        for e in seen.status.get("customEndpoints") or ()
+        CustomEndpointSummary(name=e.name, endpoint=_add_port(seen, e.endpoint), members=e.members)
+        for e in seen.status.custom_endpoints
     )
 
 
 def _list_slots(seen: Observation) -> tuple[SlotSummary, ...]:
     return tuple(
         SlotSummary(
-            name=each["name"],
-            database=each["database"],
-            state=each["state"],
-            lag_bytes=each["lagBytes"],
-            retained_bytes=each["retainedBytes"],
-            limit_bytes=each["limitBytes"],
+            name=each.name,
+            database=each.database,
+            state=each.state,
+            lag_bytes=each.lag_bytes,
+            retained_bytes=each.retained_bytes,
+            limit_bytes=each.limit_bytes,
         )
-        for each in seen.status.get("replicationSlots") or ()
+        for each in seen.status.replication_slots
     )
 
 
 def _add_port(seen: Observation, host: str) -> str:
-    port = seen.status.get("port")
+    port = seen.status.port
     return f"{host}:{port}" if host and port else host
 
 
 def _find_backtrack_range(seen: Observation) -> Restorable | None:
     if not (hours := seen.cluster["spec"].get("backtrackWindow")):
         return None
-    earliest = (seen.status.get("volume") or {}).get("earliestRestorableTime") or ""
+    earliest = seen.status.volume.earliest_restorable_time
     latest = render_time(seen.now.replace(microsecond=0)) if earliest else ""  # the volume has every commit
-    if clusters.is_secondary(seen.cluster) or seen.status.get("status") in ("stopping", STOPPED):
+    if seen.status.is_secondary or seen.status.phase in SHUTDOWN_PHASES:
         latest = ""  # the status does not say when its last commit was
     return Restorable(earliest=earliest, latest=latest, retention_hours=hours)
 
@@ -151,8 +152,8 @@ def _find_backup_range(seen: Observation) -> Restorable | None:
     if not seen.cluster["spec"].get("backup"):
         return None
     return Restorable(
-        earliest=seen.status.get("earliestRestorableTime") or "",
-        latest=seen.status.get("latestRestorableTime") or "",
+        earliest=seen.status.earliest_restorable_time,
+        latest=seen.status.latest_restorable_time,
         retention_hours=24 * seen.cluster["spec"].get("backupRetentionPeriod", 0),
     )
 
@@ -160,21 +161,24 @@ def _find_backup_range(seen: Observation) -> Restorable | None:
 def _list_snapshots(seen: Observation) -> tuple[str, ...] | None:
     if seen.snapshots is None:
         return None
-    available = [each for each in seen.snapshots if (each.get("status") or {}).get("status") == "available"]
-    return tuple(
-        each["metadata"]["name"] for each in sorted(available, key=lambda each: each["status"].get("time", ""))
-    )
+    available = [each for each in seen.snapshots if _read_snapshot(each, "status") == "available"]
+    available.sort(key=lambda each: _read_snapshot(each, "time"))
+    return tuple(each["metadata"]["name"] for each in available)
+
+
+def _read_snapshot(snapshot: Object, field: str) -> str:
+    return str((snapshot.get("status") or {}).get(field, ""))
 
 
 def _list_restarts(seen: Observation) -> tuple[PendingRestart, ...]:
     return tuple(
-        PendingRestart(description=each["description"], state=each["state"], apply_time=each.get("applyTime", ""))
+        PendingRestart(description=each.description, state=each.state, apply_time=each.apply_time)
         for each in list_pending(seen.cluster)
     )
 
 
 def _name_source(seen: Observation) -> str:
-    source = seen.status.get("source") or {}
-    if source.get("state", "independent") == "independent":
+    source = seen.status.source
+    if source.state in ("", "independent"):
         return ""
-    return f"{source.get('backup') or source.get('cluster')} ({source['state']})"
+    return f"{source.backup or source.cluster} ({source.state})"

@@ -7,6 +7,9 @@ it gives way to one finding for each zone that is down and for each group of nod
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.phases import Phase
+
 from borealis_manage.operations import clusters, problems
 from borealis_manage.operations.status.observation import SILENT, Observation
 from borealis_manage.operations.status.overview import (
@@ -20,7 +23,8 @@ from borealis_manage.operations.status.overview import (
 )
 from borealis_manage.operations.status.zones import NOT_READY
 
-OUTAGES: Final = ("Ready", "WriterAvailable", "PagesAvailable")  # conditions without which queries fail
+# Conditions without which queries fail
+OUTAGES: Final = (ConditionType.READY, ConditionType.WRITER_AVAILABLE, ConditionType.PAGES_AVAILABLE)
 BY_NODE: Final = ("Degraded", "NoWriteQuorum")  # reasons of StorageHealthy
 ROUTINE: Final = (
     "Creating",
@@ -31,26 +35,26 @@ ROUTINE: Final = (
     "NoPodReady",
 )  # of a new cluster, for a while
 SAYS_ALL: Final = ("ConfigInvalid", "Deleting")  # reasons to whose message no log adds anything
-WHOSE_LOG: Final = {  # by condition, for those whose message may have no remedy
-    "Ready": "instances",
-    "WriterAvailable": "instances",
-    "PagesAvailable": "instances",
-    "TasksRunning": "all",
-    "ProxyReady": "proxy",
-    "GlobalReplication": "gateway",
-    "BackupReady": "materializer",
-    "BackupVerified": "materializer",
-    "Reconciled": "operator",
+WHOSE_LOG: Final[dict[str, str]] = {  # by condition, for those whose message may have no remedy
+    ConditionType.READY: "instances",
+    ConditionType.WRITER_AVAILABLE: "instances",
+    ConditionType.PAGES_AVAILABLE: "instances",
+    ConditionType.TASKS_RUNNING: "all",
+    ConditionType.PROXY_READY: "proxy",
+    ConditionType.GLOBAL_REPLICATION: "gateway",
+    ConditionType.BACKUP_READY: "materializer",
+    ConditionType.BACKUP_VERIFIED: "materializer",
+    ConditionType.RECONCILED: "operator",
 }
 
 
 def list_findings(seen: Observation, zones: Sequence[Zone], quorum: Quorum) -> tuple[Finding, ...]:
     """Return the findings, failures first."""
     found = list(_check_operator(seen, zones))
-    by_node = bool(seen.storage_nodes and seen.status.get("epoch")) and not clusters.is_deleted(seen.cluster)
+    by_node = bool(seen.storage_nodes and seen.status.epoch) and not clusters.is_deleted(seen.cluster)
     if by_node:
         up = [zone for zone in zones if not zone.down or quorum.copies == 1]  # one storage node says nothing of a zone
-        found += () if all(each.get("state") == STOPPED for each in seen.storage_nodes) else _check_quorum(quorum)
+        found += () if all(each.state == STOPPED for each in seen.storage_nodes) else _check_quorum(quorum)
         found += (_describe_outage(seen, zone, quorum) for zone in zones if zone not in up)
         found += _check_nodes(seen, [node for zone in up for node in (*zone.copies, *zone.page_nodes)])
         found += _check_instances(seen, [instance for zone in up for instance in zone.instances])
@@ -63,11 +67,11 @@ def _check_operator(seen: Observation, zones: Sequence[Zone]) -> Iterator[Findin
     states = [each.state for zone in zones for each in zone.instances]
     states += [each.state for zone in zones for each in (*zone.copies, *zone.page_nodes)]
     generation = seen.cluster["metadata"].get("generation", 0)
-    if not seen.status.get("status") and not seen.status.get("conditions"):
+    if not seen.status.phase and not seen.status.conditions:
         message = "no operator has acted on this DBCluster yet"
     elif NOT_READY in states:
         message = "the status is out of date: it reports pods as healthy that are gone or not ready"
-    elif seen.status.get("observedGeneration", generation) < generation:
+    elif 0 < seen.status.observed_generation < generation:
         message = "the operator has not acted on the last change of the spec yet"
     else:
         return
@@ -138,21 +142,23 @@ def _check_instances(seen: Observation, instances: Sequence[InstanceSummary]) ->
 
 def _check_conditions(seen: Observation, *, by_node: bool) -> Iterator[Finding]:
     """Yield the conditions that are not as they should be. Of two with the same message the first one stands."""
-    creating, said = seen.status.get("status") == "creating", set[str]()
+    creating = seen.status.phase == Phase.CREATING
+    said: set[str] = set()
     for condition in problems.list_abnormal(seen.cluster):
-        kind, reason = condition["type"], condition.get("reason", "")
-        message = condition.get("message") or f"is {condition['status']} ({reason})"
+        kind = condition.type
+        reason = condition.reason
+        message = condition.message or f"is {condition.status} ({reason})"
         routine = (creating and reason in (*ROUTINE, *BY_NODE)) or (
             clusters.is_deleted(seen.cluster) and reason == "NoWriter"
         )
-        if routine or message in said or (by_node and kind == "StorageHealthy" and reason in BY_NODE):
+        if routine or message in said or (by_node and kind == ConditionType.STORAGE_HEALTHY and reason in BY_NODE):
             continue
         said.add(message)
         expected = reason == "Deleting" or (creating and reason in ("NoWriter", "NotReady", "SettingUp", "Copying"))
         yield Finding(
             subject=kind,
             health=Health.FAILED if kind in OUTAGES and not expected else Health.WARNING,
-            since=condition.get("lastTransitionTime", ""),
+            since=condition.last_transition_time,
             message=message,
             remedy=f"if that lasts: {_logs(seen, WHOSE_LOG[kind])}"
             if kind in WHOSE_LOG and reason not in SAYS_ALL

@@ -6,6 +6,8 @@ from datetime import datetime
 from typing import Final
 from urllib.parse import urlencode
 
+from borealis_engine.contract.dbcluster.status import DBClusterStatus, read_status
+
 from borealis_manage.kube.client import ApiClient, Object
 from borealis_manage.operations.status.observation import list_dependents
 
@@ -42,32 +44,31 @@ def list_events(client: ApiClient, cluster: Object) -> list[Happening]:
 
 def list_marks(client: ApiClient, cluster: Object) -> list[Happening]:
     """Return Snapshots, failovers, backtracks and the last upgrade, the oldest first."""
-    marks = [*_list_in_status(cluster.get("status") or {})]
+    marks = [*_list_in_status(read_status(cluster))]
     last = next((each.time for each in marks if each.kind == "failover"), None)
     for event in list_events(client, cluster):
         if event.kind in FAILOVERS and (last is None or (last - event.time).total_seconds() > 2):
             marks.append(Happening(time=event.time, kind="failover", text=event.text))
-    for each in list_dependents(client, cluster, "snapshots"):
-        name, status = each["metadata"]["name"], each.get("status") or {}
+    for snapshot in list_dependents(client, cluster, "snapshots"):
+        name = snapshot["metadata"]["name"]
+        status = snapshot.get("status") or {}
         if status.get("status") == "available" and status.get("time"):
             marks.append(
                 Happening(time=datetime.fromisoformat(status["time"]), kind="snapshot", text=name, snapshot=name)
             )
-    for each in list_dependents(client, cluster, "backtracks"):
-        if left := (status := each.get("status") or {}).get("leftTime"):
+    for backtrack in list_dependents(client, cluster, "backtracks"):
+        if left := (status := backtrack.get("status") or {}).get("leftTime"):
             marks.append(
                 Happening(time=datetime.fromisoformat(left), kind="backtrack", text=f"to {status.get('point')}")
             )
     return sorted(marks, key=lambda each: each.time)
 
 
-def _list_in_status(status: Object) -> Iterator[Happening]:
+def _list_in_status(status: DBClusterStatus) -> Iterator[Happening]:
     """Events last an hour, and the status keeps the last of each kind."""
-    if (failover := status.get("lastFailover") or {}).get("startTime"):
-        text = f"from {failover.get('oldWriter') or 'no writer'} to {failover.get('newWriter') or 'no writer yet'}"
-        yield Happening(time=datetime.fromisoformat(failover["startTime"]), kind="failover", text=text)
-    if (change := status.get("lastVersionChange") or {}).get("time") and change["from"] < change[
-        "to"
-    ]:  # else it is a backtrack
-        text = f"from version {change.get('from')} to {change.get('to')}"
-        yield Happening(time=datetime.fromisoformat(change["time"]), kind="upgrade", text=text)
+    if (failover := status.last_failover).start_time:
+        text = f"from {failover.old_writer or 'no writer'} to {failover.new_writer or 'no writer yet'}"
+        yield Happening(time=datetime.fromisoformat(failover.start_time), kind="failover", text=text)
+    if (change := status.last_version_change).time and change.is_upgrade:
+        text = f"from version {change.old} to {change.new}"
+        yield Happening(time=datetime.fromisoformat(change.time), kind="upgrade", text=text)

@@ -7,8 +7,11 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import partial
+from functools import cached_property, partial
 from typing import Final
+
+from borealis_engine.contract.dbcluster.parts import StorageNodeEntry
+from borealis_engine.contract.dbcluster.status import DBClusterStatus, read_status
 
 from borealis_manage.errors import CommandError, NotInstalled, RequestFailed
 from borealis_manage.kube.client import ApiClient, Object
@@ -19,7 +22,7 @@ SILENT: Final = ("not-responding", "missing")  # states in a status
 AT_ONCE: Final = 16
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Observation:
     """The objects of one DBCluster at one time. A list is None if it could not be read."""
 
@@ -32,15 +35,15 @@ class Observation:
     gauges: Mapping[str, Gauges] = field(default_factory=dict)  # by pod, of those that answered
     notes: tuple[str, ...] = ()
 
-    @property
-    def status(self) -> Object:
+    @cached_property
+    def status(self) -> DBClusterStatus:
         """The DBCluster's status; empty until an operator has written one."""
-        return self.cluster.get("status") or {}
+        return read_status(self.cluster)
 
     @property
-    def storage_nodes(self) -> Sequence[Object]:
+    def storage_nodes(self) -> Sequence[StorageNodeEntry]:
         """The six copies, then one that joins, then page nodes. The first release names the field `members`."""
-        return self.status.get("storageNodes") or self.status.get("members") or ()
+        return self.status.storage_nodes or self.status.members
 
 
 def observe(client: ApiClient, cluster: Object, *, lag: bool = True, patience: float = pods.METRICS_S) -> Observation:
@@ -78,9 +81,9 @@ def list_dependents(client: ApiClient, cluster: Object, plural: str) -> list[Obj
 
 def _add_gauges(client: ApiClient, seen: Observation, patience: float) -> Observation:
     """Ask the pods that may answer. Instances come first, so a copy never seems to lack log that is newer than it."""
-    left_out = {each["name"] for each in seen.storage_nodes if each.get("state") in SILENT or each.get("pagesOnly")}
-    statuses = (each.get("status") or {} for each in seen.instances or ())
-    left_out |= {status.get("pod") for status in statuses if status.get("status") in SILENT}
+    left_out = {each.name for each in seen.storage_nodes if each.state in SILENT or each.pages_only}
+    statuses = (instance.get("status") or {} for instance in seen.instances or ())
+    left_out |= {status.get("pod", "") for status in statuses if status.get("status") in SILENT}
     running = [
         pod
         for pod in seen.pods or ()
@@ -93,7 +96,7 @@ def _add_gauges(client: ApiClient, seen: Observation, patience: float) -> Observ
             names = [pod["metadata"]["name"] for pod in asked]
             answers.update(zip(names, pool.map(partial(_read_gauges, client, patience), asked), strict=True))
     gauges = {name: answer for name, answer in answers.items() if not isinstance(answer, CommandError)}
-    if gauges or not answers or not seen.status.get("epoch"):
+    if gauges or not answers or not seen.status.epoch:
         return replace(seen, gauges=gauges)
     forbidden = any(map(_is_forbidden, answers.values()))
     why = "you need the verb get on pods/proxy" if forbidden else "the API server reaches no pod's metrics port"

@@ -8,9 +8,9 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any, Final
 
-from borealis_manage.operations.lifecycle import OperationSummary
+from borealis_engine.contract.dbcluster.parts import OperationState
 
-STOPPED: Final = "stopped"  # of a cluster, and of an instance or storage node that is not meant to run
+STOPPED: Final = "stopped"  # the state of an instance or storage node that is not meant to run
 
 
 class Health(StrEnum):
@@ -130,7 +130,7 @@ class Overview:
     time: str  # when it was read
     status: str  # as in the DBCluster's status; `new` until an operator has written one
     health: Health
-    operation: OperationSummary | None  # None if nothing runs or waits
+    operation: OperationState | None  # None if nothing runs or waits
     engine: str
     engine_version: str
     endpoint: str  # host and port
@@ -182,4 +182,6 @@ def _camel(name: str) -> str:
 
 
 def _plain(value: object) -> object:
-    return value.value if isinstance(value, Health) else list(value) if isinstance(value, tuple) else value
+    if isinstance(value, StrEnum):
+        return value.value
+    return list(value) if isinstance(value, tuple) else value

@@ -9,6 +9,11 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final
 
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_ZONE
+from borealis_engine.contract.dbcluster.conditions import ConditionType, read_condition
+from borealis_engine.contract.dbcluster.parts import StorageNodeEntry
+from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES
+
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, pods
 from borealis_manage.operations.status.observation import SILENT, Observation
@@ -22,12 +27,12 @@ ON_ITS_WAY: Final = ("empty", "catching-up", "retired")
 def sort_into_zones(seen: Observation) -> tuple[Zone, ...]:
     """Return the zones by name, and last the one without a name if an instance has no zone."""
     instances = sorted(_summarize_instances(seen), key=lambda each: _natural(each.name))
-    logs = [each for each in seen.storage_nodes if not each.get("pagesOnly")]
+    logs = [each for each in seen.storage_nodes if not each.pages_only]
     copies = [
         _summarize_node(seen, each, joining=place >= clusters.count_copies(seen.cluster))
         for place, each in enumerate(logs)
     ]
-    pages = [_summarize_node(seen, each, joining=False) for each in seen.storage_nodes if each.get("pagesOnly")]
+    pages = [_summarize_node(seen, each, joining=False) for each in seen.storage_nodes if each.pages_only]
     names = {each.zone for each in instances} | {each.zone for each in (*copies, *pages)}
     return tuple(
         _make_zone(seen, name, instances, copies, pages) for name in sorted(names, key=lambda name: (not name, name))
@@ -57,10 +62,12 @@ def _make_zone(
     return Zone(name=name, down=down, instances=own, copies=tuple(copies), page_nodes=tuple(pages))
 
 
-def _summarize_node(seen: Observation, entry: Object, *, joining: bool) -> StorageNodeSummary:
-    name, state, message = entry["name"], entry.get("state") or "missing", entry.get("message") or ""
-    begun = bool(seen.status.get("epoch"))
-    if state == "current" or (state == "empty" and (entry.get("pagesOnly") or not (begun or joining))):
+def _summarize_node(seen: Observation, entry: StorageNodeEntry, *, joining: bool) -> StorageNodeSummary:
+    name = entry.name
+    state = entry.state or "missing"
+    message = entry.message
+    begun = bool(seen.status.epoch)
+    if state == "current" or (state == "empty" and (entry.pages_only or not (begun or joining))):
         health = Health.WARNING if message else Health.OK
         if _is_disproved(seen, name):
             state, health = NOT_READY, Health.FAILED
@@ -71,13 +78,13 @@ def _summarize_node(seen: Observation, entry: Object, *, joining: bool) -> Stora
     durable, flushed = find_durable_lsn(seen), seen.gauges.get(name, {}).get("borealis_storage_flush_lsn")
     return StorageNodeSummary(
         name=name,
-        zone=entry.get("zone") or "",
-        node=entry.get("node") or _find_pod(seen, name).get("spec", {}).get("nodeName", ""),
+        zone=entry.zone,
+        node=entry.node or _find_pod(seen, name).get("spec", {}).get("nodeName", ""),
         state=state,
         health=health,
         joining=joining,
         behind_bytes=max(0, durable - int(flushed)) if durable and flushed else None,
-        since="" if state == NOT_READY else entry.get("since") or "",
+        since="" if state == NOT_READY else entry.since,
         message=message,
     )
 
@@ -89,23 +96,26 @@ def find_durable_lsn(seen: Observation) -> int:
 
 def _summarize_instances(seen: Observation) -> list[InstanceSummary]:
     if seen.instances is not None:
-        return [_summarize_instance(seen, each["metadata"], each.get("status") or {}) for each in seen.instances]
+        return [_summarize_instance(seen, instance) for instance in seen.instances]
     found = []
     for pod in seen.pods or ():
         if name := pods.label(pod, pods.INSTANCE):  # the operator gives a role only to a pod that serves
             role = pods.label(pod, pods.ROLE)
             status = {"pod": pod["metadata"]["name"], "role": role, "status": "available" if role else "creating"}
-            found.append(_summarize_instance(seen, {**pod["metadata"], "name": name}, status))
+            found.append(_summarize_instance(seen, {"metadata": {**pod["metadata"], "name": name}, "status": status}))
     return found
 
 
-def _summarize_instance(seen: Observation, metadata: Object, status: Object) -> InstanceSummary:
+def _summarize_instance(seen: Observation, instance: Object) -> InstanceSummary:
+    metadata = instance["metadata"]
+    status = instance.get("status") or {}
     name, state = status.get("pod") or "", status.get("status") or "creating"
-    pod, ready = _find_pod(seen, name), _find_ready(status)
-    message = ready.get("message", "") if ready.get("reason") != "Available" else ""
+    pod = _find_pod(seen, name)
+    ready = read_condition(instance, ConditionType.READY)
+    message = ready.message if ready.reason != "Available" else ""
     if "deletionTimestamp" in metadata:
         state, health, message = "deleting", Health.WARNING, ""
-    elif state in (STOPPED, "pausing", "paused", "resuming"):
+    elif state in (STOPPED, *PAUSE_PHASES):
         health, message = Health.OK, ""
     elif state != "available":
         health = Health.FAILED if state in SILENT else Health.WARNING
@@ -116,7 +126,7 @@ def _summarize_instance(seen: Observation, metadata: Object, status: Object) -> 
     return InstanceSummary(
         name=metadata["name"],
         pod=name,
-        zone=status.get("zone") or (pod.get("metadata", {}).get("annotations") or {}).get("borealis.dev/zone", ""),
+        zone=status.get("zone") or (pod.get("metadata", {}).get("annotations") or {}).get(ANNOTATION_ZONE, ""),
         node=status.get("node") or pod.get("spec", {}).get("nodeName", ""),
         state=state,
         health=health,
@@ -129,16 +139,13 @@ def _find_pod(seen: Observation, name: str) -> Object:
     return next((pod for pod in seen.pods or () if pod["metadata"]["name"] == name), {})
 
 
-def _find_ready(status: Object) -> Object:
-    return next((each for each in status.get("conditions") or () if each["type"] == "Ready"), {})
-
-
 def _is_disproved(seen: Observation, name: str) -> bool:
     """Return whether a pod is gone, or has not been ready for UNREADY_S and does not answer."""
     if seen.pods is None or name in seen.gauges:
         return False
     if not (pod := _find_pod(seen, name)):
         return True
-    ready = _find_ready(pod.get("status") or {})
-    since = ready.get("lastTransitionTime") if ready.get("status") != "True" else None
-    return since is not None and (seen.now - datetime.fromisoformat(since)).total_seconds() >= UNREADY_S
+    ready = read_condition(pod, ConditionType.READY)
+    if ready.is_true or not ready.last_transition_time:
+        return False
+    return (seen.now - datetime.fromisoformat(ready.last_transition_time)).total_seconds() >= UNREADY_S

@@ -1,0 +1,13 @@
+"""The annotations that both the command and the operator use."""
+
+from typing import Final
+
+GROUP: Final = "borealis.dev"
+
+# On a DBCluster
+ANNOTATION_APPLY: Final = f"{GROUP}/apply-maintenance"  # a user sets `true`, and the operator removes it
+ANNOTATION_CHECK: Final = f"{GROUP}/check-upgrade"  # a major version, optionally followed by a slash and any text
+ANNOTATION_RETRY: Final = f"{GROUP}/retry-upgrade"  # another value repeats an upgrade that has failed or was undone
+
+# On a pod
+ANNOTATION_ZONE: Final = f"{GROUP}/zone"

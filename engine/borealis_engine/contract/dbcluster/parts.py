@@ -1,0 +1,139 @@
+"""The smaller objects in a DBCluster's status. The CRD describes each field."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WaitingOperation:
+    """An operation that does not proceed. Later releases add kinds and reasons."""
+
+    kind: str = ""
+    reason: str = ""
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OperationState:
+    """The operation that runs, and all that wait, which may include that one."""
+
+    kind: str = ""
+    step: str = ""
+    since: str = ""
+    waiting: tuple[WaitingOperation, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MaintenanceEntry:
+    """The restarts that have one cause."""
+
+    action: str = ""
+    description: str = ""
+    pods: tuple[str, ...] = ()  # that have yet to restart
+    state: str = ""  # available, scheduled or applying
+    apply_time: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailoverState:
+    """The last failover or switchover."""
+
+    reason: str = ""
+    status: str = ""  # in-progress, completed or cancelled
+    start_time: str = ""
+    old_writer: str = ""
+    old_epoch: int = 0
+    candidate: str = ""
+    new_writer: str = ""
+    new_epoch: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EndpointEntry:
+    """The host name of an instance."""
+
+    name: str = ""
+    endpoint: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CustomEndpointEntry:
+    """A custom endpoint that is in effect."""
+
+    name: str = ""
+    endpoint: str = ""
+    members: tuple[str, ...] = ()  # the instances to which it points
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LaggingReader:
+    """A reader that is excluded from the reader endpoint."""
+
+    pod: str = ""
+    since: str = ""
+    caught_up_since: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SecretReference:
+    """A Secret in the cluster's namespace."""
+
+    name: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SlotEntry:
+    """One of the writer's replication slots."""
+
+    name: str = ""
+    database: str = ""
+    state: str = ""
+    lag_bytes: int = 0
+    retained_bytes: int = 0
+    limit_bytes: int = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StorageNodeEntry:
+    """A member of the volume, or a page node."""
+
+    name: str = ""
+    zone: str = ""
+    node: str = ""
+    pages_only: bool = False
+    state: str = ""
+    since: str = ""
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VolumeContent:
+    """The size of the volume, and how far back it reaches."""
+
+    size: str = ""
+    earliest_restorable_time: str = ""
+    latest_restorable_time: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SourceState:
+    """How a clone or a restored cluster depends on its source."""
+
+    cluster: str = ""
+    backup: str = ""
+    state: str = ""  # restoring, copying, sharing or independent
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EncryptionState:
+    """The key under which the volume is encrypted."""
+
+    key_version: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AdoptionState:
+    """The volume that this DBCluster has adopted from an earlier one."""
+
+    volume_id: str = ""
+    volume_create_time: str = ""
+    backup_uid: str = ""  # empty unless the disks were restored
