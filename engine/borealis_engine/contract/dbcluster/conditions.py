@@ -9,7 +9,7 @@ from borealis_engine.contract.dbcluster.parsing import parse_part
 
 
 class ConditionType(StrEnum):
-    """The types of a DBCluster's conditions on which the command acts. It shows the others without knowing them."""
+    """The types of conditions on which the command acts. It shows the others without knowing them."""
 
     BACKUP_INCOMPLETE = "BackupIncomplete"
     BACKUP_READY = "BackupReady"
@@ -18,7 +18,7 @@ class ConditionType(StrEnum):
     GLOBAL_REPLICATION = "GlobalReplication"
     GLOBAL_ROLE = "GlobalRole"
     INSTANCES_UP_TO_DATE = "InstancesUpToDate"
-    NAME_RESERVED = "NameReserved"
+    NAME_RESERVED = "NameReserved"  # of a DBInstance
     ONLY_COPY = "OnlyCopy"
     PAGES_AVAILABLE = "PagesAvailable"
     PARAMETERS_APPLIED = "ParametersApplied"
