@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY
 from borealis_manage.errors import InvalidState
 from borealis_manage.operations import clusters, failovers, inheritance, scaling
 from borealis_manage.operations.maintenance import restarts
@@ -94,6 +95,6 @@ def test_maintenance_is_listed_and_applied(run, home):
     report(home, ("UpgradeHealthy", "False", "UpgradeStalled", "to go back, name e:1"))
     assert "to go back, name e:1" in run("maintenance", "apply", code=1).stderr
     live = clusters.select_cluster(home.client, home.name, "shop")
-    assert live["metadata"]["annotations"][restarts.REQUEST] == "true"
-    done = clusters.change_cluster(home.client, live, metadata={"annotations": {restarts.REQUEST: None}})
+    assert live["metadata"]["annotations"][ANNOTATION_APPLY] == "true"
+    done = clusters.change_cluster(home.client, live, metadata={"annotations": {ANNOTATION_APPLY: None}})
     assert restarts.await_maintenance(home.client, "shop", print, 0) == done

@@ -3,6 +3,7 @@
 from functools import partial
 
 import pytest
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY
 from borealis_manage.cli.output import word
 from borealis_manage.errors import Refused
 from borealis_manage.operations import creation, deletion, failovers
@@ -24,7 +25,7 @@ JUDGES = {
 def waiting(kind, reason, *, generation=1):
     """Return a cluster that is asked for an operation, which waits."""
     return {
-        "metadata": {"name": "shop", "uid": "1", "generation": generation, "annotations": {restarts.REQUEST: "true"}},
+        "metadata": {"name": "shop", "uid": "1", "generation": generation, "annotations": {ANNOTATION_APPLY: "true"}},
         "spec": {
             "stopped": kind == "stop",
             "failover": {"epoch": 1},
