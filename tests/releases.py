@@ -4,6 +4,7 @@ They run with today's Python and libraries. Their own code, the native libraries
 """
 
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -12,14 +13,18 @@ import sysconfig
 import tempfile
 import tomllib
 import venv
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
+
+from borealis_local.node.shim import descendants
 
 ROOT = Path(__file__).resolve().parent.parent
 FIRST = "4268e71"  # speaks version 3 of the log protocol
 V0_1 = "8091ae9"
 V0_2 = "46e0f9da"
-LAST = V0_2  # the release from which users upgrade pod by pod; change it with each release
+V0_3 = "2b0f6d74"
+LAST = V0_3  # the release from which users upgrade pod by pod; change it with each release
 ENV_COMMAND = "BOREALIS_TEST_COMMAND"
 
 
@@ -57,6 +62,15 @@ def list_packages(tree: Path) -> list[str]:
 
 def _find_code(tree: Path) -> dict[str, str]:
     return {"PYTHONPATH": os.pathsep.join(str((tree / package).parent) for package in list_packages(tree))}
+
+
+def runs_release(supervisor: int, tree: Path) -> bool:
+    """Return whether the processes of a local mode have the native library of a tree, and no other one."""
+    loaded = set[str]()
+    for pid in descendants(supervisor):
+        with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has ended, or is a server's
+            loaded.update(re.findall(r"/.*/libborealis\.so", Path(f"/proc/{pid}/maps").read_text()))
+    return loaded == {f"{tree.resolve()}/engine/borealis_engine/fastpath/libborealis.so"}
 
 
 def execute() -> None:

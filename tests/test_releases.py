@@ -23,18 +23,19 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.clones import RestoredNodes
 from borealis_engine.testing.forked import Program
+from borealis_local import sessions
 from borealis_local.engines import engine_majors
 from borealis_local.local_cluster import COMMAND_S, LocalCluster
 from borealis_local.supervisor import IMAGE
 
 from tests import releases
 from tests.mysql_examples import CASCADE
-from tests.releases import FIRST, LAST, ROOT, V0_1, V0_2, Installation, extract, install_whole
+from tests.releases import FIRST, LAST, ROOT, V0_1, V0_2, V0_3, Installation, extract, install_whole
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
 EVERY = range(6)
-LEVELS = {V0_1: Level.TIME_TRAVEL, V0_2: Level.REGIONS}
+LEVELS = {V0_1: Level.TIME_TRAVEL, V0_2: Level.REGIONS, V0_3: Level.MAJOR_UPGRADE}
 ATTACHED_TO_PAGES = r"attached in \S+ s from image [0-9a-f]{12}"  # and not from image 0
 HASTY = {names.ENV_HASTY_IMAGES: "true"}
 SNAPSHOTS = "/apis/borealis.dev/v1alpha1/namespaces/default/snapshots"
@@ -46,7 +47,7 @@ def folder(binaries) -> Iterator[Path]:
         yield path
 
 
-@pytest.fixture(params=sorted({*LEVELS, LAST}))
+@pytest.fixture(params=[pytest.param(each, marks=[pytest.mark.core] if each == LAST else []) for each in LEVELS])
 def release(request) -> str:
     return request.param
 
@@ -126,7 +127,6 @@ async def restore(folder: Path, backup: BackupPlace, old: set[str], *, tree: Pat
             return await read_rows(agent)
 
 
-@pytest.mark.core
 async def test_a_volume_goes_from_an_earlier_release_to_this_one_and_back(
     folder: Path, release: str, old: set[str]
 ) -> None:
@@ -212,11 +212,11 @@ class InstalledCluster(LocalCluster):
 
 
 @pytest.fixture
-def local(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[InstalledCluster]:
-    """Yield the quickstart as the first release has made it. Its operator would refuse an image of MySQL."""
+def local(request, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[InstalledCluster]:
+    """Yield the quickstart as the release in the parameter has made it. The first would refuse an image of MySQL."""
     monkeypatch.setenv("BOREALIS_ENGINE_IMAGES", json.dumps(dict.fromkeys(engine_majors(os.environ), IMAGE)))
     made = InstalledCluster(state=folder / "state", scratch=folder, installation=Installation(folder / "python"))
-    made.installation.install(extract(FIRST))
+    made.installation.install(extract(request.param))
     try:
         made.up()
         yield made
@@ -224,7 +224,57 @@ def local(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[InstalledCl
         made.borealis("local", "down", "--purge")
 
 
+def list_database_pods(local: LocalCluster) -> dict[str, str]:
+    """Return the uids of the instances and the storage nodes, by name."""
+    pods = (each["metadata"] for each in local.client().items("/api/v1/namespaces/default/pods"))
+    return {each["name"]: each["uid"] for each in pods if "materializer" not in each["name"]}
+
+
 @pytest.mark.cluster
+@pytest.mark.parametrize("local", [LAST], indirect=True)
+def test_this_operator_serves_the_pods_of_the_last_release(local: InstalledCluster) -> None:
+    def declare(role: str, *grant: str) -> str:
+        local.borealis("role", "create", "quickstart", role, *grant)
+        return local.borealis("role", "uri", "quickstart", role)
+
+    def replace_pod(name: str) -> None:
+        uid = list_database_pods(local)[name]
+        local.client().request("DELETE", f"/api/v1/namespaces/default/pods/{name}")
+        local.until(lambda: list_database_pods(local).get(name, uid) != uid, f"{name} is not replaced")
+        local.until(lambda: local.settled() and local.healthy(), f"{name} does not serve")
+
+    local.until(local.healthy, "the cluster did not become whole")
+    local.borealis("database", "create", "quickstart", "orders")
+    owner = declare("web", "--owner", "orders")
+    sessions.ask(owner, "create table sales as select 1 id")
+    pods, first = list_database_pods(local), local.status()["writer"]
+
+    with local.ledger() as ledger:
+        local.installation.install(ROOT)
+        local.until(lambda: local.condition("PodsCompatible")["reason"] == "EarlierRelease", "no new operator")
+        analyst = declare("analyst", "--read", "orders")
+        local.until(lambda: local.settled() and local.healthy(), "the cluster has not settled")
+        assert [local.condition(each)["status"] for each in ("InstancesUpToDate", "StorageUpToDate")] == ["True"] * 2
+        assert list_database_pods(local) == pods, "the new operator has restarted a pod"
+
+        # The writer goes to an instance of this release, and back to one of the last release
+        new, old = sorted(set(local.names("dbinstances")) - {first})
+        replace_pod("quickstart-storage-0")
+        replace_pod(new)
+        for writer in (new, old):
+            local.borealis("failover", "quickstart", "--to", writer)
+            local.until(lambda: local.settled() and local.healthy(), "the cluster has not settled")
+            assert (writer in local.condition("PodsCompatible")["message"]) == (writer == old)
+            declare(f"on-{writer}", "--write", "orders")
+            sessions.ask(owner, "alter table sales alter id set not null; insert into sales values (2)")
+            ledger.await_commit(since=time.time())
+        result = ledger.audit()
+    assert (result["lost"], result["doubled"]) == (0, 0)
+    assert sessions.ask(analyst, "select id from sales order by id") == [(1,), (2,), (2,)]
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("local", [FIRST], indirect=True)
 def test_one_restart_of_all_pods_upgrades_the_first_release(local: InstalledCluster) -> None:
     local.until(local.healthy, "the cluster did not become whole")
     local.ask("create table t as select 1 as i")
@@ -266,9 +316,7 @@ def test_one_restart_of_all_pods_upgrades_the_first_release(local: InstalledClus
 
 @pytest.mark.cluster
 @pytest.mark.mysql
-def test_a_cluster_that_the_last_release_has_left_without_a_writer_comes_back_whole(
-    folder, mysql_binaries, monkeypatch
-) -> None:
+def test_a_cluster_that_0_2_0_has_left_without_a_writer_comes_back_whole(folder, mysql_binaries, monkeypatch) -> None:
     monkeypatch.setenv("MYSQL_BIN", str(Path(mysql_binaries.path("mysqld")).parent))
     shop, today = LocalCluster(state=folder / "state", scratch=folder, name="shop"), sys.executable
     # `LocalCluster` runs the command that lies beside this Python

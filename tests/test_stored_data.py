@@ -1,15 +1,13 @@
-"""The working tree opens all that release 0.2.0 has stored for an encrypted global database of either engine.
+"""The working tree opens all that an earlier release has stored for an encrypted global database of either engine.
 
 That release's own programs write the data: the disks and objects of two regions, a backup with a Snapshot, and an
 audit log. Then the regions are upgraded one after the other.
 """
 
 import json
-import re
 import shutil
 import sys
 import time
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +17,6 @@ from borealis_engine.postgres.testing import place
 from borealis_engine.testing.dialect import DIALECTS
 from borealis_engine.testing.programs import require_pgaudit
 from borealis_engine.testing.waiting import eventually_sync
-from borealis_local.node.shim import descendants
 from borealis_local.regions.database import NAME, SMALL, GlobalDatabase, run_regions
 from borealis_local.regions.region import Region
 from borealis_local.regions.wire import Order
@@ -27,7 +24,7 @@ from borealis_local.soak.startup import ENCRYPTED
 from borealis_local.statuses import StatusReader
 from borealis_manage.operations.clusters import cluster_path, object_path, render_object
 
-from tests.releases import ROOT, V0_2, extract, install_whole
+from tests.releases import ROOT, V0_2, V0_3, extract, install_whole, runs_release
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
 ENGINES = [pytest.param("postgresql", marks=pytest.mark.postgres), pytest.param("mysql", marks=pytest.mark.mysql)]
@@ -36,15 +33,6 @@ CREATE = "create table kept (id int primary key, line text)"
 FILL = """insert into kept with recursive n (i) as (select 0 union all select i + 1 from n where i < 99)
     select 100 * a.i + b.i, repeat(md5(concat(a.i, '-', b.i)), 40) from n a, n b"""  # 13 MB
 ROWS = "select concat(id, ' ', md5(line)) from kept order by id"
-
-
-def runs_release(region: Region, tree: Path) -> bool:
-    """Return whether the region's processes have the native library of a tree, and no other one."""
-    loaded = set[str]()
-    for pid in descendants(region.supervisor):
-        with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # it has ended, or is a server's
-            loaded.update(re.findall(r"/.*/libborealis\.so", Path(f"/proc/{pid}/maps").read_text()))
-    return loaded == {f"{tree.resolve()}/engine/borealis_engine/fastpath/libborealis.so"}
 
 
 def read_audit_log(region: Region) -> list[dict[str, Any]]:
@@ -96,12 +84,13 @@ def store_data(both: GlobalDatabase, engine: str) -> list[str]:
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-def test_regions_backup_snapshot_and_audit_log_of_0_2_0_open_whole(engine: str, request, monkeypatch) -> None:
+@pytest.mark.parametrize("release", [V0_2, V0_3])
+def test_regions_backup_snapshot_and_audit_log_open_whole(release: str, engine: str, request, monkeypatch) -> None:
     if engine == "mysql":
         monkeypatch.setenv("MYSQL_BIN", str(Path(request.getfixturevalue("mysql_binaries").path("mysqld")).parent))
     else:
         require_pgaudit(request.getfixturevalue("binaries").path("postgres"))
-    tree, today = extract(V0_2), sys.executable
+    tree, today = extract(release), sys.executable
     with place() as scratch:
         (store := scratch / "store").mkdir()
         spec = {**SPEC, "engine": engine, "backup": {"url": store.as_uri()}, "audit": {"classes": ["ddl"]}}
@@ -114,14 +103,14 @@ def test_regions_backup_snapshot_and_audit_log_of_0_2_0_open_whole(engine: str, 
             assert (len(in_snapshot), len(rows)) == (10_000, 9_990)
             both.until(lambda: CREATE in str(read_audit_log(eu)), "the audit log does not reach the store")
             records = read_audit_log(eu)
-            assert (runs_release(eu, tree), runs_release(us, tree)) == (True, True)
+            assert (runs_release(eu.supervisor, tree), runs_release(us.supervisor, tree)) == (True, True)
             monkeypatch.setattr(sys, "executable", today)
 
             both.order(Order.CUT, Order.RESET)  # so the secondary has only its own disks
             us.local.borealis("local", "down")
             us.restart()
             both.until(lambda: us.peek(ROWS) == rows, "the secondary does not serve what it has stored")
-            assert runs_release(us, ROOT)
+            assert runs_release(us.supervisor, ROOT)
             both.order(Order.MEND)
             rows = replicate(both, "insert into kept values (1, 'from the earlier release to this one')")
 
@@ -130,7 +119,7 @@ def test_regions_backup_snapshot_and_audit_log_of_0_2_0_open_whole(engine: str, 
             untouched = shutil.copytree(store, scratch / "untouched")
             eu.restart()
             both.settle()
-            assert runs_release(eu, ROOT)
+            assert runs_release(eu.supervisor, ROOT)
             assert eu.local.ask(ROWS) == rows
             replicate(both, "insert into kept values (2, 'after the upgrade')")
             assert us.place().get("rebuilds", 0) == 0

@@ -1,8 +1,5 @@
 """An encrypted cluster outlives its DBCluster twice: orphaned under load, and restored from disk copies."""
 
-import os
-import signal
-import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,28 +7,17 @@ from typing import Any
 
 import pytest
 from borealis_local.local_cluster import LocalCluster
-from borealis_local.node.shim import descendants
 from borealis_local.soak.startup import ENCRYPTED, start_cluster
 from borealis_local.statuses import StatusReader
 from borealis_manage.operations.clusters import cluster_path, object_path, render_object
 
+from tests.restored_disks import KINDS, MERGE, collection, copy_disk, restore
+
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
 
 CLUSTER = cluster_path("default", "quickstart")
-MERGE = "application/merge-patch+json"
 SMALL = {"readers": 0, "databaseName": "app", "storage": {"size": "2Gi"}}
 STORAGE = [f"quickstart-storage-{number}" for number in range(6)]
-# In the order in which Velero restores them
-KINDS = (
-    "persistentvolumeclaims",
-    "secrets",
-    "configmaps",
-    "pods",
-    "services",
-    "dbclusters",
-    "dbinstances",
-    "snapshots",
-)
 NOTES = "select note from notes order by 1"
 
 
@@ -46,48 +32,11 @@ def local(scratch: Path) -> Iterator[LocalCluster]:
         running.borealis("local", "down", "--purge")
 
 
-def collection(local: LocalCluster, kind: str) -> str:
-    return local.client().find_kind(kind).path("default")
-
-
 def note(local: LocalCluster, text: str) -> None:
     """Commit a row, and wait until the backup has it."""
     local.ask(f"create table if not exists notes (note text); insert into notes values ('{text}')")
     written, statuses = time.time(), StatusReader.of(local.client(), "quickstart")
     local.until(lambda: statuses.is_backed_up(written), "the backup does not reach what was written")
-
-
-def copy_disk(local: LocalCluster, name: str) -> None:
-    """Copy a disk as a volume snapshot does: as of one moment."""
-    client = local.client()
-    claim = client.request("GET", f"{collection(local, 'persistentvolumeclaims')}/{name}")
-    volume = client.request("GET", f"/api/v1/persistentvolumes/{claim['spec']['volumeName']}")
-    (shim,) = client.request("POST", "/local/processes", {"namespace": "default", "name": name})["processes"]
-    pid = descendants(shim)[0]  # the storage node
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        subprocess.run(["cp", "-a", volume["spec"]["hostPath"]["path"], str(local.scratch / name)], check=True)
-    finally:
-        os.kill(pid, signal.SIGCONT)
-    spec = {key: volume["spec"][key] for key in ("accessModes", "capacity", "nodeAffinity", "storageClassName")}
-    spec["hostPath"] = {"path": str(local.scratch / name)}
-    copy = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec}
-    client.create("/api/v1/persistentvolumes", copy)
-
-
-def restore(local: LocalCluster, kind: str, saved: dict[str, Any]) -> None:
-    """Create an object without its uid, owners, status and addresses. A claim is bound to the copy of its disk."""
-    client, path, name = local.client(), collection(local, kind), saved["metadata"]["name"]
-    metadata = {key: saved["metadata"][key] for key in ("name", "labels", "annotations") if key in saved["metadata"]}
-    copy = {key: value for key, value in saved.items() if key != "status"} | {"metadata": metadata}
-    for key in ("nodeName", "clusterIP", "clusterIPs"):
-        copy.get("spec", {}).pop(key, None)
-    if is_claim := kind == "persistentvolumeclaims":
-        copy["spec"]["volumeName"] = name
-    if client.find(f"{path}/{name}") is None:
-        client.create(path, copy)
-    if is_claim:
-        client.request("PATCH", f"{path}/{name}/status", {"status": saved["status"]}, kind=MERGE)
 
 
 def read_copy(local: LocalCluster, name: str, source: dict[str, Any]) -> list[str]:
