@@ -47,11 +47,15 @@ def extract(commit: str) -> Path:
     return folder
 
 
+def render_python(tree: Path) -> list[str]:
+    """Return the command of a Python that imports the code of a tree."""
+    return ["env", *(f"{name}={value}" for name, value in _find_code(tree).items()), sys.executable]
+
+
 def render_command(tree: Path, main: str) -> list[str]:
     """Return the command that calls `main`, given as module:function, with the code of a tree."""
     module, function = main.split(":")
-    variables = [f"{name}={value}" for name, value in _find_code(tree).items()]
-    return ["env", *variables, sys.executable, "-c", f"from {module} import {function}; {function}()"]
+    return [*render_python(tree), "-c", f"from {module} import {function}; {function}()"]
 
 
 def list_packages(tree: Path) -> list[str]:

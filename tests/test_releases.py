@@ -23,6 +23,7 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.clones import RestoredNodes
 from borealis_engine.testing.forked import Program
+from borealis_engine.testing.programs import find_programs
 from borealis_local import sessions
 from borealis_local.engines import engine_majors
 from borealis_local.local_cluster import COMMAND_S, LocalCluster
@@ -31,6 +32,7 @@ from borealis_local.supervisor import IMAGE
 from tests import releases
 from tests.mysql_examples import CASCADE
 from tests.releases import FIRST, LAST, ROOT, V0_1, V0_2, V0_3, Installation, extract, install_whole
+from tools.reference.formats import EARLIER_RELEASES
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 SPEC = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
@@ -192,15 +194,38 @@ async def test_a_volume_goes_from_an_earlier_release_to_this_one_and_back(
     assert await restore(folder / "by-the-last", new_backup, old, tree=tree) == [*range(1, 40)]
 
 
+def run_python(release: str, code: str, *arguments: str) -> subprocess.CompletedProcess:
+    python = releases.render_python(extract(release))
+    return subprocess.run([*python, "-c", code, *arguments], capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(("commit", "name"), [(V0_2, "0.2.0"), (V0_3, "0.3.0")])
+def test_the_table_of_releases_has_what_their_code_reports(commit: str, name: str) -> None:
+    [listed] = [each for each in EARLIER_RELEASES if each.name == name]
+    code = "from borealis_engine.contract.versions import *; print(LOG_VERSIONS, int(max(Level)))"
+    assert run_python(commit, code).stdout.strip() == f"{listed.log_versions} {listed.level.value}"
+    assert commit != LAST or listed == EARLIER_RELEASES[-1]
+
+
+def test_the_last_release_parses_and_keeps_the_configuration_of_each_kind_of_volume(tmp_path: Path) -> None:
+    production = StorageNodes(tmp_path).config
+    kinds = [replace(production, members=production.members[:count], development=True) for count in (1, 3, 5)]
+    kinds += [production, replace(production, backup_owner="the-adopting-cluster")]
+    code = "import sys; from borealis_engine.contract.volume import parse; print(parse(sys.argv[1]).to_json())"
+    for config in kinds:
+        assert json.loads(run_python(LAST, code, config.to_json()).stdout) == json.loads(config.to_json())
+    assert "members has 1 entries" in run_python(V0_2, code, kinds[0].to_json()).stderr, "as the upgrade guide says"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstalledCluster(LocalCluster):
     """Local mode of the working tree, whose operator and pods are of an installation."""
 
     installation: Installation
 
-    def up(self) -> None:
+    def up(self, *words: str) -> None:
         command = [self.installation.python, "-c", "from borealis_manage.cli.main import main; main()"]
-        subprocess.run([*command, "local", "up", "--state", self.state], check=True, timeout=COMMAND_S)
+        subprocess.run([*command, "local", "up", "--state", self.state, *words], check=True, timeout=COMMAND_S)
 
     def condition(self, kind: str) -> dict[str, str]:
         return next((each for each in self.status()["conditions"] if each["type"] == kind), {})
@@ -271,6 +296,28 @@ def test_this_operator_serves_the_pods_of_the_last_release(local: InstalledClust
         result = ledger.audit()
     assert (result["lost"], result["doubled"]) == (0, 0)
     assert sessions.ask(analyst, "select id from sales order by id") == [(1,), (2,), (2,)]
+
+
+@pytest.mark.cluster
+def test_a_major_upgrade_begins_on_the_pods_of_the_last_release(folder: Path, monkeypatch) -> None:
+    monkeypatch.setenv(names.ENV_PG_BIN, os.pathsep.join(str(find_programs(f"postgresql-{each}")) for each in (15, 18)))
+    local = InstalledCluster(
+        state=folder / "state", scratch=folder, name="shop", installation=Installation(folder / "python")
+    )
+    content = "select left(current_setting('server_version_num'), 2), note from notes"
+    local.installation.install(extract(LAST))
+    try:
+        local.up("--empty")
+        local.borealis("create", "shop", "--engine-version=15", "--readers=1", "--database=app")
+        local.ask("create table notes as select 'kept' note", "shop")
+        local.installation.install(ROOT)
+        local.until(lambda: local.condition("PodsCompatible")["reason"] == "EarlierRelease", "no new operator")
+        local.borealis("upgrade", "shop", "--to", "18")
+        assert local.ask(content, "shop") == [("18", "kept")]
+        local.borealis("upgrade", "shop", "--undo")
+        assert local.ask(content, "shop") == [("15", "kept")]
+    finally:
+        local.borealis("local", "down", "--purge")
 
 
 @pytest.mark.cluster

@@ -1,11 +1,57 @@
 """Renders the version of each stored format and of the log protocol, from the constants of their codecs."""
 
+from dataclasses import dataclass
+from typing import Final
+
 from borealis_engine.contract.versions import LOG_VERSIONS, Level
 from borealis_engine.proto import backup, frames, image, manifest
 from borealis_engine.store import frames as journal
 from borealis_engine.store import member
 
 from tools.markdown_blocks import render_table
+from tools.release.version import read_version
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Release:
+    """What the pods of a release report."""
+
+    name: str
+    log_versions: tuple[int, ...]
+    level: Level
+
+
+# tests/test_releases.py compares these with the code of each release
+EARLIER_RELEASES: Final = (
+    Release(name="0.1.0 without Backtracks", log_versions=(3,), level=Level.FIRST),
+    Release(name="0.1.0", log_versions=(6,), level=Level.TIME_TRAVEL),
+    Release(name="0.2.0", log_versions=(6, 7), level=Level.REGIONS),
+    Release(name="0.3.0", log_versions=(6, 7), level=Level.MAJOR_UPGRADE),
+)
+FEATURES: Final = {
+    Level.FIRST: "one volume of PostgreSQL",
+    Level.TIME_TRAVEL: "backtracks, and page images that are lent to clones",
+    Level.EXTENSIBLE: "unknown fields are kept, and a pod reports its versions of the log protocol",
+    Level.SECURITY: "encryption, logins by identity, and the audit log",
+    Level.REGIONS: "global databases",
+    Level.REASON_CODES: "reason codes, and a region that takes over keeps the master password",
+    Level.RECOVERY: "resynchronization, and backtracks without a writer",
+    Level.MAJOR_UPGRADE: "major version upgrades",
+    Level.SAFEGUARDS: "the changes of 0.4.0 to the instances",
+}
+
+
+def render_releases() -> str:
+    """Return the table of all releases, each with the feature levels that it has introduced."""
+    present = Release(name=read_version(), log_versions=LOG_VERSIONS, level=max(Level))
+    rows = []
+    previous = -1
+    for release in (*EARLIER_RELEASES, present):
+        added = [f"{level.value}: {FEATURES[level]}" for level in Level if previous < level <= release.level]
+        versions = ", ".join(map(str, release.log_versions))
+        rows.append((release.name, versions, str(release.level.value), ". ".join(added)))
+        previous = release.level
+    return render_table(("release", "log protocol", "level", "what the new levels add"), rows)
 
 
 def render_versions() -> str:

@@ -24,7 +24,7 @@ PAGES: Final[Mapping[str, Mapping[str, Callable[[], str]]]] = {
     "docs/reference/chart.md": {"values": chart.render_values, "classes": chart.render_classes},
     "docs/reference/commands.md": {"commands": commands.render_commands, "programs": commands.render_programs},
     "docs/reference/conditions.md": {"conditions": conditions.render_conditions, "events": conditions.render_events},
-    "docs/reference/formats.md": {"versions": formats.render_versions},
+    "docs/reference/formats.md": {"versions": formats.render_versions, "releases": formats.render_releases},
     "docs/reference/metrics.md": {"metrics": metrics.render_metrics},
     "docs/reference/operations.md": {"pairs": operations.render_pairs},
     "docs/reference/parameters.md": {"owned": parameters.render_owned, "defaults": parameters.render_defaults},
