@@ -262,11 +262,17 @@ def test_this_operator_serves_the_pods_of_the_last_release(local: InstalledClust
         local.borealis("role", "create", "quickstart", role, *grant)
         return local.borealis("role", "uri", "quickstart", role)
 
-    def replace_pod(name: str) -> None:
-        uid = list_database_pods(local)[name]
+    def replace_pod(name: str) -> str:
+        """Return the name of the pod's successor."""
+
+        def find_new() -> list[str]:
+            return [each for each, uid in list_database_pods(local).items() if uid not in before]
+
+        before = list_database_pods(local).values()
         local.client().request("DELETE", f"/api/v1/namespaces/default/pods/{name}")
-        local.until(lambda: list_database_pods(local).get(name, uid) != uid, f"{name} is not replaced")
-        local.until(lambda: local.settled() and local.healthy(), f"{name} does not serve")
+        local.until(find_new, f"{name} is not replaced")
+        local.until(lambda: local.settled() and local.healthy(), f"the successor of {name} does not serve")
+        return find_new()[0]
 
     local.until(local.healthy, "the cluster did not become whole")
     local.borealis("database", "create", "quickstart", "orders")
@@ -283,9 +289,9 @@ def test_this_operator_serves_the_pods_of_the_last_release(local: InstalledClust
         assert list_database_pods(local) == pods, "the new operator has restarted a pod"
 
         # The writer goes to an instance of this release, and back to one of the last release
-        new, old = sorted(set(local.names("dbinstances")) - {first})
+        replaced, old = sorted(each for each in pods if "storage" not in each and each != first)
         replace_pod("quickstart-storage-0")
-        replace_pod(new)
+        new = replace_pod(replaced)
         for writer in (new, old):
             local.borealis("failover", "quickstart", "--to", writer)
             local.until(lambda: local.settled() and local.healthy(), "the cluster has not settled")
