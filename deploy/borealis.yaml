@@ -1611,7 +1611,8 @@ spec:
                 ttl:
                   description: >-
                     Time from the creation of the DBCluster until the operator deletes it with its data, such as 12h or 3d.
-                    It has no effect while deletionProtection is true.
+                    It has no effect while deletionProtection is true. An edit that brings the deletion forward takes effect
+                    after one hour.
                   type: string
                   maxLength: 24
                   x-kubernetes-validations: &span
@@ -2332,14 +2333,14 @@ spec:
                   description: The last engine image that all storage nodes and instances ran successfully. Use it to roll back.
                   type: string
                 pendingMaintenance:
-                  description: The restarts that are pending or in progress, grouped by cause.
+                  description: The restarts that are pending or in progress, grouped by cause, and pending reductions of a retention.
                   type: array
                   items:
-                    description: The restarts for one cause.
+                    description: The restarts for one cause, or one reduction.
                     type: object
                     properties:
                       action:
-                        description: upgrade for a new engine image, major-upgrade for spec.engineVersion, restart for another change of the spec.
+                        description: upgrade for a new engine image, major-upgrade for spec.engineVersion, reduce-retention for a lower retention, restart for another change of the spec.
                         type: string
                       description:
                         description: A human-readable description of the cause.
@@ -2354,7 +2355,7 @@ spec:
                         description: available until it is requested, scheduled until the maintenance window opens, or applying.
                         type: string
                       applyTime:
-                        description: Start of the maintenance window for which it is scheduled.
+                        description: Start of the maintenance window for which it is scheduled, or end of the notice period.
                         type: string
                         format: date-time
                 architecture:
@@ -2723,7 +2724,7 @@ spec:
                   description: The capacity of a serverless cluster's writer; 0 while the cluster is paused.
                   type: number
                 expirationTime:
-                  description: When the operator deletes the cluster because of spec.ttl.
+                  description: When the operator deletes the cluster because of spec.ttl, unless deletionProtection is true.
                   type: string
                   format: date-time
                 storageUsed:
@@ -2947,7 +2948,7 @@ spec:
                     ExtensionsReady with spec.extensions; CollationsCurrent while one is outdated;
                     EngineVersionCurrent after a major upgrade that has failed or was undone;
                     TablesHaveKeys while a table of MySQL has no primary key; SlotsHealthy with replication slots;
-                    BinlogRetentionApplied while a reduction of binlogRetention is pending;
+                    DeletionScheduled for an hour after an edit that deletes data;
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Paused and CapacityFollowsLoad with spec.serverless;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;

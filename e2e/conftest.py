@@ -155,6 +155,7 @@ def quickstart(cluster: kind.Kind, operator: Release, database: Database) -> Dat
     cluster.kubectl("apply", "-f", "examples/quickstart.yaml")
     change = [{"op": "replace", "path": "/spec", "value": EXAMPLE["spec"]}]
     cluster.kubectl("patch", "dbcluster", database.name, "--type=json", "--patch", json.dumps(change))
+    database.apply_retention()
     database.wait_until_settled(timeout=300)
     database.wait_until_whole(READERS, timeout=300)
     return database

@@ -108,6 +108,10 @@ class Database:
         """Merge changes into the spec; None removes a field."""
         self._object().patch({"spec": changes})
 
+    def apply_retention(self) -> None:
+        """Have the retention of the present spec take effect without its notice period."""
+        self._object().patch({"metadata": {"annotations": {"borealis.dev/apply-retention": "true"}}})
+
     def zones(self) -> dict[str, str]:
         """Return the zone of each Kubernetes node that has one."""
         nodes = pykube.Node.objects(self.api)

@@ -26,6 +26,7 @@ def shop(cluster: Kind, client: ClientPod, quickstart: Database) -> Iterator[Dat
     cluster.kubectl("delete", "dbcluster", "twin", "--ignore-not-found", "--timeout=180s", timeout=190)
     cluster.kubectl("delete", "backtracks", "--all")
     quickstart.patch_spec({"backtrackWindow": None})
+    quickstart.apply_retention()
 
 
 def test_clone_under_load(scenario: Scenario, cluster: Kind, client: ClientPod, user: User, shop: Database) -> None:

@@ -211,4 +211,6 @@ async def resize_and_expire(play: RunningOperator) -> None:
     play.api.make("DBCluster", "preview", api=OWN, spec=spec)
     await play.until(is_resized, "the writer is not resized")
     play.change("DBCluster", "preview", {"spec": {"ttl": "1s"}})
-    await play.until(lambda: play.api.find("DBCluster", "preview", api=OWN) is None, "the cluster does not expire")
+    await play.until(lambda: "DeletionScheduled" in str(play.api.find("DBCluster", "preview", api=OWN)), "no notice")
+    play.api.make("DBCluster", "brief", api=OWN, spec={**spec, "ttl": "1s"})
+    await play.until(lambda: play.api.find("DBCluster", "brief", api=OWN) is None, "the cluster does not expire")

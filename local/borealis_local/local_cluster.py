@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_RETENTION
 from borealis_engine.testing.waiting import eventually_sync
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.access import find_login
@@ -80,6 +81,11 @@ class LocalCluster:
         path = cluster_path("default", self.name)
         self.client().request("PATCH", path, {"spec": spec}, kind="application/merge-patch+json")
 
+    def apply_retention(self) -> None:
+        """Have the retention of the present spec take effect without its notice period."""
+        patch = {"metadata": {"annotations": {ANNOTATION_RETENTION: "true"}}}
+        self.client().request("PATCH", cluster_path("default", self.name), patch, kind="application/merge-patch+json")
+
     def spec(self) -> dict[str, Any]:
         """Return the cluster's spec."""
         return dict(self.client().request("GET", cluster_path("default", self.name))["spec"])
@@ -88,6 +94,7 @@ class LocalCluster:
         """Replace the cluster's spec, and wait until the cluster has settled with it."""
         change = [{"op": "replace", "path": "/spec", "value": spec}]
         self.client().request("PATCH", cluster_path("default", self.name), change, kind="application/json-patch+json")
+        self.apply_retention()
         self.until(lambda: self.settled() and self.healthy(spec["readers"]), "the cluster has not settled")
 
     def settled(self) -> bool:

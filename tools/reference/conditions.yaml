@@ -142,10 +142,11 @@ conditions:
       false:
         SlotNearLimit: The listed slots have reached three quarters of the WAL limit at which they are dropped.
         SlotLost: A slot was dropped or invalidated. The message names the slot and the cause.
-    BinlogRetentionApplied:
-      means: The volume retains as much binlog as `spec.binlogRetention` specifies. Present only while it is False.
-      false:
-        RetentionShortens: The retention was reduced. The older binlog is discarded after one hour, unless the change is reverted.
+    DeletionScheduled:
+      means: An edit of the spec will [delete data](deletions.md#the-notice-period) unless it is reverted. The message has the time and the remedy. Present for one hour after the edit.
+      true:
+        ClusterExpires: "`spec.ttl` was added or shortened, or is no longer overridden by `spec.deletionProtection`."
+        RetentionReduced: A retention period was reduced, Snapshots were scheduled more often, or a peer region was removed.
     PodsCompatible:
       means: All pods support a common version of the storage protocol.
       true:
@@ -593,6 +594,7 @@ events:
     ClusterResuming: A paused cluster resumes. The message says why.
     ClusterResumed: A cluster that was paused has a writer again.
     ClusterExpired: "`spec.ttl` has run out, and the operator deletes the cluster."
+    RetentionApplied: A reduced retention has taken effect, after its notice period or on request.
     AdditionStarted: A storage node is added to a cluster that grows to six copies.
     AdditionCompleted: That storage node has become a member.
     StorageWhole: Condition `StorageHealthy` became True.
@@ -620,6 +622,7 @@ events:
     SnapshotExpired: A Snapshot was deleted according to `spec.backup.snapshotRetention`.
     VolumeAdopted: The DBCluster has adopted the volume of an earlier one.
   Warning:
+    DeletionScheduled: Condition `DeletionScheduled` has appeared, or its message has changed.
     FailoverStarted: The writer has been lost. The message names the candidate, or what the election is waiting for.
     LoadBalancerReplaced: A load balancer is recreated with another address, to make it internal or to change its class.
     StorageDegraded: Condition `StorageHealthy` became False.

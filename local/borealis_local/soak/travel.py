@@ -106,6 +106,7 @@ class TravelSoak(Soak):
     def finish(self) -> None:
         """Remove window and Snapshots, and wait until the volume keeps no more than one cluster needs."""
         self._local.patch({"backtrackWindow": 0})
+        self._local.apply_retention()
         for name in self._snapshots:
             self._client.request("DELETE", f"{SNAPSHOTS}/{name}")
 

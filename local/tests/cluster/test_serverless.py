@@ -123,7 +123,11 @@ def test_a_snapshot_and_a_clone_resume_it_and_the_clone_expires(shop: LocalClust
     preview = replace(shop, name="preview")
     assert (preview.ask("select count(*) from orders"), preview.status()["storage"]) == ([count], "1/1")
     preview.patch({"ttl": "1s"})
-    shop.until(lambda: shop.names("DBCluster") == ["shop"], "the clone stays")
+    shop.until(lambda: condition(preview, "DeletionScheduled"), "there is no notice")
+    assert "DeletionScheduled" in shop.borealis("status", "preview")
+    shop.borealis("delete", "preview", "--yes")
+    shop.borealis("clone", "shop", "brief", "--dev", "--ttl", "30s", "--no-wait")
+    shop.until(lambda: shop.names("DBCluster") == ["shop"], "the clone stays", seconds=120)
 
 
 def test_it_grows_to_six_copies_under_load_and_then_survives_its_first_disk(shop: LocalCluster):

@@ -24,7 +24,7 @@ app = typer.Typer(help="List and apply pending restarts.", no_args_is_help=True,
 @app.command("list")
 @on_kubernetes
 def list_pending(target: Target, cluster: ClusterArgument = "", form: OutputOption = None) -> None:
-    """List the pending restarts for a new engine image or a change of the spec.
+    """List the pending restarts for a new engine image or a change of the spec, and reductions of a retention.
 
     \b
     Examples:
@@ -56,7 +56,8 @@ def apply(
 ) -> None:
     """Apply the pending restarts now, and move all pods to the newest engine image.
 
-    Pods restart one at a time, with the writer last. On a terminal, the command asks for confirmation.
+    Pods restart one at a time, with the writer last. A reduced retention takes effect without its notice period.
+    On a terminal, the command asks for confirmation.
 
     \b
     Examples:
@@ -67,7 +68,7 @@ def apply(
     name = live["metadata"]["name"]
     output.note(client.locate(f"applying the pending maintenance of DBCluster {name}"))
     if (pending := restarts.list_pending(live)) and not yes and output.is_interactive():
-        output.confirm(f"Pods restart for: {'; '.join(each.description for each in pending)}. Continue?")
+        output.confirm(f"This is applied now: {'; '.join(each.description for each in pending)}. Continue?")
     live = restarts.request_maintenance(client, live)
     if wait:
         with output.awaiting(f"waiting for {name}") as progress:

@@ -208,7 +208,7 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
             fact(f"capacity {overview.capacity:g}" if overview.capacity is not None else "", overview.pause),
         )
     if overview.expiration_time:
-        yield "Expires", fact(overview.expiration_time, "spec.ttl")
+        yield "Expires", fact(overview.expiration_time, "spec.ttl", "unless spec.deletionProtection is true")
     if overview.kms_key_id:
         yield "Encrypted", fact(overview.kms_key_id, overview.key_version and f"version {overview.key_version}")
     if overview.source:

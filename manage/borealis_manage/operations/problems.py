@@ -17,7 +17,12 @@ HOLDS: Final = (  # of a deletion
     ConditionType.REPLICATION_INCOMPLETE,
     ConditionType.ONLY_COPY,
 )
-NOTICES: Final = (*HOLDS, ConditionType.NAME_RESERVED, ConditionType.STORAGE_REPLACEMENT)
+NOTICES: Final = (
+    *HOLDS,
+    ConditionType.NAME_RESERVED,
+    ConditionType.STORAGE_REPLACEMENT,
+    ConditionType.DELETION_SCHEDULED,
+)
 IN_ORDER: Final = (  # reasons that are no problem
     "NotCompared",  # of an Unknown that a sound cluster has for up to a day
     "Scheduled",  # restarts wait for the maintenance window

@@ -98,3 +98,11 @@ def test_maintenance_is_listed_and_applied(run, home):
     assert live["metadata"]["annotations"][ANNOTATION_APPLY] == "true"
     done = clusters.change_cluster(home.client, live, metadata={"annotations": {ANNOTATION_APPLY: None}})
     assert restarts.await_maintenance(home.client, "shop", print, 0) == done
+
+
+@pytest.mark.parametrize("action", ["restart", "reduce-retention"])
+def test_only_a_listed_reduction_of_the_retention_is_applied(run, home, action):
+    report(home, pendingMaintenance=[{"action": action, "state": "scheduled", "description": "a change", "pods": []}])
+    run("maintenance", "apply", "--no-wait")
+    annotations = clusters.select_cluster(home.client, home.name, "shop")["metadata"]["annotations"]
+    assert ("borealis.dev/apply-retention" in annotations) == (action == "reduce-retention")

@@ -74,6 +74,23 @@ def test_a_plan_names_the_upgrade_that_it_would_set_off(browser, home, shop):
         assert "the major upgrade to PostgreSQL 18" in plan.text
 
 
+@pytest.mark.parametrize("ttl", [{}, {"ttl": "3d"}])
+def test_clearing_the_protection_beside_a_ttl_warns_and_asks_for_the_name(browser, home, shop, ttl):
+    home.put("DBCluster", "shop", deletionProtection=True, **ttl)
+    home.report("DBCluster", "shop", expirationTime="2026-03-04T12:00:00Z")
+    plan = browser.submit(browser.open(f"{shop}/actions/modify"), "plan", deletion_protection="")
+    assert ("deletes the cluster with its data: at 2026-03-04T12:00:00Z" in plan.text) == bool(ttl)
+    browser.submit(plan, "confirm")
+    assert home.specs("dbclusters")["shop"]["deletionProtection"] == bool(ttl), "the name was not typed"
+
+
+def test_applying_a_reduced_retention_asks_for_the_name(browser, home, shop):
+    entry = {"action": "reduce-retention", "description": "spec.backtrackWindow changes", "state": "scheduled"}
+    home.report("DBCluster", "shop", pendingMaintenance=[entry])
+    plan = browser.open(f"{shop}/actions/maintenance")
+    assert ("Begins now: spec.backtrackWindow changes" in plan.text, "to confirm" in plan.text) == (True, True)
+
+
 def test_a_refused_parameter_is_not_called_done(browser, home, shop):
     said = {
         "type": "ParametersApplied",

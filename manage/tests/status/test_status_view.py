@@ -69,6 +69,13 @@ def test_restarts_that_wait_for_the_window_are_no_warning(shop):
     assert words(shop).endswith("Window sun:03:00-sun:04:00 (UTC) Pending engine image e:2 (at 2026-03-08T03:00:00Z)")
 
 
+def test_a_scheduled_deletion_is_a_warning(shop):
+    message = "the cluster is deleted with its data at 2026-03-01T13:00:00Z"
+    shop.status["conditions"].append({"type": "DeletionScheduled", "status": "True", "message": message})
+    assert assemble(shop.observation()).health is Health.WARNING
+    assert message in words(shop)
+
+
 def test_custom_endpoints_and_lagging_readers_are_shown(shop):
     shop.status["laggingReaders"] = [{"pod": "shop-instance-2-abcde"}]
     shop.status["customEndpoints"] = [

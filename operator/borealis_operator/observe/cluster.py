@@ -49,6 +49,7 @@ from borealis_operator.observe.surroundings import Surroundings
 from borealis_operator.observe.token_issuer import read_token_issuer
 from borealis_operator.plan.cluster.removal import keeps_dependents
 from borealis_operator.plan.facts import Facts, Memory, Pod
+from borealis_operator.plan.retention.notice import with_retention
 from borealis_operator.render.autoscaling import AUTOSCALER
 from borealis_operator.render.budgets import BUDGET
 from borealis_operator.render.policies import POLICY
@@ -85,7 +86,7 @@ async def observe_cluster(
     token_issuer = await read_token_issuer(kube, cluster.spec.iam)  # first: the agents' statuses must be fresh
     facts = await _observe_live(kube, agents, cluster, faults, now=now)
     return replace(
-        facts,
+        with_retention(facts),
         nodes=surroundings.nodes,
         nodes_error=surroundings.error,
         storage_classes=surroundings.storage_classes,

@@ -27,6 +27,7 @@ from borealis_operator.api.names import GATEWAY, INSTANCE, MATERIALIZER, STORAGE
 from borealis_operator.api.pods.classes import DEFAULT_CLASSES
 from borealis_operator.api.pods.placement import Placement, read_added_tolerations
 from borealis_operator.api.pods.resources import Resources
+from borealis_operator.api.retention import Retention
 from borealis_operator.api.snapshot import Snapshot
 
 
@@ -225,7 +226,7 @@ class Memory:
 class Facts:
     """Everything on which a pass may base a decision."""
 
-    cluster: Cluster  # fields of the spec that are wrong have the last known good value
+    cluster: Cluster  # fields of the spec that are wrong have the last known good value; see also `retention`
     now: float  # seconds since 1970
     entropy: str  # fresh for each pass: names and identities are derived from it
     nodes: tuple[Node, ...] = ()  # may be some seconds old in a large Kubernetes cluster
@@ -258,6 +259,7 @@ class Facts:
     operator_peer: Peer | None = None  # the operator's own pods; None: clusters get no NetworkPolicy
     taken: frozenset[str] = frozenset()  # names of all DBInstances of the namespace, also of other clusters
     memory: Memory = Memory()
+    retention: Retention = field(default_factory=Retention)  # `cluster.spec` has the values in force
     writer: Pod | None = field(init=False)  # see `_find_writer`
     claims: Mapping[str, Claim] = field(init=False)  # of storage nodes, by name
     member_count: int = field(init=False)  # that the volume has, or is going to have: six, or fewer for development

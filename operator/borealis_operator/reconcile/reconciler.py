@@ -204,7 +204,7 @@ class Reconciler:
         if find_paused_writer(facts) is None:
             return CONFLICT_S
         plan = plan_pause(a)
-        refusal = await self._execute(cluster, plan.actions, facts.now)
+        refusal = await self._execute(cluster, [*plan.actions, *record_steps(facts)], facts.now)
         self._wake_borrowers(a)
         refusal = await self._execute(cluster, report_pause(a, refusal=refusal), facts.now) or refusal
         metrics.CLUSTERS.count(cluster.key, measure_cluster(a), expiry=first_expiry(facts.objects), now=self.wall())

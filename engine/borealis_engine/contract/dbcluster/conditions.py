@@ -15,6 +15,7 @@ class ConditionType(StrEnum):
     BACKUP_READY = "BackupReady"
     BACKUP_VERIFIED = "BackupVerified"
     CLONES_EXIST = "ClonesExist"
+    DELETION_SCHEDULED = "DeletionScheduled"
     GLOBAL_REPLICATION = "GlobalReplication"
     GLOBAL_ROLE = "GlobalRole"
     INSTANCES_UP_TO_DATE = "InstancesUpToDate"

@@ -24,13 +24,18 @@ class OperationState:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MaintenanceEntry:
-    """The restarts that have one cause."""
+    """The restarts that have one cause, or the reduction of a retention."""
 
     action: str = ""
     description: str = ""
     pods: tuple[str, ...] = ()  # that have yet to restart
     state: str = ""  # available, scheduled or applying
     apply_time: str = ""
+
+    @property
+    def deletes_data(self) -> bool:
+        """Whether it reduces a retention."""
+        return self.action == "reduce-retention"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

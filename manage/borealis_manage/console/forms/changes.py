@@ -65,7 +65,7 @@ def _plan_settings(visit: Visit, values: Values) -> Plan:
         effects.append("If that needs a restart, the instances restart one after the other, in the maintenance window.")
     if "preferredMaintenanceWindow" in patch:
         effects += [f"This may then begin at once: {each}." for each in _describe_pending(cluster)]
-    losses = list(_list_losses(cluster["spec"], after["spec"]))
+    losses = [*_list_losses(cluster["spec"], after["spec"]), *_warn_of_expiry(cluster, after["spec"])]
     words = ("patch", "dbcluster", visit.name, "--type=merge", "--patch", json.dumps({"spec": patch}))
     return Plan(
         effects=[*effects, *losses],
@@ -83,13 +83,20 @@ def _describe_change(old: Field, new: Field) -> str:
 
 def _list_losses(old: Object, new: Object) -> Iterator[str]:
     if (hours := new.get("backtrackWindow", 0)) < old.get("backtrackWindow", 0):
-        yield f"A backtrack can no longer reach any moment that is more than {hours} hours old."
+        yield f"After one hour, a backtrack can no longer reach any moment that is more than {hours} hours old."
     if old.get("backup") and (days := new.get("backupRetentionPeriod", 0)) < old.get("backupRetentionPeriod", 0):
-        yield f"The backup discards all restore points that are more than {days} days old."
+        yield f"After one hour, the backup discards all restore points that are more than {days} days old."
     if (url := old.get("backup", {}).get("url")) not in (None, new.get("backup", {}).get("url")):
         yield f"The backup at {url} ends, and only `borealis backup restore --url` can restore from it."
         if old.get("audit") and not old.get("logStore"):
             yield "The audit log is no longer written there either."
+
+
+def _warn_of_expiry(cluster: Object, new: Object) -> Iterator[str]:
+    """Warn if the deletion protection was all that kept `spec.ttl` from deleting the cluster."""
+    if new.get("ttl") and cluster["spec"].get("deletionProtection") and not new.get("deletionProtection"):
+        time = read_status(cluster).expiration_time or f"{new['ttl']} after its creation"
+        yield f"spec.ttl deletes the cluster with its data: at {time}, or in one hour if that is later."
 
 
 def _describe_pending(cluster: Object) -> list[str]:
@@ -98,7 +105,12 @@ def _describe_pending(cluster: Object) -> list[str]:
         if each.action == Operation.MAJOR_UPGRADE
         else f"a restart for {each.description}"
         for each in restarts.list_pending(cluster)
+        if not each.deletes_data
     ]
+
+
+def _describe_reductions(cluster: Object) -> list[str]:
+    return [each.description for each in restarts.list_pending(cluster) if each.deletes_data]
 
 
 def _judge_settings(visit: Visit, _: Ticket) -> Verdict:
@@ -119,7 +131,9 @@ def _judge_settings(visit: Visit, _: Ticket) -> Verdict:
 
 def _conclude_settings(visit: Visit, _: Ticket) -> str:
     pending = "; ".join(_describe_pending(visit.cluster))
-    return pending and f"Still pending, for the maintenance window or for Apply maintenance: {pending}."
+    sentences = [f"Still pending, for the maintenance window or for Apply maintenance: {pending}."] if pending else []
+    sentences += [f"Within one hour, unless you revert it: {each}." for each in _describe_reductions(visit.cluster)]
+    return " ".join(sentences)
 
 
 def _ask_for_successor(visit: Visit) -> tuple[Field, ...]:
@@ -243,13 +257,14 @@ def _was_upgraded(cluster: Object) -> bool:
 
 
 def _plan_maintenance(visit: Visit, _: Values) -> Plan:
-    if not (pending := _describe_pending(visit.cluster)):
+    if not (pending := [*_describe_pending(visit.cluster), *_describe_reductions(visit.cluster)]):
         raise InvalidState(f"{visit.name} has no pending maintenance")
     return Plan(
         effects=[f"Begins now: {each}." for each in pending],
         command=spell_command(visit, "maintenance", "apply", visit.name),
         manifest=None,
         carry_out=lambda: _discard(restarts.request_maintenance(visit.client, visit.cluster)),
+        loses_data=restarts.reduces_retention(visit.cluster),
     )
 
 

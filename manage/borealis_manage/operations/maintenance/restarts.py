@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY, ANNOTATION_RETENTION
 from borealis_engine.contract.dbcluster.conditions import ConditionType
 from borealis_engine.contract.dbcluster.parts import MaintenanceEntry
 from borealis_engine.contract.dbcluster.status import read_status
@@ -34,8 +34,13 @@ def copy_pending(cluster: Object) -> list[Object]:
     return list((cluster.get("status") or {}).get("pendingMaintenance") or ())
 
 
+def reduces_retention(cluster: Object) -> bool:
+    """Return whether applying the pending maintenance deletes data."""
+    return any(each.deletes_data for each in list_pending(cluster))
+
+
 def request_maintenance(client: ApiClient, cluster: Object) -> Object:
-    """Ask for all pending restarts, and return the DBCluster. CommandError if no operator would do them."""
+    """Ask for all pending maintenance, and return the DBCluster. CommandError if no operator would do it."""
     clusters.require_running(cluster)
     name = cluster["metadata"]["name"]
     if read_status(cluster).pending_maintenance is None:
@@ -44,7 +49,10 @@ def request_maintenance(client: ApiClient, cluster: Object) -> Object:
             field="status.pendingMaintenance",
             remedy="see that this release's CRDs are applied and its operator runs",
         )
-    return clusters.change_cluster(client, cluster, metadata={"annotations": {ANNOTATION_APPLY: "true"}})
+    requests = {ANNOTATION_APPLY: "true"}
+    if reduces_retention(cluster):
+        requests[ANNOTATION_RETENTION] = "true"
+    return clusters.change_cluster(client, cluster, metadata={"annotations": requests})
 
 
 def await_maintenance(client: ApiClient, name: str, progress: Progress, seconds: float) -> Object:
@@ -55,7 +63,7 @@ def await_maintenance(client: ApiClient, name: str, progress: Progress, seconds:
 
 def maintenance_progress(cluster: Object) -> Verdict:
     """Judge a request for the pending restarts; Refused if a pod does not come up with a new image."""
-    if ANNOTATION_APPLY not in (cluster["metadata"].get("annotations") or {}):
+    if {ANNOTATION_APPLY, ANNOTATION_RETENTION}.isdisjoint(cluster["metadata"].get("annotations") or {}):
         return DONE
     clusters.require_running(cluster)
     status = read_status(cluster)

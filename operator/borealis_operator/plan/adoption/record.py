@@ -8,12 +8,14 @@ from borealis_operator.api.claim import CLAIM
 from borealis_operator.api.cluster import ClusterSpec
 from borealis_operator.api.fields import Object, section
 from borealis_operator.api.names import record_name
+from borealis_operator.api.retention import RETENTION_KEY, dump_in_force
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.api.upgrade import CHANGE, CHECK, UPGRADE
 from borealis_operator.plan.actions import Action, InOrder, Patch
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.copies import REPLAY_RUNNING
+from borealis_operator.plan.retention.report import applied_steps
 from borealis_operator.plan.snapshots.stored import STORED
 from borealis_operator.render.metadata import render_metadata
 
@@ -27,8 +29,10 @@ def record_steps(facts: Facts) -> Iterator[Action]:
     if facts.volume is None or not cluster.status.raw.get("engineVersion"):
         return
     metadata = render_metadata(cluster, record_name(cluster.name))
-    data = {RECORD_KEY: _make_record(facts).to_json()}
+    in_force = dump_in_force(facts.retention.in_force, cluster_uid=cluster.uid)
+    data = {RECORD_KEY: _make_record(facts).to_json(), RETENTION_KEY: in_force}
     parts = list(ensure_object(facts, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}))
+    parts += applied_steps(facts)
     notes = {ANNOTATION_VOLUME_ID: cluster.volume_id, ANNOTATION_VOLUME_OF: str(cluster.key)}
     if not notes.items() <= cluster.annotations.items():
         body = {"metadata": {"uid": cluster.uid, "annotations": notes}}

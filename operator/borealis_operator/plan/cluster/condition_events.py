@@ -19,7 +19,7 @@ from borealis_operator.plan.instances.report import PAGES_AVAILABLE
 from borealis_operator.plan.instances.slots import SLOTS_HEALTHY
 from borealis_operator.plan.lifecycle.deletion import HOLDS
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
-from borealis_operator.plan.storage.binlog_retention import RETENTION_APPLIED
+from borealis_operator.plan.retention.report import DELETION_SCHEDULED
 
 GOOD: Final[Mapping[str, str]] = {
     "PodsRunning": "True",
@@ -32,7 +32,6 @@ GOOD: Final[Mapping[str, str]] = {
     REPLAY_RUNNING: "True",
     COPIES_EQUAL: "True",
     SLOTS_HEALTHY: "True",
-    RETENTION_APPLIED: "True",
     READERS_CURRENT: "True",
     CUSTOM_READY: "True",
     PROXY_READY: "True",
@@ -75,6 +74,8 @@ def condition_events(before: Sequence[Mapping[str, Any]], after: Sequence[Condit
     old = {c["type"]: (c["status"], c["reason"]) for c in before}
     for new in after:
         kind = new["type"]
+        if kind == DELETION_SCHEDULED and not any(each.get("message") == new["message"] for each in before):
+            yield Announce(reason="DeletionScheduled", message=new["message"], warning=True)
         was, why = old.get(kind, (GOOD.get(kind, ""), ""))
         was = "True" if why == NO_EVIDENCE else was  # the outage behind it has events of its own
         if (

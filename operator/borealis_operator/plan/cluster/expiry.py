@@ -1,27 +1,28 @@
-"""Delete a cluster whose `spec.ttl` has run out. That is an ordinary deletion, so Snapshots and clones hold it up."""
+"""Delete a cluster whose `spec.ttl` has run out. That is an ordinary deletion, so Snapshots and clones hold it up.
+
+A ttl that an edit has added, shortened or unprotected waits for its notice period: see `plan.retention`.
+"""
 
 from collections.abc import Iterator
 
 from borealis_operator.plan.actions import Announce, Delete, InOrder
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.retention.report import find_expiry
 from borealis_operator.render.objects import rfc3339
 
 
 def render_expiry(facts: Facts) -> str | None:
-    """Return `status.expirationTime`; None if the cluster does not expire."""
-    return rfc3339(at) if (at := _find_expiry(facts)) else None
+    """Return `status.expirationTime`, which a protected cluster has too; None if there is no ttl."""
+    cluster = facts.cluster
+    if not cluster.spec.ttl_s:
+        return None
+    return rfc3339(find_expiry(facts) or cluster.created + cluster.spec.ttl_s)
 
 
 def expiry_steps(facts: Facts) -> Iterator[InOrder]:
     """Delete the DBCluster once its time has come."""
     cluster = facts.cluster
-    if 0 < _find_expiry(facts) <= facts.now and not cluster.deleting:
+    expiry = find_expiry(facts)
+    if expiry is not None and expiry <= facts.now and not cluster.deleting:
         event = Announce(reason="ClusterExpired", message="spec.ttl has run out, so the cluster is deleted")
         yield InOrder(parts=(Delete(kind="DBCluster", name=cluster.name, uid=cluster.uid), event))
-
-
-def _find_expiry(facts: Facts) -> float:
-    """Deletion protection wins, also if its field cannot be read."""
-    cluster = facts.cluster
-    is_protected = cluster.spec.deletion_protection or "spec.deletionProtection" in cluster.wrong_fields
-    return cluster.created + cluster.spec.ttl_s if cluster.spec.ttl_s and not is_protected else 0.0

@@ -68,13 +68,13 @@ from borealis_operator.plan.regions.report import (
     render_replication,
 )
 from borealis_operator.plan.restarts import UPGRADE_HEALTHY
+from borealis_operator.plan.retention.report import with_notice
 from borealis_operator.plan.rollout.engine_image import find_proven_image, upgrade_conditions
 from borealis_operator.plan.rollout.pending import render_pending
 from borealis_operator.plan.rollout.storage import STORAGE_UP_TO_DATE, storage_rollout_condition
 from borealis_operator.plan.running import pods_condition
 from borealis_operator.plan.serverless.activity import PAUSE, activity_conditions
 from borealis_operator.plan.serverless.resize import RESIZING, render_capacity, resize_conditions
-from borealis_operator.plan.storage.binlog_retention import RETENTION_APPLIED, retention_conditions
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
 from borealis_operator.plan.storage.report import render_storage_nodes, storage_conditions
@@ -111,7 +111,6 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "CollationsCurrent",
     "TablesHaveKeys",
     SLOTS_HEALTHY,
-    RETENTION_APPLIED,
     UPGRADE_HEALTHY,
     VERSION_CURRENT,
     "InstancesUpToDate",
@@ -220,7 +219,6 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
     yield from instances
     yield from region_conditions(a.instances)
     yield from storage_conditions(a.storage)
-    yield from retention_conditions(a.facts)
     yield storage_rollout_condition(a.storage)
     yield from upgrade_conditions(a.facts)
     yield from version_conditions(a.facts, a.storage.agenda)
@@ -273,6 +271,7 @@ def reconciled_condition(trouble: Exception | None) -> Condition:
 def status_steps(facts: Facts, status: Mapping[str, Any], *, refresh: bool) -> Iterator[Action]:
     """Announce the conditions that have changed, and write the status with its operation."""
     before = facts.cluster.status
+    status = with_notice(facts, status)
     yield from condition_events(before.conditions, status["conditions"])
     patch = dict(status_patch(before.raw, status, now=facts.now, refresh=refresh))
     # Added last: under an older CRD, which drops the field, the write then changes nothing and causes no further pass

@@ -24,7 +24,8 @@ from borealis_engine.contract.regions import (
 from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import Generation, Lsn, Pin, VolumeConfig
 
-from borealis_operator.api.pods.gateway import FIELD, GlobalSpec
+from borealis_operator.api.pods.gateway import FIELD, PEERS, GlobalSpec
+from borealis_operator.api.retention import split_names
 from borealis_operator.plan.actions import Action, Announce
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts
@@ -193,15 +194,19 @@ def _describe_role(config: VolumeConfig) -> tuple[bool, int, int]:
 def peer_pins(facts: Facts, config: VolumeConfig) -> tuple[Pin, ...]:
     """Return a pin for each other region that may go on from this volume's log, up to a bound.
 
-    A pin moves only when that frees an image, so a region that follows costs few revisions.
+    A pin moves only when that frees an image, so a region that follows costs few revisions. A region that
+    was removed from the spec keeps its pin for the notice period.
     """
     if config.regions is None:
         return ()
     pages, seen = judge_pages(facts), facts.gateway_status
     present, pins = {pin.name: pin.lsn for pin in config.pins or ()}, list[Pin]()
     bound = (min(member.weight for member in config.members) << 30) // LOG_SHARE
-    for peer in config.regions.peers:
-        name, status = f"Region/{peer.name}", seen.find_peer(peer.name) if seen else None
+    regions = [peer.name for peer in config.regions.peers]
+    regions += sorted(split_names(facts.retention.in_force.get(PEERS, "")).difference(regions))
+    for region in regions:
+        name = f"Region/{region}"
+        status = seen.find_peer(region) if seen else None
         report, lsn = status.report if status else None, present.get(name, Lsn(0))
         if report is not None and report.state in (RelayState.DIVERGED, RelayState.OUTDATED):
             continue

@@ -12,13 +12,14 @@ from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.settings import has_settings
 from borealis_operator.plan.major_upgrade.request import find_state
 from borealis_operator.plan.restarts import find_opening, find_outdated, is_upgrade_wanted
+from borealis_operator.plan.retention.report import render_reductions
 from borealis_operator.plan.rollout.instances import find_freeze
 from borealis_operator.plan.rollout.storage import SPEC_CHANGED, find_changed, plan_storage_rollout
 from borealis_operator.render.objects import rfc3339
 
 
 def render_pending(a: InstancesAssessment) -> list[dict[str, Any]]:
-    """Return `status.pendingMaintenance`: an entry for a new engine image, and one for each other cause of restarts."""
+    """Return `status.pendingMaintenance`: a new engine image, each other cause of restarts, and reduced retention."""
     facts, rollout = a.facts, a.rollout
     causes = {SPEC_CHANGED: [pod.name for pod in find_changed(a.storage)]}
     causes[PROXY_CHANGED] = [pod.name for pod in find_changed_proxies(facts, list_lasting(facts))]
@@ -38,7 +39,7 @@ def render_pending(a: InstancesAssessment) -> list[dict[str, Any]]:
         pods = sorted(pod.name for pod in facts.instance_pods if not pod.terminating)
         description = f"{facts.cluster.spec.engine.title} {major.to}"
         entries.insert(0, {"action": "major-upgrade", "description": description, "pods": pods, **_render_state(facts)})
-    return entries
+    return [*entries, *render_reductions(facts)]
 
 
 def _render_state(facts: Facts) -> dict[str, str]:

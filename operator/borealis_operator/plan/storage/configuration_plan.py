@@ -15,7 +15,6 @@ from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Pa
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.regions.place import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
-from borealis_operator.plan.storage.binlog_retention import choose_binlog_retention
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
 from borealis_operator.plan.storage.consumers import find_consumed_from
 from borealis_operator.plan.storage.key_ring import choose_key_ring
@@ -114,7 +113,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
             *version_pins(facts, config, space),
             *peer_pins(facts, config),
         ),
-        binlog_retention_s=choose_binlog_retention(facts),
+        binlog_retention_s=spec.binlog_retention_s,
         consumed_from=find_consumed_from(facts, config, space),
         backup_pins=held[-1] if held else None,
         earlier_pins=held[:-1],

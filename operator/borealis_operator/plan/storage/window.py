@@ -33,7 +33,7 @@ def window_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin, 
     """Return the pins of the window. They stay as they are while too little is known."""
     present, window = tuple(pin for pin in config.pins or () if pin.name == WINDOW), facts.cluster.spec.window_s
     if not window:
-        return present if any(fault.field == WINDOW for fault in facts.faults) else ()
+        return ()
     images = _find_images(facts)
     if images is None:
         return present

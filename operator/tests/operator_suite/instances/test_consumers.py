@@ -5,7 +5,7 @@ from dataclasses import replace
 from borealis_engine.contract.consumers import REPORTED_S, Consumers, SlotStatus
 from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_operator.observe.link import essence
-from borealis_operator.plan.storage.binlog_retention import NOTICE_S
+from borealis_operator.plan.retention.notice import NOTICE_S
 from borealis_operator.plan.storage.consumers import STEP
 
 from ..schemas import admit

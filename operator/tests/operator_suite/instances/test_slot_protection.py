@@ -179,14 +179,14 @@ async def test_a_shorter_binlog_retention_is_announced_and_can_be_taken_back(sta
         stage.restart_operator()
         await stage.settle()
         assert volume_of(stage).binlog_retention == 72 * 3600
-        assert "set it to 72 again" in told(stage)["BinlogRetentionApplied"]["message"]
+        assert "set it back to 72" in told(stage)["DeletionScheduled"]["message"]
         if is_taken_back:
             change(stage, binlogRetention=72)
         stage.now += 700
         await stage.settle()
-        assert "BinlogRetentionApplied" not in told(stage)
+        assert "DeletionScheduled" not in told(stage)
     assert volume_of(stage).binlog_retention == hours * 3600
-    assert "RetentionShortens" in stage.events()
+    assert "DeletionScheduled" in stage.events()
 
 
 async def test_fields_that_the_operator_cannot_parse_keep_their_values(stage):

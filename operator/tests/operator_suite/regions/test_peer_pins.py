@@ -3,9 +3,9 @@
 import pytest
 from borealis_engine.contract.regions import RelayState, Tip
 
-from ..stage import Stage, volume_of
+from ..stage import Stage, told, volume_of
 from ..storage.test_pages import GIB, START, hold, image
-from .linked import gateway_uid, hears
+from .linked import gateway_uid, hears, peer, spec_of
 
 
 async def pinned(stage: Stage) -> int | None:
@@ -41,4 +41,18 @@ async def test_a_region_that_begins_anew_needs_no_log(eu: Stage, state: RelaySta
     hold(eu, 1000)
     assert await pinned(eu) == 0
     hears(eu, "us", state=state)
+    assert await pinned(eu) is None
+
+
+@pytest.mark.parametrize("mistake", [None, {"region": "eu"}, {"region": "eu", "peers": [peer("usa")]}])
+async def test_a_removed_region_loses_its_access_at_once_and_its_log_after_an_hour(eu: Stage, mistake) -> None:
+    hold(eu, 1000)
+    assert await pinned(eu) == 0
+    spec_of(eu)["global"] = mistake
+    assert await pinned(eu) == 0
+    assert volume_of(eu).regions.find_peer("us") is None
+    assert "set it back to 'us'" in told(eu)["DeletionScheduled"]["message"]
+    eu.now += 3500
+    assert await pinned(eu) == 0
+    eu.now += 100
     assert await pinned(eu) is None

@@ -90,6 +90,7 @@ async def test_a_cluster_is_deleted_when_its_time_is_over_unless_it_is_protected
     await stage.settle()
     expires = timestamp(stage.status["expirationTime"])
     change(stage, ttl="500d", **more)
+    await stage.settle()
     stage.now = expires - (9999 - 500) * 86400 - 100
     await stage.settle()
     assert stage.named("DBCluster") == [KEY.name]

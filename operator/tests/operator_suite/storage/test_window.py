@@ -33,6 +33,8 @@ async def test_the_pins_move_with_the_time(running: Stage) -> None:
     assert await pinned(running) == [300]
     assert running.status["volume"]["earliestRestorableTime"] == rfc3339(began + 3000)
     change(running, backtrackWindow=0)
+    assert await pinned(running) == [300]
+    running.now += 3600
     assert await pinned(running) == []
 
 

@@ -1,0 +1,102 @@
+"""Decide which value of each retention setting is in force, and put that value into the spec of the pass.
+
+Invariant: a value that keeps less takes effect only once condition `DeletionScheduled` has announced it for NOTICE_S,
+or a user has asked for it. The values in force are stored beside the volume, and the times in that condition. If
+either is lost, the notice period begins again.
+"""
+
+import math
+from dataclasses import replace
+from typing import Final
+
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_RETENTION
+
+from borealis_operator.api.names import record_name
+from borealis_operator.api.retention import TTL, Reduction, Retention, Value, read_in_force
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.retention.report import DELETION_SCHEDULED, find_published_time
+from borealis_operator.plan.retention.settings import SETTINGS, Setting
+
+NOTICE_S: Final = 3600
+
+
+def with_retention(facts: Facts) -> Facts:
+    """Return the facts with `retention`, and with a spec that has the values in force."""
+    retention = _decide_retention(facts)
+    spec = facts.cluster.spec
+    for setting in SETTINGS:
+        value = retention.in_force.get(setting.field)
+        if value is not None and value != setting.read(facts.cluster):
+            spec = setting.write(spec, value)
+    return replace(facts, cluster=replace(facts.cluster, spec=spec), retention=retention)
+
+
+def _decide_retention(facts: Facts) -> Retention:
+    in_force = _find_in_force(facts)
+    pending = list[Reduction]()
+    applied = list[Reduction]()
+    for setting in SETTINGS:
+        before = in_force.get(setting.field)
+        asked = _read_asked(facts, setting)
+        if asked is None or asked == before:
+            continue
+        if before is not None and setting.keeps_less(asked, before):
+            due = _find_due_time(facts, setting, asked)
+            reduction = Reduction(field=setting.field, before=before, after=asked, due=due)
+            if facts.now < due:
+                pending.append(reduction)
+                continue
+            applied.append(reduction)
+        in_force[setting.field] = asked
+    return Retention(in_force=in_force, pending=tuple(pending), applied=tuple(applied))
+
+
+def _read_asked(facts: Facts, setting: Setting) -> Value | None:
+    """Return the value in the spec; None if the feature is off, or an invalid field hides what the user wants."""
+    if any(field.startswith(setting.inputs) for field in facts.cluster.wrong_fields):
+        return None
+    return setting.read(facts.cluster)
+
+
+def _find_due_time(facts: Facts, setting: Setting, asked: Value) -> float:
+    """Return when a reduction takes effect. No annotation hastens the deletion of the cluster."""
+    cluster = facts.cluster
+    if setting.field != TTL and cluster.annotations.get(ANNOTATION_RETENTION) == "true":
+        return facts.now
+    published = find_published_time(cluster, setting.field, asked)
+    if published >= cluster.created + NOTICE_S:  # an earlier time is from the restored status of another DBCluster
+        return published
+    return math.ceil(facts.now) + NOTICE_S
+
+
+def _find_in_force(facts: Facts) -> dict[str, Value]:
+    """Return the values that were in force after the last pass. An earlier release has recorded none."""
+    cluster = facts.cluster
+    record = facts.live("ConfigMap", record_name(cluster.name))
+    recorded = read_in_force(record, cluster_uid=cluster.uid)
+    if recorded is not None and all(_is_valid(setting, recorded.get(setting.field)) for setting in SETTINGS):
+        return recorded
+    in_force = dict[str, Value]()
+    for setting in SETTINGS:
+        value = _read_asked(facts, setting) if _is_spec_in_force(facts) else None
+        if value is None:
+            value = setting.observe(facts)
+        if value is not None:
+            in_force[setting.field] = value
+    return in_force
+
+
+def _is_valid(setting: Setting, recorded: Value | None) -> bool:
+    try:
+        return recorded is None or not setting.keeps_less(recorded, recorded)
+    except (TypeError, ValueError):
+        return False
+
+
+def _is_spec_in_force(facts: Facts) -> bool:
+    """Return whether the cluster is new, or an earlier pass has applied this very spec."""
+    cluster = facts.cluster
+    if not cluster.status.epoch and cluster.adoption is None:
+        return True
+    is_observed = cluster.status.raw.get("observedGeneration") == cluster.generation
+    return is_observed and not cluster.status.condition(DELETION_SCHEDULED)

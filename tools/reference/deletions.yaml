@@ -1,0 +1,163 @@
+# All that Borealis deletes. tests/test_repository_deletions.py fails if the source has a function that deletes and is
+# not named here. `fields` are those of a DBCluster whose edit gives an hour's notice.
+deletions:
+  Clusters and disks:
+    - action: The cluster and its disks
+      cause: Deleting the DBCluster or its namespace, or `borealis delete`
+      safeguard: "`spec.deletionProtection`. A [deletion](../guides/delete.md) waits for the backup, secondary regions, retained Snapshots and clones"
+      source:
+        - manage/operations/deletion.py:begin_deletion
+        - operator/plan/cluster/removal.py:_deletions
+    - action: The cluster and its disks, when `spec.ttl` has run out
+      cause: Adding or shortening `spec.ttl`, or clearing `spec.deletionProtection` beside it
+      safeguard: The notice period, and then those of a deletion
+      fields: [spec.ttl]
+      source: [operator/plan/cluster/expiry.py:expiry_steps]
+    - action: The disk of a replaced storage node
+      cause: The node is lost, or unreachable for `spec.storage.replacementDelay`
+      safeguard: Its successor has become a member of the volume. Only a copy is deleted
+      source: [operator/plan/storage/membership.py:clear_up]
+    - action: The disk of a page node
+      cause: Lowering or removing `spec.storage.maxNodesPerZone`, or draining its claim
+      safeguard: The other storage nodes have all its pages. Only a copy is deleted
+      source: [operator/plan/storage/growth_steps.py:_remove_page_nodes]
+    - action: The content of a secondary region's volume
+      cause: The region has diverged after a failover with `spec.global.allowDataLossInTerm`, or the primary no longer has the WAL that it needs
+      safeguard: A Snapshot first preserves the commits that the primary lacks. Its Snapshots are kept, and its backtrack window starts again
+      source: [engine/store/rebuild.py:rebuild_if_due]
+  Databases and roles:
+    - action: A declared database or role
+      cause: Deleting its Database or DatabaseRole while `spec.deletionPolicy` is `Delete`
+      safeguard: The drop [waits 20 seconds](../guides/databases.md#deleting-and-renaming-objects), and is cancelled if another object declares the name. No edit of the object drops anything
+      source:
+        - engine/mysql/sql/declared.py:drop_database
+        - engine/mysql/sql/declared.py:drop_role
+        - engine/postgres/sql/declared/databases.py:drop_database
+        - engine/postgres/sql/declared/roles.py:drop_role
+    - action: The Secret of a DatabaseRole
+      cause: Deleting the DatabaseRole
+      safeguard: A retained role keeps its password
+      source: [operator/plan/access/declared/steps.py:_delete_unused_secrets]
+    - action: The role with which the proxy looks up passwords
+      cause: Disabling `spec.proxy`
+      safeguard: It owns no data, and is recreated with the proxy
+      source: [engine/postgres/sql/proxy_role.py:_drop]
+    - action: A MySQL database that an import is about to fill
+      cause: "`borealis import`"
+      safeguard: The database is empty, or is left from an interrupted attempt of the import
+      source:
+        - manage/importing/mysql/dump_loader.py:_take_database
+        - manage/importing/mysql/steps.py:_copy_schema
+  Replication:
+    - action: A logical replication slot
+      cause: It retains more WAL than `max_slot_wal_keep_size`, or than the volume has space for
+      safeguard: Condition `SlotsHealthy` warns at three quarters of the limit. An edit of `wal_level`, `max_replication_slots` or that limit [waits](../guides/replication.md#changes-that-would-drop-a-slot) while it would drop a slot
+      source: [engine/postgres/slots/watch.py:_drop]
+    - action: The slot, subscription and temporary role of an import
+      cause: "`borealis import`, when it finishes or is aborted"
+      safeguard: The import has created them itself
+      source:
+        - manage/importing/postgres/scaffold.py:render_removal
+        - manage/importing/postgres/subscription.py:unpublish
+        - manage/importing/postgres/subscription.py:unsubscribe
+    - action: Retained binlog
+      cause: Its age, or a nearly full volume. Lowering or removing `spec.binlogRetention`
+      safeguard: The notice period
+      fields: [spec.binlogRetention]
+      source: [engine/mysql/log/purge.py:purge_logs]
+    - action: The WAL that a secondary region has not received
+      cause: It exceeds a quarter of a claim. Removing or renaming the region in `spec.global.peers`, or removing `spec.global`
+      safeguard: The notice period. The region loses its access immediately. If it returns later, it may be rebuilt
+      fields: [spec.global.peers]
+      source: [operator/plan/regions/place.py:peer_pins]
+  History and Snapshots:
+    - action: The history of the backtrack window, and the commits that a backtrack has undone
+      cause: Their age, or a nearly full volume. Lowering or removing `spec.backtrackWindow`. Deleting a Backtrack releases the commits that it has undone
+      safeguard: The notice period
+      fields: [spec.backtrackWindow]
+      source:
+        - operator/plan/storage/window.py:window_pins
+        - operator/plan/storage/window.py:undo_pins
+        - engine/store/journal_file.py:remove_below
+        - engine/store/blobs.py:drop
+    - action: The data of the previous major version
+      cause: 24 hours have passed since the upgrade, or `spec.backtrackWindow` if that is longer. A nearly full volume
+      safeguard: The notice period, if the window is lowered
+      source: [operator/plan/storage/window.py:version_pins]
+    - action: A Snapshot, on the volume and in the backup
+      cause: Deleting the Snapshot, or `borealis snapshot delete`
+      safeguard: The backup keeps it while a cluster is being restored from it, and if the whole namespace is deleted
+      source:
+        - manage/operations/snapshots.py:delete_snapshot
+        - operator/plan/storage/pins.py:_find_pins
+        - engine/backup/store/holds.py:release_holds
+    - action: "A Snapshot with `deletionPolicy: Delete`"
+      cause: Deleting its cluster
+      safeguard: Changing `spec.deletionPolicy` deletes nothing by itself
+      source: [operator/plan/lifecycle/deletion.py:delete_snapshots]
+    - action: The oldest scheduled Snapshots
+      cause: A newer one is in the backup. Lowering or removing `spec.backup.snapshotRetention`, or making `spec.backup.snapshotSchedule` more frequent
+      safeguard: The notice period. Removing the schedule keeps all of them
+      fields: [spec.backup.snapshotRetention, spec.backup.snapshotSchedule]
+      source: [operator/plan/snapshots/schedule.py:_delete]
+    - action: A scheduled Snapshot that has not reached the backup
+      cause: The object store is unreachable for 10 minutes, or `spec.backup` is removed meanwhile
+      safeguard: The older Snapshots are kept
+      source: [operator/plan/snapshots/schedule.py:_delete]
+  Backups and logs:
+    - action: Restore points in the backup
+      cause: Their age. Lowering or removing `spec.backupRetentionPeriod`
+      safeguard: The notice period. Snapshots and restored clusters keep what they need. Changing or removing `spec.backup` deletes nothing
+      fields: [spec.backupRetentionPeriod]
+      source:
+        - engine/backup/expiry.py:_remove
+        - engine/backup/expiry.py:remove_backup
+        - engine/backup/store/contents.py:delete_histories
+        - engine/backup/store/contents.py:delete_marks
+        - engine/backup/store/contents.py:forget_image
+        - engine/backup/store/stored_log.py:trim
+    - action: Exported records of the audit log and the server log
+      cause: Their age. Lowering or removing `spec.audit.retentionDays` or `spec.serverLogExport.retentionDays`
+      safeguard: The notice period. Removing the whole section, or changing `spec.logStore`, keeps the last retention
+      fields: [spec.audit.retentionDays, spec.serverLogExport.retentionDays]
+      source: [engine/audit/expiry.py:expire_folder]
+
+# Functions that the search finds, and that delete nothing that users have stored
+harmless:
+  They carry out a deletion that is decided elsewhere:
+    - engine/backup/store/object_store.py:_delete
+    - engine/backup/store/stored_log.py:delete
+    - engine/store/blobs.py:forget
+    - engine/store/disk.py:remove
+    - engine/store/summaries.py:remove_below
+    - operator/execute/executor.py:_write
+    - operator/handlers/registry.py:_wire_clusters
+    - operator/handlers/registry.py:remove
+  They delete what is superseded, unfinished or derived:
+    - engine/backup/borrowed_backup.py:release
+    - engine/backup/log_copier.py:_copy
+    - engine/backup/store/contents.py:put_mark
+    - engine/backup/store/key_ring.py:keep_key_ring
+    - engine/backup/store/key_ring.py:replace_key_ring
+    - engine/store/blobs.py:_open
+    - engine/store/blobs.py:abandon
+    - engine/store/blobs.py:adopt
+    - engine/store/images.py:__init__
+    - engine/store/images.py:abandon
+    - engine/store/recovery.py:open_journal
+    - engine/store/repair.py:repair_file
+    - engine/store/summaries.py:remove
+  They drop a role or slot that the agent has created for itself:
+    - engine/mysql/sql/schema.py:FIRST_STATEMENTS
+    - engine/postgres/slots/watch.py:release
+    - engine/postgres/sql/declared/databases.py:_create
+  They delete objects of Kubernetes that the operator recreates:
+    - operator/plan/access/custom_endpoints.py:custom_endpoint_steps
+    - operator/plan/access/instance_endpoints.py:instance_endpoint_steps
+    - operator/plan/access/proxy/steps.py:proxy_steps
+    - operator/plan/adoption/ownership.py:ownership_steps
+  They only name a statement or a pin:
+    - engine/mysql/plugin/commands.py:name_command
+    - engine/mysql/sql/schema.py:MASTER_RIGHTS
+    - operator/plan/snapshots/taking.py:_judge
+    - operator/plan/snapshots/taking.py:judge_pin
