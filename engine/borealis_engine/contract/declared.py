@@ -1,4 +1,4 @@
-"""The databases and roles that users declare by objects of the kinds Database and DatabaseRole (decision 109).
+"""The databases and roles that users declare by objects of the kinds Database and DatabaseRole (decision 121).
 
 The operator gives each one a digest of its content. The writer reports by that digest whether SQL agrees with it.
 """

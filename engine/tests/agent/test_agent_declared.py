@@ -7,7 +7,6 @@ import pytest
 import pytest_asyncio
 from borealis_engine.contract.declared import Access, DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.engines import MYSQL
-from borealis_engine.postgres.sql.declared.roles import OLD_MARK
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import ask
 
@@ -67,6 +66,10 @@ async def test_grants_cover_later_tables_and_tenants_cannot_read_each_other(writ
         *([] if engine == MYSQL.name else ["create schema later"]),
         f"create table {schema}.t (i serial primary key, n int)",
     )
+    if engine != MYSQL.name:  # the writer's next comparison transfers the table to the owning group
+        await ask(writer, second, f"delete from {schema}.t")
+        await ask(writer, reader, f"select * from {schema}.t")
+        assert await declare(writer, *entries) == {}
     await ask(writer, second, f"alter table {schema}.t add s text")
     await ask(writer, master, "create table of_master (i int primary key)")
     await ask(
@@ -94,6 +97,17 @@ async def test_grants_cover_later_tables_and_tenants_cannot_read_each_other(writ
     assert await ask(writer, reader, f"select n from {schema}.t") == [(2,)], "a role that is no longer declared stays"
 
 
+async def test_an_open_session_loses_the_access_too(writer):
+    entries = [DeclaredDatabase(name="pooled")]
+    assert await declare(writer, *entries, role("p", pooled="owner")) == {}
+    async with await writer.connect(login("p", "pooled")) as client:
+        await client.execute("create table t (i int primary key)")
+        assert await declare(writer, *entries, role("p", pooled="read")) == {}
+        with pytest.raises(writer.dialect.error):
+            await client.execute("drop table t")
+    assert await ask(writer, login("p", "pooled"), "select count(*) from t") == [(0,)]
+
+
 async def test_changes_by_sql_are_repaired_and_own_grants_stay(writer, engine):
     entries = DeclaredDatabase(name="drift"), replace(role("d", drift="write"), connection_limit=7)
     assert await declare(writer, *entries) == {}
@@ -112,9 +126,7 @@ async def test_changes_by_sql_are_repaired_and_own_grants_stay(writer, engine):
 
 
 @pytest.mark.engine("postgresql")
-async def test_a_role_that_an_old_comment_marks_stays_managed_and_may_monitor(writer):
-    granted = f"comment on role marked is '{OLD_MARK}[\"former\"]'"
-    await ask(writer, SPEC, "create role former", "create role marked in role former", granted)
+async def test_a_role_may_monitor_and_keeps_its_comment(writer):
     marked = replace(role("marked"), member_of=("pg_monitor",))
     assert await declare(writer, marked) == {}
     groups = "select roleid::regrole::text from pg_auth_members where member = 'marked'::regrole"
@@ -176,10 +188,14 @@ async def test_a_wrong_one_names_its_field_and_holds_up_no_other(writer, engine)
 
 
 async def test_a_role_that_owns_something_is_not_dropped(writer, engine):
-    assert await declare(writer, DeclaredDatabase(name="kept"), role("maker", kept="owner")) == {}
-    as_itself = [] if engine == MYSQL.name else ["set role none"]
-    await ask(writer, login("maker", "kept"), *as_itself, "create view v as select 1 as i")
+    access = "owner" if engine == MYSQL.name else "read"  # on PostgreSQL, an owner's objects would go to the group
+    assert await declare(writer, DeclaredDatabase(name="kept"), role("maker", kept=access)) == {}
+    if engine != MYSQL.name:
+        await ask(writer, replace(SPEC, database_name="kept"), "grant create on schema public to maker")
+    await ask(writer, login("maker", "kept"), "create view v as select 1 as i")
     assert "spec.deletionPolicy" in (await declare(writer, replace(role("maker"), drop=True)))["maker"]
-    await ask(writer, login("maker", "kept"), *as_itself, "drop view v")
+    await ask(writer, login("maker", "kept"), "drop view v")
+    if engine != MYSQL.name:
+        await ask(writer, replace(SPEC, database_name="kept"), "revoke create on schema public from maker")
     assert await declare(writer, replace(role("maker"), drop=True)) == {}
     assert await is_denied(writer, login("maker", "kept"), "select 1")

@@ -12,6 +12,7 @@ from typing import Any, Final
 from borealis_engine.contract.declared import NO_DATABASE, NOT_ADOPTED, Access, DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.host.errors import SpecInvalid
+from borealis_engine.mysql.sql.blockers import kill
 from borealis_engine.mysql.sql.passwords import has_password
 from borealis_engine.mysql.sql.schema import STATE
 from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
@@ -32,6 +33,7 @@ _ACCOUNT: Final = """
 _HELD: Final = """
     select table_schema, privilege_type from information_schema.schema_privileges where grantee = %s
 """
+_SESSIONS: Final = "select id from performance_schema.processlist where user = %s and db = %s"
 _ROLES: Final = """
     select from_user, exists (
         select 1 from mysql.default_roles where (user, host, default_role_user) = (to_user, to_host, from_user)
@@ -92,7 +94,8 @@ class MysqlCatalog:
         if await self._recall("role", name) is None:
             return
         for kind in ("views", "triggers", "routines", "events"):
-            if await self._sessions.rows(f"select 1 from information_schema.{kind} where definer = %s", (f"{name}@%",)):
+            query = f"select 1 from information_schema.{kind} where definer = %s limit 1"
+            if await self._sessions.rows(query, (f"{name}@%",)):
                 raise SpecInvalid(
                     f"spec.deletionPolicy: {name} is the definer of {kind}; drop them, give them another definer, or "
                     "set spec.deletionPolicy to Retain"
@@ -128,9 +131,19 @@ class MysqlCatalog:
             if excess := (PRIVILEGES[access] - kept) & held.get(database, set()):
                 statement = f"revoke {', '.join(sorted(excess))} on {_escape(database)}.* from %s@'%%'"
                 await self._change("spec.grants", statement, role.name)
+            if revoked := PRIVILEGES[access] - kept:
+                await self._confirm_revoked(role.name, database, revoked)
         for group, _ in await self._sessions.rows(_ROLES, (role.name,)):
             if group in granted.get("roles", ()) and group not in role.member_of:
                 await self._change("spec.memberOf", "revoke %s@'%%' from %s@'%%'", group, role.name)
+
+    async def _confirm_revoked(self, name: str, database: str, revoked: frozenset[str]) -> None:
+        """Read the privileges back, and end the sessions that would keep the former ones until their next USE."""
+        held = await self._list_privileges(name)
+        if left := revoked & held.get(database, set()):
+            raise SpecInvalid(f"spec.grants: {name} still has {', '.join(sorted(left))} on {database}; revoke that")
+        ids = [session for (session,) in await self._sessions.rows(_SESSIONS, (name, database))]
+        await kill(self._sessions, "connection", ids, f"{name} has lost privileges on {database}")
 
     async def _list_privileges(self, name: str) -> dict[str, set[str]]:
         held: dict[str, set[str]] = {}

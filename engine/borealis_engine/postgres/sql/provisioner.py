@@ -10,7 +10,8 @@ from borealis_engine.postgres.sql.builtins import Builtins
 from borealis_engine.postgres.sql.collations import watch_collations
 from borealis_engine.postgres.sql.database import apply_spec, keep_master
 from borealis_engine.postgres.sql.declared.catalog import keep_declared
-from borealis_engine.postgres.sql.session import SqlAddress, sql_errors
+from borealis_engine.postgres.sql.declared.grantors import repair_earlier_upgrade
+from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
 
 log = logging.getLogger(__name__)
 
@@ -41,9 +42,11 @@ class PostgresProvisioner:
             return await keep_declared(self._sql_address, spec)
 
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:
-        """Create Borealis's own functions, and then the extensions."""
+        """Create Borealis's own functions, repair what an earlier upgrade has left, and create the extensions."""
         with sql_errors():
             await self._builtins.ensure(spec.master_username)
+            async with session(self._sql_address) as connection:  # also in a cluster without declarations
+                await repair_earlier_upgrade(connection, spec.master_username)
             return await ensure_extensions(self._sql_address, spec, self._installation)
 
     async def watch_collations(self, spec: DatabaseSpec, report: Callable[[tuple[str, ...]], None]) -> None:

@@ -37,6 +37,7 @@ from borealis_engine.postgres.settings import (
     PostgresConfiguration,
     command_line,
 )
+from borealis_engine.postgres.sql.declared.grantors import restore_grantors
 from borealis_engine.postgres.sql.replication import OPTIONS_SINCE
 from borealis_engine.postgres.sql.session import OWN_AGAIN, POLL_S, SqlAddress, rows, session, sql_errors
 from borealis_engine.postgres.upgrade import carrying
@@ -183,6 +184,7 @@ class PostgresUpgrade:
             await carrying.carry_records(connection, survey)
             if self._old.major < OPTIONS_SINCE:
                 notes += [note async for note in carrying.grant_administration(connection, self._master)]
+                await restore_grantors(connection, self._master)
         return notes
 
 

@@ -1,4 +1,4 @@
-"""Declared databases and roles in PostgreSQL (decision 109).
+"""Declared databases and roles in PostgreSQL (decision 121).
 
-catalog > roles, databases > privileges > master
+catalog > roles, grants, databases > owners > memberships, transfer, privileges > grantors > records > master
 """

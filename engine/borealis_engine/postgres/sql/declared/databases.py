@@ -10,30 +10,36 @@ from psycopg import sql
 
 from borealis_engine.contract.declared import NOT_ADOPTED, Access, DeclaredDatabase
 from borealis_engine.host.errors import SpecInvalid
-from borealis_engine.postgres.sql.declared.master import MasterSession, enter, name_group
-from borealis_engine.postgres.sql.session import SqlAddress, rows
+from borealis_engine.postgres.sql.declared import memberships, records
+from borealis_engine.postgres.sql.declared.master import CLOSED, MasterSession, name_group
+from borealis_engine.postgres.sql.declared.transfer import transfer_objects
+from borealis_engine.postgres.sql.session import rows
 
-CLOSED: Final = "borealis: its database was created by a Database, and is closed to PUBLIC"
-_OWNER: Final = "select pg_get_userbyid(datdba), has_database_privilege('public', oid, 'connect, temporary')"
-_OTHERS: Final = "select datname from pg_database where pg_get_userbyid(datdba) = %s and datname <> %s"
+_OWNER: Final = """
+    select pg_get_userbyid(datdba), has_database_privilege('public', oid, 'connect, temporary')
+    from pg_database where datname = %s
+"""
 
 
-async def keep_database(home: MasterSession, sql_address: SqlAddress, database: DeclaredDatabase) -> None:
+async def keep_database(home: MasterSession, database: DeclaredDatabase) -> None:
     """Create a database, or give an existing one to its group."""
-    name, group = database.name, name_group(database.name, Access.OWNER)
-    query = f"{_OWNER} from pg_database where datname = %s"
-    if not await rows(home.connection, query, (name,)):
+    name = database.name
+    group = name_group(name, Access.OWNER)
+    if not await rows(home.connection, _OWNER, (name,)):
         await _create(home, database, group)
     elif not database.adopt and not await home.has_role(group):
         raise SpecInvalid(NOT_ADOPTED.format(f"database {name}"))
-    async with home.blaming("spec.name"):
-        for owner, is_public in await rows(home.connection, query, (name,)):
-            if owner != group:
-                async with enter(sql_address, home.master, name, "spec.adopt") as inside:
-                    await _take_over(inside, name, str(owner), group)
+    for owner, is_public in await rows(home.connection, _OWNER, (name,)):
+        if owner != group:
+            await _take_over(home, name, str(owner), group)
+        async with home.blaming("spec.name"):
             await _keep_group(home, group)
             if is_public and await home.read_mark(group) == CLOSED:
                 await home.run("revoke all on database {} from public", name)
+    if group in await records.read_owning(home.connection, home.master):
+        async with home.enter(name, "spec.adopt") as inside:
+            await transfer_objects(inside, [home.master], group)
+        await records.forget_owning(home.connection, home.master, group)
 
 
 async def drop_database(home: MasterSession, name: str) -> None:
@@ -68,17 +74,19 @@ async def _keep_group(session: MasterSession, group: str) -> None:
     """Create the owning group, and keep the master user in it."""
     if not await session.has_role(group):
         await session.run("create role {} nologin", group)
-    if await rows(session.connection, "select pg_has_role(%s, %s, 'usage')", (session.master, group)) != [(True,)]:
-        await session.run("grant {} to {}", group, session.master)
+    await memberships.grant_inherited(session, session.master, group, "spec.name")
 
 
-async def _take_over(inside: MasterSession, database: str, owner: str, group: str) -> None:
-    """Transfer a database to the group, with its owner's objects. That owner keeps its access, as a member."""
-    async with inside.connection.transaction():
-        await _keep_group(inside, group)
-        others = await rows(inside.connection, _OTHERS, (owner, database))
-        if owner != inside.master:
-            await inside.run("grant {} to {}", group, owner)
-        await inside.run("reassign owned by {} to {}", owner, group)
-        for (other,) in others:  # REASSIGN OWNED has moved these too
-            await inside.run("alter database {} owner to {}", str(other), owner)
+async def _take_over(home: MasterSession, database: str, owner: str, group: str) -> None:
+    """Transfer a database to its group. The former owner keeps its access, as a member.
+
+    It also keeps its objects, like any owner. Only those of the master user are to be transferred, since no declared
+    role could alter them otherwise.
+    """
+    async with home.blaming("spec.adopt"), home.connection.transaction():
+        await _keep_group(home, group)
+        await home.run("alter database {} owner to {}", database, group)
+        if owner == home.master:
+            await records.note_owning(home.connection, owner, group)
+        else:
+            await memberships.grant_inherited(home, owner, group, "spec.adopt")

@@ -1,25 +1,30 @@
 """Runs statements with the master user's privileges, so that PostgreSQL itself refuses whatever goes beyond them."""
 
 import hashlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, replace
+from typing import Final, TypeAlias
 
 import psycopg
 from psycopg import sql
 
 from borealis_engine.contract.declared import OWN_PREFIX, Access
 from borealis_engine.host.errors import ServerDied, SpecInvalid
-from borealis_engine.postgres.sql.session import OWN_AGAIN, Session, SqlAddress, rows, session
+from borealis_engine.postgres.sql.replication import OPTIONS_SINCE
+from borealis_engine.postgres.sql.session import OWN_AGAIN, Params, Session, SqlAddress, rows, session
 
 LONGEST_NAME: Final = 63  # bytes
+OWNING_PREFIX: Final = f"{OWN_PREFIX}{Access.OWNER}_"  # of the groups that own databases
+CLOSED: Final = "borealis: its database was created by a Database, and is closed to PUBLIC"  # comment on such a group
 _REMEDIES: Final = {  # by SQLSTATE
     "2BP01": "drop or reassign what it owns, and revoke what was granted to it, or set spec.deletionPolicy to Retain",
     "42501": "the master user lacks that privilege",
     "55006": "end those sessions",
     "55P03": "end the transaction that holds the lock",
 }
+
+Batch: TypeAlias = Sequence[tuple[object, ...]]
 
 
 def name_group(database: str, access: Access) -> str:
@@ -30,12 +35,18 @@ def name_group(database: str, access: Access) -> str:
     return f"{name[: LONGEST_NAME - 9].decode(errors='ignore')}_{hashlib.sha256(name).hexdigest()[:8]}"
 
 
+def has_grant_options(connection: Session) -> bool:
+    """Return whether the server keeps a membership for each grantor, with the options INHERIT and SET."""
+    return connection.info.server_version // 10000 >= OPTIONS_SINCE
+
+
 @dataclass(frozen=True, slots=True)
 class MasterSession:
     """A session of the agent in one database. It reads as the superuser."""
 
     connection: Session
     master: str
+    sql_address: SqlAddress
 
     async def run(self, statement: str, *parts: str | sql.Composable) -> None:
         """Run a statement as the master user. Each string in `parts` is an identifier."""
@@ -46,6 +57,13 @@ class MasterSession:
         finally:  # a failed transaction takes the role back by itself
             if self.connection.info.transaction_status.name in ("IDLE", "INTRANS"):
                 await self.connection.execute("set role none")
+
+    async def in_batches(self, query: str, given: Params, size: int, work: Callable[[Batch], Awaitable[None]]) -> None:
+        """Call `work` with the rows of a query, `size` at a time. The server holds the others, and no lock."""
+        async with self.connection.cursor("batches", withhold=True) as cursor:
+            await cursor.execute(query.encode(), given)
+            while batch := await cursor.fetchmany(size):
+                await work(batch)
 
     async def has_role(self, name: str) -> bool:
         """Return whether a role exists."""
@@ -72,15 +90,14 @@ class MasterSession:
             remedy = _REMEDIES.get(error.sqlstate, "correct it")
             raise SpecInvalid(f"{field}: PostgreSQL says: {error.diag.message_primary}{detail}; {remedy}") from None
 
-
-@asynccontextmanager
-async def enter(sql_address: SqlAddress, master: str, database: str, field: str) -> AsyncIterator[MasterSession]:
-    """Open a session in a user's database. Raise SpecInvalid if it admits none."""
-    try:
-        async with session(sql_address, database) as connection:
-            await connection.execute(OWN_AGAIN)
-            inside = MasterSession(connection, master)
-            async with inside.blaming(field):
-                yield inside
-    except ServerDied as error:
-        raise SpecInvalid(f"{field}: database {database} cannot be entered: {error}") from None
+    @asynccontextmanager
+    async def enter(self, database: str, field: str) -> AsyncIterator["MasterSession"]:
+        """Open another session in a user's database. Raise SpecInvalid if it admits none."""
+        try:
+            async with session(self.sql_address, database) as connection:
+                await connection.execute(OWN_AGAIN)
+                inside = replace(self, connection=connection)
+                async with inside.blaming(field):
+                    yield inside
+        except ServerDied as error:
+            raise SpecInvalid(f"{field}: database {database} cannot be entered: {error}") from None
