@@ -80,6 +80,7 @@ programs: postgresql
 
 guests: setup programs  # both may call apt
 	tools/prepare guests
+	tools/prepare synapse
 	tools/prepare browser
 	tools/prepare mermaid
 

@@ -22,10 +22,9 @@ from borealis_engine.postgres.testing import place
 from borealis_engine.postgres.testing.primary import connect, primary
 from borealis_engine.testing.programs import find_programs
 
-from tests.releases import extract
+from tests.releases import V0_3, extract
 from tests.suites import FULL
 
-V0_3 = "2b0f6d74"
 MANY = 100_000 if FULL else 15_000  # more than the lock table holds
 MASTER = "app"
 PASSWORD = "a password"
