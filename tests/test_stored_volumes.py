@@ -132,10 +132,12 @@ def create_slot(local: LocalCluster) -> None:
 def declare_roles(local: LocalCluster) -> dict[str, str]:
     """Declare a database with a table, and a role of each kind. Return the URIs by role."""
     local.borealis("database", "create", NAME, "orders")
+    uris = {}
     for role, option in GRANTS.items():
         local.borealis("role", "create", NAME, role, option, "orders")
-    uris = {role: local.borealis("role", "uri", NAME, role) for role in GRANTS}
-    ask(uris["web"], "create table sales (id int)")
+        uris[role] = local.borealis("role", "uri", NAME, role)
+        if role == "web":  # before the second owner is declared, which makes it a table of both
+            ask(uris[role], "create table sales (id int)")
     return uris
 
 
