@@ -37,7 +37,7 @@ FEATURES: Final = {
     Level.REASON_CODES: "reason codes, and a region that takes over keeps the master password",
     Level.RECOVERY: "resynchronization, and backtracks without a writer",
     Level.MAJOR_UPGRADE: "major version upgrades",
-    Level.SAFEGUARDS: "the changes of 0.4.0 to the instances",
+    Level.SAFEGUARDS: "a rehearsal of the drain of replication slots before a major upgrade",
 }
 
 
