@@ -9,8 +9,10 @@ from borealis_engine.host.process import ServerProcess
 from borealis_engine.postgres.formats.checkpoint import ControlMalformed, find_checkpoint
 from borealis_engine.postgres.relocation import CONTROL
 from borealis_engine.postgres.sql.session import SqlAddress, session
+from borealis_engine.postgres.sql.transaction_ids import with_transaction_id
 
 SHUT_DOWN_S: Final = 600.0  # seconds for the last checkpoint
+_DISABLE: Final = "update pg_subscription set subenabled = false where subenabled"
 
 
 async def disable_subscriptions(address: SqlAddress) -> None:
@@ -19,7 +21,7 @@ async def disable_subscriptions(address: SqlAddress) -> None:
         await connection.execute(
             "set synchronous_commit = off; set allow_system_table_mods = on; set lock_timeout = '5s'"
         )
-        await connection.execute("update pg_subscription set subenabled = false")
+        await with_transaction_id(connection, lambda: connection.execute(_DISABLE))
 
 
 async def shut_down(process: ServerProcess, data: Path) -> Lsn:

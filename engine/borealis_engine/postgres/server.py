@@ -281,7 +281,8 @@ class PostgresServer:
         """Start the postmaster. One that has a lease may become the writer, so it loads the library with its rules."""
         loop, setup, given_up = asyncio.get_running_loop(), self._setup, asyncio.Event()
         rules = WriterRules(setup.run) if shared_lease.VARIABLE in variables else None
-        if rules or slot_library.VARIABLE in variables:
+        is_recovering = self.file.current.purpose is Purpose.RECOVERY and LIBRARY.exists()  # for `with_transaction_id`
+        if rules or is_recovering or slot_library.VARIABLE in variables:
             variables = preload({**variables, **(rules.environment if rules else {})})
         program = self._binaries.path("postgres")
         on_given_up, on_end = partial(loop.call_soon_threadsafe, given_up.set), ExitStack()

@@ -24,6 +24,7 @@ from borealis_engine.postgres.sql.pausing import prepare_pause
 from borealis_engine.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.postgres.sql.running_writes import watch_writes
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
+from borealis_engine.postgres.sql.transaction_ids import with_transaction_id
 from borealis_engine.postgres.upgrade.draining import await_transactions, drain_slots, rehearse_drain
 from borealis_engine.postgres.upgrade.statistics import complete_statistics
 from borealis_engine.postgres.writer_rules import WriterRules
@@ -131,6 +132,6 @@ class PostgresWriter:
 async def commit_epoch(sql_address: SqlAddress, epoch: Epoch, rules: WriterRules | None) -> None:
     """Make a writer's first commit, and finish the proof of its rules. Users may have left only one connection."""
     async with session(sql_address) as connection:
-        await connection.execute(_MESSAGE, (f"epoch {epoch}",))
+        await with_transaction_id(connection, lambda: connection.execute(_MESSAGE, (f"epoch {epoch}",)))
         if rules:
             await rules.prove_confirmation(connection)

@@ -20,6 +20,7 @@ from borealis_engine.host.path_aliases import name_library
 from borealis_engine.host.shared_table import create_table
 from borealis_engine.postgres.preload import LIBRARY
 from borealis_engine.postgres.sql.session import Session, SqlAddress, rows, session
+from borealis_engine.postgres.sql.transaction_ids import with_transaction_id
 from borealis_engine.transport.tasks import stop_tasks
 
 VARIABLE: Final = "BOREALIS_LAYOUT_PROOF"  # names the table's file to the library
@@ -105,7 +106,7 @@ class WriterRules:
         """Commit in a session that the library watches. Return an LSN just below the end of the commit's record."""
         self._table.witness = witness.info.backend_pid
         await witness.execute("set synchronous_commit = on")
-        return await _read_lsn(witness, _COMMIT)
+        return await with_transaction_id(witness, lambda: _read_lsn(witness, _COMMIT))
 
 
 async def _read_lsn(connection: Session, query: str) -> Lsn:

@@ -41,6 +41,16 @@ void StartupReplicationSlots(void) __attribute__((weak));
 void *ShmemInitStruct(const char *name, size_t size, bool *found) __attribute__((weak));
 void XLogSetReplicationSlotMinimumLSN(uint64_t lsn) __attribute__((weak));
 uint64_t XLogGetLastRemovedSegno(void) __attribute__((weak));
+struct error_context { /* ErrorContextCallback (utils/elog.h) */
+  struct error_context *previous;
+  void (*callback)(void *);
+  void *argument;
+};
+extern struct error_context *error_context_stack __attribute__((weak));
+extern bool IsUnderPostmaster __attribute__((weak));
+extern volatile uint32_t InterruptHoldoffCount __attribute__((weak));
+bool superuser(void) __attribute__((weak));
+uint32_t GetTopTransactionId(void) __attribute__((weak));
 
 int process_id(void) { return &MyProcPid ? MyProcPid : 0; }
 int client_socket(void) { return &MyProcPort && MyProcPort ? MyProcPort[SOCKET_AT] : -1; }
@@ -91,6 +101,22 @@ void hold_catalog_rows(void) {
   uint64_t next = ReadNextFullTransactionId();
   uint32_t oldest = next > oldest_age ? (uint32_t)(next - oldest_age) : 0;
   ProcArraySetReplicationSlotXmin(0, oldest < first_normal ? first_normal : oldest, false);
+}
+
+static void leave_single_user_mode(void *unused __attribute__((unused))) { IsUnderPostmaster = true; }
+
+/* GetNewTransactionId (varsup.c) enforces the stop only under a postmaster. A process that ended with the wrong flag
+   would count as crashed, so the first message resets it: that is the warning about wraparound, or any error. */
+void take_reserved_transaction_id(void) {
+  if (!superuser || !&IsUnderPostmaster || !IsUnderPostmaster || !superuser()) return;
+  struct error_context context = {.previous = error_context_stack, .callback = leave_single_user_mode};
+  error_context_stack = &context;
+  InterruptHoldoffCount++;
+  IsUnderPostmaster = false;
+  GetTopTransactionId();
+  IsUnderPostmaster = true;
+  InterruptHoldoffCount--;
+  error_context_stack = context.previous;
 }
 
 /* `lastRemovedSegNo` follows `replicationSlotMinLSN` in XLogCtlData (xlog.c), which is found by a value that no WAL reaches. */

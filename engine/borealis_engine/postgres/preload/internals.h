@@ -26,6 +26,8 @@ uint64_t flushed_lsn(void); /* the end of the WAL that a primary has flushed loc
 
 void load_slots(void);        /* from their files, as at a start. No slot may be in use */
 void hold_catalog_rows(void); /* until PostgreSQL next computes the horizon of its slots */
+/* Assign an ID to a superuser's transaction, also past the stop before wraparound. It may raise PostgreSQL's errors. */
+void take_reserved_transaction_id(void);
 /* Keep all WAL until PostgreSQL next computes what its slots need. Return where it notes the last segment that it has
    removed, or NULL. `size` is that of XLogCtl. */
 uint64_t *hold_wal(size_t size);

@@ -79,6 +79,7 @@ int mkdir(const char *path, mode_t mode) {
 
 DIR *opendir(const char *path) {
   NEXT(opendir);
+  if (!strcmp(path, "borealis-reserved-transaction-id")) take_reserved_transaction_id(); /* sql/transaction_ids.py */
   if (table && table->loader && table->loader == (uint64_t)process_id()) {
     table->loader = 0;
     if (table->control_size) table->last_removed = hold_wal(table->control_size);

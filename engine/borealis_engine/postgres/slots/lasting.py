@@ -25,6 +25,7 @@ from borealis_engine.postgres.slots.segments import Segments
 from borealis_engine.postgres.slots.state_file import SlotState
 from borealis_engine.postgres.slots.store import StoredSlot, delete_slots, put_slot, read_slots
 from borealis_engine.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
+from borealis_engine.postgres.sql.transaction_ids import with_transaction_id
 from borealis_engine.sql_engine.library_requests import serve_requests
 
 log = logging.getLogger(__name__)
@@ -161,12 +162,16 @@ class LastingSlots:
         """
         if not (self.is_loaded and self._has_rows):
             return
-        async with self._lock, connection.transaction():
+
+        async def rewrite() -> None:
             await connection.execute("set local synchronous_commit = off")
             await delete_slots(connection)
             self.stored = {name: replace(slot, timeline=self._timeline) for name, slot in self.stored.items()}
             for name, slot in self.stored.items():
                 await put_slot(connection, name, slot)
+
+        async with self._lock:
+            await with_transaction_id(connection, rewrite, atomic=True)
 
     async def forget_missing(self, connection: Session) -> None:
         """Delete the rows of slots that PostgreSQL has given up without the agent, as after a failed creation."""
@@ -212,7 +217,7 @@ class LastingSlots:
             self.stored.setdefault(name, slot)  # the volume keeps its WAL from now on
             with sql_errors():
                 async with session(self._sql_address) as connection:
-                    await put_slot(connection, name, slot)
+                    await with_transaction_id(connection, partial(put_slot, connection, name, slot))
             self.stored[name], self._saves = slot, self._saves + 1
             self._protect_files()
 
@@ -224,7 +229,7 @@ class LastingSlots:
     async def _delete(self, name: str) -> None:
         with sql_errors():
             async with session(self._sql_address) as connection:
-                await delete_slots(connection, name)
+                await with_transaction_id(connection, partial(delete_slots, connection, name))
         self.stored.pop(name, None)
         self._protect_files()
 

@@ -10,6 +10,7 @@ stop replay on every reader.
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Final
 
 import psycopg
@@ -23,6 +24,7 @@ from borealis_engine.postgres.sql.master_role import find_barriers, keep_members
 from borealis_engine.postgres.sql.proxy_role import keep_proxy_role
 from borealis_engine.postgres.sql.replication import keep_replicators
 from borealis_engine.postgres.sql.session import Session, SqlAddress, rows, session
+from borealis_engine.postgres.sql.transaction_ids import with_transaction_id
 
 HOME: Final = "postgres"  # the agent's sessions use this database, so no user may own it
 CREATING: Final = "borealis: creation of master user and first database has begun"
@@ -58,13 +60,18 @@ async def apply_spec(sql_address: SqlAddress, spec: DatabaseSpec) -> None:
         mark, known = await _one(connection, _MARK, SUPERUSER), await _one(connection, _ROLE, spec.master_username)
         begun = mark is not None and mark[0] in (CREATING, CREATED)
         adopted = not begun and known is not None
-        async with connection.transaction():
+
+        async def keep_marked_role() -> None:
             if not begun and not adopted:
                 await _mark(connection, CREATING)
             await keep_role(connection, spec)
+
+        await with_transaction_id(connection, keep_marked_role, atomic=True)
         await keep_memberships(connection, spec)
-        await keep_replicators(connection, sql_address.major, spec.master_username)
-        await keep_proxy_role(connection, spec.proxy_password)
+        await with_transaction_id(
+            connection, partial(keep_replicators, connection, sql_address.major, spec.master_username)
+        )
+        await with_transaction_id(connection, partial(keep_proxy_role, connection, spec.proxy_password))
         if mark == (CREATED,):
             return
         if not spec.database_name:
@@ -81,7 +88,7 @@ async def keep_master(sql_address: SqlAddress, spec: DatabaseSpec, verified: str
     if access needs a change that only the user can make.
     """
     async with _patient(sql_address, spec) as connection:
-        verified = await keep_role(connection, spec, verified)
+        verified = await with_transaction_id(connection, partial(keep_role, connection, spec, verified))
         await keep_replicators(connection, sql_address.major, spec.master_username)
         if spec.proxy_password:
             await keep_proxy_role(connection, spec.proxy_password)

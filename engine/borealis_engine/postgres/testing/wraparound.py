@@ -1,0 +1,89 @@
+"""A database that is about to run out of transaction IDs or multixact IDs, as after years of work.
+
+The role `app` has forgotten a prepared transaction, which locks a table of its database `app`. No vacuum can freeze
+that table, so nothing moves the limit until the transaction is rolled back.
+"""
+
+import subprocess
+from enum import Enum
+from pathlib import Path
+from typing import Final
+
+from borealis_engine.host.account import Account, choose_account, make_private, own
+from borealis_engine.host.errors import CommandFailed
+from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.initdb import pack_image, run_initdb, run_once
+from borealis_engine.postgres.postmaster import LAUNCHER
+from borealis_engine.postgres.testing import place
+from borealis_engine.proto.image import Image
+
+FORGOTTEN: Final = "forgotten"  # the name of the prepared transaction
+LEFT: Final = 3000  # IDs until the stop, give or take a few
+_STOP: Final = (1 << 31) - 3_000_000  # the age at which PostgreSQL refuses either kind of ID (varsup.c, multixact.c)
+_PAGE: Final = 8192
+_PAGES_PER_SEGMENT: Final = 32
+
+
+class Counter(Enum):
+    """A counter that can run out, with a statement that uses it up."""
+
+    TRANSACTIONS = "do $$ begin loop perform pg_current_xact_id(); commit; end loop; end $$"
+    MULTIXACTS = """
+        do $$ begin loop
+            perform from busy for share;
+            begin update busy set n = n + 1; exception when division_by_zero then null; end;
+            commit;
+        end loop; end $$
+    """  # a row that is locked, and then updated in a subtransaction, needs a multixact
+
+
+def make_old_image(binaries: Binaries, counter: Counter) -> Image:
+    """Return image 0 of a database that has about LEFT values of the counter left."""
+    account = choose_account()
+    with place() as folder:
+        make_private(folder / "old", account)
+        data = folder / "old" / "data"
+        run_initdb(binaries, data, account)
+        run_once(binaries, data, account)
+
+        def run(database: str, *statements: str) -> None:
+            _run_alone(binaries, data, account, database, statements)
+
+        run("postgres", "create role app", "create database app owner app")
+        run("app", "set role app", "create table locked (i int)", "create table busy as select 0 as n")
+        _advance(binaries, data, account, counter)
+        lock = "lock table locked in share update exclusive mode"
+        run("app", "set role app", "begin", lock, f"prepare transaction '{FORGOTTEN}'")
+        return pack_image(binaries, data, account)
+
+
+def _advance(binaries: Binaries, data: Path, account: Account | None, counter: Counter) -> None:
+    """Move a counter, and create the segment that holds the state of its next value."""
+    value = _STOP - LEFT
+    if counter is Counter.TRANSACTIONS:
+        option = f"--next-transaction-id={value}"
+        folder, per_page = data / "pg_xact", 4 * _PAGE
+    else:
+        option = f"--multixact-ids={value},1"
+        folder, per_page = data / "pg_multixact" / "offsets", _PAGE // 4
+    LAUNCHER.run([binaries.path("pg_resetwal"), option, str(data)], account, cwd=data.parent)
+    (folder / f"{value // per_page // _PAGES_PER_SEGMENT:04X}").write_bytes(bytes(_PAGES_PER_SEGMENT * _PAGE))
+    own(data, account)
+
+
+def _run_alone(
+    binaries: Binaries, data: Path, account: Account | None, database: str, statements: tuple[str, ...]
+) -> None:
+    """Run statements in single-user mode, in which no autovacuum freezes the table first."""
+    done = subprocess.run(
+        [binaries.path("postgres"), "--single", "-D", str(data), "-c", "exit_on_error=on", database],
+        input="".join(f"{statement}\n" for statement in statements),
+        capture_output=True,
+        text=True,
+        cwd=data.parent,
+        user=account.uid if account else None,
+        group=account.gid if account else None,
+        check=False,
+    )
+    if done.returncode:
+        raise CommandFailed(done.stderr)
