@@ -11,6 +11,7 @@ conditions:
       false:
         NoReader: No instance of the secondary region is serving. `GlobalReplication` shows the progress.
         NoWriter: There is no writer. The message says what the election is waiting for.
+        PromotionFails: An instance has failed in its promotion, or writers keep failing soon after it. The message has the server's error. Readers serve, the promotion is retried, and a backtrack is possible.
         NotReady: The writer is not serving clients. The message quotes its status.
         Copying: A clone or a restored cluster is being recovered to its target.
         RestoreFailed: The content of `spec.source` cannot be restored. The message names the cause, and the instance keeps retrying.
@@ -55,6 +56,7 @@ conditions:
         Writing: The message names the pod and the epoch.
       false:
         NoWriter: As for `Ready`.
+        PromotionFails: As for `Ready`.
         NotReady: As for `Ready`.
         Copying: As for `Ready`.
         RestoreFailed: As for `Ready`.
@@ -321,6 +323,7 @@ conditions:
         Running: No pod reports a fault.
       false:
         TaskFailed: A task has exited, hangs or fails repeatedly. The message names the pod, the task and the cause.
+        Suspended: The writer has failed repeatedly, so it postpones the tasks that it does not need in order to serve. The message has the last error.
         LibrariesMissing: An instance is running without a native library. The message names the pod and the library. Use the engine image of this release.
       unknown:
         NoEvidence: No instance or storage node is reachable.

@@ -17,8 +17,10 @@ from typing import Final
 
 from borealis_engine.agent import takeover
 from borealis_engine.agent.attachment import OTHER_VERSION_S, Attachment, InstanceIdentity
+from borealis_engine.agent.failures import LASTING_S
 from borealis_engine.agent.keepers import Keepers
 from borealis_engine.agent.libraries import Libraries
+from borealis_engine.agent.optional_tasks import OptionalTasks
 from borealis_engine.agent.password_watch import PasswordWatch
 from borealis_engine.agent.provision import Provision
 from borealis_engine.agent.reading import serve_as_reader, start_replica_tasks
@@ -97,7 +99,9 @@ class Instance:
         self.succession = Succession(
             self.attachment, members, setup, lease=identity.lease, stand=self.want_promotion, on_change=on_change
         )
-        self._provision = Provision(on_change, lambda: self.where)
+        self._failures = self.succession.failures
+        self._optional = OptionalTasks(on_change)
+        self._provision = Provision(on_change, lambda: self.where, self._optional)
         self._password = PasswordWatch(
             on_change, lambda: members.config.is_secondary or self._state.role is Role.WRITER
         )
@@ -153,6 +157,8 @@ class Instance:
             slow=slow_members(self.member_health),
             faults={**status.faults, **({WRITING: unable} if unable else {})},
             fetch_error=status.fetch_error or self._borrower.trouble,
+            failure=self._failures.last,
+            suspended=self._optional.is_suspended,
             backtrack=self._backtracker.status,
             resync=self._resync.status,
             departure=self.departure.status,
@@ -193,13 +199,19 @@ class Instance:
             self._leadership.end("asked to resign", Cause.RESIGNED)
 
     def want_backtrack(self, request: BacktrackRequest) -> bool:
-        """Ask for a backtrack, whose progress the status shows. Return False unless this is the writer, or stranded."""
+        """Ask for a backtrack, whose progress the status shows. Return False if this instance cannot carry it out.
+
+        That takes the writer, an instance whose replay has stopped, or a reader that has failed as the writer.
+        """
         if (writing := self.writing) is not None and not writing.leadership.ended.done():
             self._backtracker.request(request, writing.leadership)
             return True
-        if not (isinstance(self._role, Reading) and self.attachment.is_stranded) or self._members.config.is_secondary:
+        is_stranded = self.attachment.is_stranded
+        has_failed = self._failures.last is not None and self._state.role is Role.READER and not self._wanted.is_set()
+        if not (isinstance(self._role, Reading) and (is_stranded or has_failed)) or self._members.config.is_secondary:
             return False
-        if self._backtracker.request_alone(request) and (replica := self.attachment.replica) is not None:
+        is_due = self._backtracker.request_alone(request, is_stranded=is_stranded)
+        if is_due and (replica := self.attachment.replica) is not None:
             replica.records.gone = f"this instance carries out backtrack {request.name}"
         return True
 
@@ -284,6 +296,7 @@ class Instance:
         if backtracker.is_prepared:
             self._state.become(Role.PROMOTING, "writing a backtrack into the log")
             await backtracker.switch()
+            self._failures.clear()
         elif not returns:
             return
         owner = self._leadership if await self._become_writer() else None
@@ -309,6 +322,8 @@ class Instance:
         if wrote:
             attachment.counters.leaderships_ended[cause] += 1
         await attachment.halt(reason)
+        crash = attachment.replica.server.crash_report if attachment.replica else ""
+        self._failures.note_end(f"{reason}: {crash}" if crash else reason, cause, served=wrote, crashed=bool(crash))
         if self._leadership is not None:
             await self._leadership.aclose(resign=True)
         await attachment.detach()
@@ -317,6 +332,7 @@ class Instance:
         self._role = Reading()
         self._resync.forget()
         self._provision.end()
+        self._optional.resume()
         self._password.end()
         self._wanted.clear()
         attachment.counters.latency.forget()
@@ -370,6 +386,7 @@ class Instance:
             elected = await takeover.campaign(leadership, lease=lease)
             won, where = time.monotonic(), {"epoch": elected.epoch, "lsn": format_lsn(elected.end)}
             log.info("elected", extra=where)
+            self._failures.note_election(elected.epoch)
             replica = await self._attach_elected(leadership, elected)
             self._state.become(Role.PROMOTING, f"elected for epoch {elected.epoch}, replaying")
             await takeover.prepare(replica, leadership, elected)
@@ -396,13 +413,24 @@ class Instance:
         )
         self._wanted.clear()
         keepers = Keepers(self.attachment, replica, leadership, self._members, self._on_change)
-        keepers.start(writer)
+        if suspension_s := self._failures.suspension_s:
+            self._optional.suspend()
+        self.attachment.accompany(self._outlast_failures(suspension_s))
+        keepers.start(writer, self._optional)
         self.attachment.accompany(self._borrower.run())
         counters.promotions += 1
         record_takeover(self._setup.logs, elected.history, copied=self._first.has_source)
         self._role = Writing(leadership=leadership, writer=writer, keepers=keepers, promoted=promoted)
         self._state.become(Role.WRITER, "", ready=True)
         return True
+
+    async def _outlast_failures(self, suspension_s: float) -> None:
+        """Resume the optional tasks after their suspension. Once the writer has lasted with them, it counts as well."""
+        await asyncio.sleep(suspension_s)
+        self._optional.resume()
+        await asyncio.sleep(LASTING_S)
+        self._failures.clear()
+        self._on_change()
 
     def _new_leadership(self) -> Leadership:
         records = self.attachment.replica and self.attachment.replica.records
@@ -446,4 +474,5 @@ class Instance:
             if replica.server.promotion.begun or not replica.server.process.alive:
                 raise error
             await replica.server.promotion.stay_replica()
+        self._failures.note_end(str(error), getattr(error, "cause", Cause.OTHER), served=False)
         self._state.become(Role.READER if replica else Role.STARTING, str(error))

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from borealis_engine.agent.attachment import Attachment
 from borealis_engine.agent.free_space import SpaceKeeper
+from borealis_engine.agent.optional_tasks import OptionalTasks
 from borealis_engine.agent.recovery_point import RecoveryPoint
 from borealis_engine.agent.replica import Replica
 from borealis_engine.client.log.leadership import Leadership
@@ -38,11 +39,12 @@ class Keepers:
             on_change=on_change,
         )
 
-    def start(self, writer: Writer) -> None:
+    def start(self, writer: Writer, optional: OptionalTasks) -> None:
         """Start the tasks. Those of the leadership end it if they fail."""
         leadership, members = self._leadership, self._members
         space = SpaceKeeper(writer, leadership, leadership.elected.result().end, self._hold_writing)
         self._attachment.accompany(space.run(), *writer.chores(members))
+        self._attachment.accompany(*map(optional.defer, writer.optional_chores(members)))
         self._retention.consumed = lambda: writer.pin
         leadership.tasks.spawn(self._retention.run(lambda: leadership.ticker.is_still))
         leadership.tasks.spawn(self._recovery_point.run())

@@ -15,6 +15,7 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from borealis_engine.agent.optional_tasks import OptionalTasks
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.host.errors import ServerDied, SpecInvalid, StatementFailed
 from borealis_engine.service.grid import sleep_on_grid
@@ -30,7 +31,12 @@ EXTENSIONS_EVERY_S: Final = 60.0
 class Provision:
     """The specification in force on a writer. `end` resets all fields when the leadership ends."""
 
-    def __init__(self, on_change: Callable[[], None], log_end: Callable[[], object] = object) -> None:
+    def __init__(
+        self,
+        on_change: Callable[[], None],
+        log_end: Callable[[], object] = object,
+        optional: OptionalTasks | None = None,
+    ) -> None:
         """`log_end` returns a value that changes whenever the durable log grows. The default always does."""
         self.digest = ""  # digest of the applied specification; empty until then
         # Why the Secret's password does not work, or a new specification cannot be applied; empty if all is well
@@ -40,6 +46,7 @@ class Provision:
         self.collations: tuple[str, ...] = ()  # the outdated ones, each with its remedy
         self.keyless: tuple[str, ...] = ()
         self._on_change, self._log_end = on_change, log_end
+        self._optional = optional or OptionalTasks()
         self._applying = asyncio.Lock()  # held by whatever changes the master user
         self._watches: list[asyncio.Task[None]] = []
 
@@ -64,12 +71,12 @@ class Provision:
             log.info("the database specification is true")
             self.digest, self.fault = spec.digest, ""
             self._on_change()
-            collations = provisioner.watch_collations(spec, self._note_collations)
-            self._watches = [
-                start_task(self._keep(provisioner, spec), "the care of master user and extensions"),
-                start_task(collations, "the check of collations"),
-                start_task(provisioner.watch_keyless(self._note_keyless), "the search for tables without a key"),
-            ]
+            watches = {
+                "the care of master user and extensions": self._keep(provisioner, spec),
+                "the check of collations": provisioner.watch_collations(spec, self._note_collations),
+                "the search for tables without a key": provisioner.watch_keyless(self._note_keyless),
+            }
+            self._watches = [start_task(self._optional.defer(work), name) for name, work in watches.items()]
             return True
 
     def end(self) -> None:

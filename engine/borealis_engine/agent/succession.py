@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from borealis_engine.agent.attachment import WRITER_MIB, Attachment
+from borealis_engine.agent.failures import EpochWatch, OwnFailures
 from borealis_engine.agent.kept_settings import keep_value, read_kept_value
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.log.committed_end import NOBODY, ask_pre_vote
@@ -18,7 +19,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.status import Role, Turn, Vacancy
 from borealis_engine.contract.volume import Member, MemberId
 from borealis_engine.core.leading.elector import Elector, Stand
-from borealis_engine.core.messages import WATCH, PreVote
+from borealis_engine.core.messages import WATCH, PreVote, Reason
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -45,6 +46,8 @@ class Succession:
         self._attachment, self._members, self._kept = attachment, members, setup.run / KEPT
         self._stand, self._on_change = stand, on_change
         self._elector = Elector(lease=lease, now=time.monotonic())
+        self.failures = OwnFailures(setup.run)
+        self._epochs = EpochWatch()
         self._connections = Connections(members)
         self._asking: dict[MemberId, asyncio.Task[None]] = {}  # a member gets one question at a time
         self._vacancy: Vacancy | None = None  # for which the instance has stood; `take_vacancy` resets it
@@ -76,9 +79,13 @@ class Succession:
 
     async def watch_writer(self) -> None:
         """Look for the writer for as long as one replica runs, and is not the writer itself."""
+        seen = self._attachment.where
         try:
             while self._attachment.state.role is not Role.WRITER:
                 await sleep_on_grid(self._elector.interval)
+                if seen != self._attachment.where:
+                    seen = self._attachment.where
+                    self._note_leader()
                 if self._is_eligible():
                     wanted = self._elector.look(self._members.config, self._attachment.where, time.monotonic())
                     self._ask(wanted, WATCH if len(wanted) == 1 else NOBODY)  # only a witness is asked alone
@@ -86,6 +93,16 @@ class Succession:
             asking, self._asking, self._vacancy = self._asking, {}, None
             await stop_tasks(*asking.values())
             self._connections.close()
+
+    def _note_leader(self) -> None:
+        """Note that the leader of the followed epoch is alive. Once it has lasted, earlier failures are forgotten."""
+        epoch, _ = self._attachment.where
+        has_lasted = self._epochs.note_leader(epoch, time.monotonic())
+        if has_lasted and self._attachment.state.role is Role.READER:
+            had_failed = self.failures.last is not None
+            self.failures.clear()
+            if had_failed:
+                self._on_change()
 
     def _is_eligible(self) -> bool:
         state, replica, progress = self._attachment.state, self._attachment.replica, self._attachment.following.progress
@@ -108,6 +125,12 @@ class Succession:
         if reply is None or not self._is_eligible():
             return
         self._ask(self._elector.receive(self._members.config, member.id, reply, time.monotonic()))
+        followed, _ = self._attachment.where
+        self._epochs.note_epoch(reply.promised, time.monotonic())
+        if reply.reason is Reason.LEASE and reply.promised == followed:
+            self._note_leader()
+        if self._epochs.must_wait(self.turn, self.failures.last, followed=followed, now=time.monotonic()):
+            return
         lag_s = self._attachment.following.lag_seconds or 0.0
         stand = self._elector.decide(self.turn, lag_s=lag_s, ailing=bool(self.find_ailment()))
         if stand is not None and self._stand():

@@ -8,6 +8,7 @@ from typing import Final
 from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.encryption import KeyStatus, WrappedRing
+from borealis_engine.contract.failures import WriterFailure
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.regions import GatewayStatus
 from borealis_engine.contract.serverless import ServerlessStatus
@@ -167,7 +168,7 @@ class ResyncStatus(JsonValue):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BacktrackRequest(JsonValue):
-    """Asks the writer to take the database back to an earlier point. Without one, a `stranded` instance is asked."""
+    """Asks the writer to take the database back to an earlier point. Without one, an instance that failed is asked."""
 
     uid: str  # the answer repeats it; after a failure, another one makes a new attempt
     name: str  # a volume carries out each name once
@@ -240,6 +241,8 @@ class InstanceStatus(JsonValue):
     missing_pages: int = 0  # of its image, which are not on its disk yet
     warming: bool = False  # it has not fetched the writer's hot pages yet
     promoted: PromotionTimes | None = None  # of a writer
+    failure: WriterFailure | None = None  # None: it has not failed as the writer since a writer last ran well
+    suspended: bool = False  # this writer leaves out its optional tasks, because it has failed before
     departing: bool = False  # this writer stops in a moment, so a proxy is to begin no transaction on it
     stale_plans: int = 0  # grows when a prepared statement fails because its result type has changed
     turn: Turn | None = None  # as the operator last set it; None: its release or program never campaigns unasked

@@ -19,6 +19,7 @@ from borealis_engine.mysql.settings import render_options
 LAUNCHER: Final = Launcher(hidden=("MYSQL",))  # SIGKILL halts it: on SIGTERM it would wait for the gate
 LOOK_S: Final = 0.002
 _ERROR: Final = re.compile(r"\[ERROR\] \[MY-\d+\] \[\w+\] (?!Aborting)(.*)")
+_CRASH: Final = re.compile(r"(?:Assertion failure|\[FATAL\]|mysqld got signal).*")
 _PASSWORD: Final = re.compile(r"(?i)(\bIDENTIFIED\b|\bSET PASSWORD\b).*")  # the applier logs a statement that fails
 
 
@@ -33,6 +34,12 @@ def render_command(
 def find_errors(text: str) -> str:
     """Return the messages of the errors in a part of mysqld's log."""
     return " ".join(dict.fromkeys(_ERROR.findall(text)))
+
+
+def find_crash(text: str) -> str:
+    """Return the first message about a crash in a part of mysqld's log; empty if there is none."""
+    found = _CRASH.search(text)
+    return found[0] if found else ""
 
 
 def find_complaint(text: str) -> str:

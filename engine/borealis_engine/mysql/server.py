@@ -40,7 +40,7 @@ from borealis_engine.mysql.log.purge import purge_logs
 from borealis_engine.mysql.log.replay import observe_replay
 from borealis_engine.mysql.log.still import WITHOUT_REDO, quiesced
 from borealis_engine.mysql.log.throttle import tell_backlog
-from borealis_engine.mysql.mysqld import Mysqld, find_complaint, find_errors, render_command
+from borealis_engine.mysql.mysqld import Mysqld, find_complaint, find_crash, find_errors, render_command
 from borealis_engine.mysql.plugin.host import PluginHost
 from borealis_engine.mysql.rules import MysqlRules
 from borealis_engine.mysql.sql.active_sessions import observe_sessions
@@ -89,6 +89,7 @@ class MysqlServer:
         self.working_space = settings.measure_working_space(setup.place, configuration)
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
         self.replay_failure = ""  # mysqld outlives a transaction that fails
+        self.crash_report = ""
         self._folder = setup.run / "mysql"  # its sockets; the run directory may be a volume that all can enter
         self._sessions = sessions = Sessions(self._folder / "sql")
         self._variables = Variables(sessions, configuration, settings.choose_defaults(setup.place))
@@ -176,6 +177,7 @@ class MysqlServer:
         def pass_on(text: str) -> None:
             on_text(text)
             tail.append(text)
+            self.crash_report = self.crash_report or find_crash(text)
             if setup.logs is not None:
                 setup.logs.add([LogEvent(time=render_time(time.time()), kind=RecordKind.MESSAGE, message=text)])
 

@@ -63,14 +63,15 @@ class MysqlWriter:
             raise PromotionFailed(str(error)) from error
 
     def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the tasks that keep the replicas equal and near, and carry state over to the next writer."""
+        """Return the tasks that keep the replicas near, and carry state over to the next writer."""
+        return heed_backlog(members, self._gate), keep_events(self._sessions), self._variables.keep_read_only()
+
+    def optional_chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
+        """Return the tasks that compare the replicas' rows and list the hot pages."""
         sessions, variables = self._sessions, self._variables
         return (
             compare_rounds(sessions, self._gate, lambda: variables.compare_s),
-            heed_backlog(members, self._gate),
-            keep_events(sessions),
             renew_hot_pages(partial(list_hot_pages, sessions, self._data), members),
-            variables.keep_read_only(),
         )
 
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:

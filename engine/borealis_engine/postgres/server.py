@@ -38,7 +38,7 @@ from borealis_engine.postgres.log.restartpoint import quiesced
 from borealis_engine.postgres.log.standby_feedback import tell_feedback
 from borealis_engine.postgres.postmaster import START_S, Postmaster, clear_sockets, explain_shortage, is_ready
 from borealis_engine.postgres.preload import LIBRARY
-from borealis_engine.postgres.serverlog import STALE_PLAN, RedoFailure
+from borealis_engine.postgres.serverlog import STALE_PLAN, CrashReport, RedoFailure
 from borealis_engine.postgres.settings import PostgresConfiguration, command_line
 from borealis_engine.postgres.slots import library as slot_library
 from borealis_engine.postgres.slots.lasting import LastingSlots
@@ -88,6 +88,7 @@ class PostgresServer:
         self.slots = Slots(self.sql_address, lambda: self.file.current)
         self.stale_plan = asyncio.Event()
         self.replay_failure, self._limits = "", Limits(data)
+        self.crash_report = ""
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._binaries, self._setup, self._data, self._consistent = binaries, setup, data, image.end
         self._postmaster: Postmaster | None = None  # None until `start`
@@ -167,12 +168,15 @@ class PostgresServer:
             raise AttachFailed(f"{self._data} is not the data directory of a standby; it would open read-write")
         setup, tail, loop = self._setup, deque[str](maxlen=LAST_LINES), asyncio.get_running_loop()
         first, redo_failure = self.file.current, RedoFailure()
+        crash = CrashReport()
         arguments = command_line(self._binaries.major, has_clients=bool(setup.place.addresses), is_hot=first.is_hot)
 
         def pass_on(text: str) -> None:
             on_text(text)
             redo_failure.read(text)
             self.replay_failure = redo_failure.reason
+            crash.read(text)
+            self.crash_report = crash.text
             if self._promotion is None or not self._promotion.begun:
                 self._limits.note_text(text)
                 if INSUFFICIENT in text:  # a standby with sessions pauses there

@@ -24,6 +24,8 @@ _REDO: Final = re.compile(r"CONTEXT:  (WAL redo at \S+ for [\w/]+)|FATAL:  \w+: 
 _FATAL: Final = re.compile(r"(?:FATAL|PANIC):  (\w{5}): ")
 _OF_THE_MACHINE: Final = ("53", "57", "58030")  # SQLSTATEs: insufficient resources, a shutdown, an I/O error
 _STARTUP_ENDED: Final = re.compile(r"LOG:  \w+: startup process \(PID \d+\) (exited with exit code 1|.* signal 6:)")
+# A PANIC, and the postmaster's message about a child whose end stops the server (LogChildExit, postmaster.c)
+_CRASH: Final = re.compile(r"PANIC:  |LOG:  \w+: .* \(PID \d+\) was terminated by signal ")
 _PASSWORD: Final = re.compile(
     r"""(?xi)
     ( password \s+ (?=e?'|\$\w*\$) | password \s*=\s*  # what stays: in SQL, in a connection string, in a URI
@@ -67,6 +69,26 @@ class RedoFailure:
                 self._record = redo[1] or redo[2]
             if self._record and _STARTUP_ENDED.match(line):
                 self.reason = f"PostgreSQL cannot replay the WAL ({self._record}): see the log of its pod"
+
+
+class CrashReport:
+    """Finds PostgreSQL's first message about a crash."""
+
+    def __init__(self) -> None:
+        self.text = ""  # empty unless a process has crashed, or the startup process has failed
+        self._fatal = ""  # the last FATAL error. Most of them only end a session
+
+    def read(self, text: str) -> None:
+        """Take the next lines of the log."""
+        if self.text or not any(word in text for word in ("FATAL:", "PANIC:", " (PID ")):
+            return
+        for line in text.splitlines():
+            if line.startswith("FATAL:  "):
+                self._fatal = line
+            elif _CRASH.match(line):
+                self.text = self.text or line
+            elif _STARTUP_ENDED.match(line):
+                self.text = self.text or self._fatal
 
 
 class ServerLog(TextLog):

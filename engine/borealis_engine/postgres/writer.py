@@ -79,7 +79,11 @@ class PostgresWriter:
             await commit_epoch(self._sql_address, self._epoch, self._rules)
 
     def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the tasks that list the hot pages, heed the readers' feedback, and complete the statistics."""
+        """Return the task that heeds the readers' feedback."""
+        return (heed_feedback(self._log_writer, self._file, members),)
+
+    def optional_chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
+        """Return the tasks that list the hot pages and complete the statistics."""
 
         async def analyze() -> None:
             self.upgrade_notes = await complete_statistics(self._sql_address)
@@ -87,7 +91,6 @@ class PostgresWriter:
 
         return (
             keep_hot_pages(self._sql_address, members),
-            heed_feedback(self._log_writer, self._file, members),
             analyze(),
         )
 

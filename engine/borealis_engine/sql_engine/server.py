@@ -69,6 +69,10 @@ class Server(Protocol):
         """The record at which replay has ended the server, and why; else empty. The text is the same at each start."""
 
     @property
+    def crash_report(self) -> str:
+        """The server's own message about a crash; empty if it has logged none."""
+
+    @property
     def consumers(self) -> Consumers | None:
         """What outside consumers need of the volume's log, as far as this server knows; None if it does not yet."""
 

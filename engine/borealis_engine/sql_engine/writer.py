@@ -85,6 +85,9 @@ class Writer(Protocol):
     def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
         """Return the engine's own tasks beside a writer. They are cancelled after the server has stopped."""
 
+    def optional_chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
+        """Return further such tasks, without which the writer can serve. They start late after writers have failed."""
+
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:
         """See to it that an image can always begin near the end of the log, until cancelled.
 

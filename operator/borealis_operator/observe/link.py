@@ -285,6 +285,8 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
             status.role,
             status.ready,
             status.backtrack,
+            status.failure,
+            status.suspended,
             copy,
             backup,
             regions,

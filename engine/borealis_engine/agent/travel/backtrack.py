@@ -1,8 +1,8 @@
 """Takes a volume back to an earlier point, in place (decision 044).
 
 The log is never cut. The writer restores the point beside its own server, which serves meanwhile. Then it resigns,
-and the restored files begin a new branch of the log (`branching`). If replay has stopped and no instance can become the
-writer, one of them leads the volume without a server, and does the same.
+and the restored files begin a new branch of the log (`branching`). If no instance can become the writer, because replay
+has stopped or promotions fail, one of them leads the volume without a server, and does the same.
 
 Invariant: the history keeps the backtrack's name, so a backtrack happens once at most.
 """
@@ -70,7 +70,7 @@ class Backtracker:
         self._images, self._branching, self._trash, self._on_change = images, branching, trash, on_change
         self._preparing: asyncio.Task[None] | None = None
         self._asked: BacktrackRequest | None = None  # the last request that was begun
-        self._alone: tuple[BacktrackRequest, Point] | None = None  # until `prepare_alone`
+        self._alone: tuple[BacktrackRequest, Point, str] | None = None  # with the branch's name; until prepared
         self._is_final = False  # `status` is a failure without a writer, which outlives the next incarnations
         self._prepared: _Prepared | None = None  # from the end of the leadership until `switch`
         self._stack = AsyncExitStack()  # deletes the restored directory, and unpins its image
@@ -104,12 +104,12 @@ class Backtracker:
         self._tell(request.uid, BacktrackStage.RESTORING, "choosing an image")
         self._preparing = start_task(prepare(), "the backtrack")
 
-    def request_alone(self, request: BacktrackRequest) -> bool:
+    def request_alone(self, request: BacktrackRequest, *, is_stranded: bool) -> bool:
         """Ask for a backtrack without a writer. Return whether `prepare_alone` has become due."""
         point = Point.parse(request.point)
         if self.is_busy or (self.status is not None and self.status.uid == request.uid):
             return False
-        self._alone = request, point
+        self._alone = request, point, STRANDED + request.name if is_stranded else request.name
         self._tell(request.uid, BacktrackStage.RESTORING, "asking the storage nodes")
         return True
 
@@ -117,11 +117,12 @@ class Backtracker:
         """Restore the point of `request_alone`, if there is one. A leadership keeps other candidates away meanwhile."""
         if self._alone is None:
             return
-        (request, point), leadership = self._alone, self._branching.new_leadership(self._engine.log)
+        request, point, name = self._alone
+        leadership = self._branching.new_leadership(self._engine.log)
         try:
             elected = await campaign(leadership, lease=self._identity.lease)
             if self._admit(request, elected.history):
-                await unless_ended(leadership, self._prepare(request, point, STRANDED + request.name, leadership))
+                await unless_ended(leadership, self._prepare(request, point, name, leadership))
             self._is_final = not self.is_prepared
         except LeadershipEnded as error:
             log.warning("backtrack %s is interrupted: %s", request.name, error)

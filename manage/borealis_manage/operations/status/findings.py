@@ -160,10 +160,15 @@ def _check_conditions(seen: Observation, *, by_node: bool) -> Iterator[Finding]:
             health=Health.FAILED if kind in OUTAGES and not expected else Health.WARNING,
             since=condition.last_transition_time,
             message=message,
-            remedy=f"if that lasts: {_logs(seen, WHOSE_LOG[kind])}"
-            if kind in WHOSE_LOG and reason not in SAYS_ALL
-            else "",
+            remedy=_choose_remedy(seen, kind, reason),
         )
+
+
+def _choose_remedy(seen: Observation, kind: str, reason: str) -> str:
+    if reason == "PromotionFails":
+        backtrack = _command(seen, "backtrack", "--to TIME")
+        return f"see {_logs(seen, 'instances')}; if a change of the database is the cause, undo it by {backtrack}"
+    return f"if that lasts: {_logs(seen, WHOSE_LOG[kind])}" if kind in WHOSE_LOG and reason not in SAYS_ALL else ""
 
 
 def _shorten(seen: Observation, name: str) -> str:
@@ -176,9 +181,13 @@ def _join(seen: Observation, names: Sequence[str]) -> str:
 
 
 def _logs(seen: Observation, whose: str) -> str:
+    return _command(seen, "logs", whose)
+
+
+def _command(seen: Observation, verb: str, arguments: str) -> str:
     own = seen.cluster["metadata"]
     namespace = "" if own["namespace"] == "default" else f" -n {own['namespace']}"
-    return f"`borealis logs {own['name']} {whose}{namespace}`"
+    return f"`borealis {verb} {own['name']} {arguments}{namespace}`"
 
 
 def _get_nodes(seen: Observation, nodes: Iterable[StorageNodeSummary]) -> str:

@@ -2,8 +2,8 @@
 
 The operator asks whichever instance is the writer, until one says that it is done or has failed. The volume remembers
 each backtrack, so a request that is repeated changes nothing (decision 044). If no instance can become the writer
-because replay has stopped, one of those is asked. A point of another major version is left to an upgrader, and the
-first writer of that version then says that it is done.
+because replay has stopped or promotions fail, one of those is asked. A point of another major version is left to an
+upgrader, and the first writer of that version then says that it is done.
 """
 
 from collections.abc import Iterator
@@ -30,6 +30,7 @@ from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.failing_writers import list_failures
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
 from borealis_operator.plan.major_upgrade.request import explain_missing_image, find_assignment
 from borealis_operator.plan.snapshots.taking import AVAILABLE
@@ -88,7 +89,8 @@ def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
     if writer is None and find_stranded_instance(facts) is None:
         yield from _write(backtrack, PENDING, "it begins once the cluster has a writer", now=facts.now)
         return
-    epoch, asked = (writer.epoch, "the writer") if writer else (facts.cluster.status.epoch, "an instance")
+    last_epoch = max([facts.cluster.status.epoch, *(failure.epoch for _, failure in list_failures(facts))])
+    epoch, asked = (writer.epoch, "the writer") if writer else (last_epoch, "an instance")
     yield from _write(backtrack, APPLYING, f"asking {asked}", now=facts.now, point=point, epoch=epoch)
     yield Announce(reason="BacktrackStarted", message=f"Backtrack {backtrack.name} takes the database to {point}")
 
@@ -221,6 +223,8 @@ def _apply_without_writer(backtrack: Backtrack, facts: Facts) -> Iterator[Action
         yield _ask(backtrack, stranded)
     elif answer is not None and answer.stage is BacktrackStage.FAILED:
         yield from _note_failure(backtrack, answer, facts)
+    elif answer is not None and answer.stage is BacktrackStage.DONE and find_stranded_instance(facts) is not None:
+        yield from _complete(backtrack, answer, facts, repeated=False)  # promotions fail at that point too
     else:
         yield from _write(backtrack, APPLYING, (answer and answer.message) or "the instances restart", now=facts.now)
 

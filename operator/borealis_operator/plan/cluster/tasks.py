@@ -28,11 +28,25 @@ def tasks_condition(facts: Facts) -> Condition:
         if pod.instance_status and pod.instance_status.missing_libraries and not pod.terminating
     )
     message = "; ".join([*_list_with_remedy(faults, NEW_POD), *_list_with_remedy(missing, REINSTALL)])
+    if suspension := _describe_suspension(facts):
+        return condition(TASKS_RUNNING, False, "Suspended", "; ".join(filter(None, [suspension, message])))
     if faults:
         return condition(TASKS_RUNNING, False, "TaskFailed", message)
     if missing:
         return condition(TASKS_RUNNING, False, "LibrariesMissing", message)
     return condition(TASKS_RUNNING, True, "Running", "no pod reports a background task that has failed or hangs")
+
+
+def _describe_suspension(facts: Facts) -> str:
+    """Say why the writer leaves out its optional tasks; empty if it runs them."""
+    status = facts.writer.instance_status if facts.writer else None
+    if facts.writer is None or status is None or not status.suspended:
+        return ""
+    cause = f"it has failed repeatedly ({status.failure.error})" if status.failure else "it was killed repeatedly"
+    return (
+        f"{facts.writer.name} has suspended its optional tasks, because {cause}: declared databases, roles and "
+        "extensions, statistics and checks wait, and resume automatically within an hour"
+    )
 
 
 def _list_with_remedy(problems: list[str], remedy: str) -> list[str]:

@@ -14,6 +14,7 @@ from borealis_engine.contract.status import BacktrackStage, Role
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.failover import IN_PROGRESS, read_last_failover
 from borealis_operator.plan.facts import Asked, Facts, Pod
+from borealis_operator.plan.instances.next_attempt import choose_next_attempt
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
 from borealis_operator.plan.lifecycle.stranded import find_resyncing, find_stranded_instance
 from borealis_operator.plan.major_upgrade.request import find_leading_upgrader, list_upgraders
@@ -54,10 +55,20 @@ def decide_succession(facts: Facts, due: Collection[str]) -> Promote | Hold:
         return Hold(reason=f"{busy.name} is starting a new branch of the transaction log")
     tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
     decision = decide_promotion(facts.instance_pods, tiers, asked=facts.memory.asked, due=due)
+    if isinstance(decision, Promote):
+        decision = _heed_failures(facts, tiers) or decision
     if isinstance(decision, Hold):
         return decision
     doubt = _doubt_mandate(facts, decision.pod) or _doubt_fitness(facts, decision.pod, tiers.keys())
     return Hold(reason=doubt) if doubt else decision
+
+
+def _heed_failures(facts: Facts, tiers: Mapping[str, int]) -> Promote | Hold | None:
+    """Return the decision after failed promotions or writers; None if there were none that matter."""
+    ranked = sorted((p for p in facts.instance_pods if p.instance in tiers), key=lambda p: _rank(p, tiers))
+    if (attempt := choose_next_attempt(facts, ranked)) is None:
+        return None
+    return Promote(pod=attempt.pod, reason=attempt.reason) if attempt.pod else Hold(reason=attempt.reason)
 
 
 def _find_backtracking(facts: Facts) -> Pod | None:

@@ -19,6 +19,7 @@ from borealis_operator.plan.instances.settings import parameters_condition
 from borealis_operator.plan.instances.slots import slot_conditions
 from borealis_operator.plan.instances.status import render_instance_status
 from borealis_operator.plan.instances.switchover import Postponement
+from borealis_operator.plan.lifecycle.failing_writers import FailingWriters, find_failing_writers
 from borealis_operator.plan.rollout.instances import rollout_condition, rollout_events
 
 WRITER_AVAILABLE: Final = "WriterAvailable"
@@ -72,10 +73,19 @@ def _writer_condition(a: InstancesAssessment) -> Condition:
         return condition(WRITER_AVAILABLE, False, "NotReady", f"{writer.name}: {status.message or 'is not ready'}")
     if a.facts.is_secondary:
         return condition(WRITER_AVAILABLE, False, "Secondary", "no instance writes in a secondary; see status.global")
+    if failing := find_failing_writers(a.facts):
+        return _failing_condition(failing)
     if a.facts.cluster.spec.origin and (copying := _copy_condition(a.facts)):
         return copying
     message = describe_creation(a.facts) or a.vacancy or "no instance is the writer"
     return condition(WRITER_AVAILABLE, False, "NoWriter", message)
+
+
+def _failing_condition(failing: FailingWriters) -> Condition:
+    """Give the server's error. The message changes with each failure only, and not with each step of an attempt."""
+    when = "soon after its promotion" if failing.last.served else "in its promotion"
+    message = f"{failing.pod.name} failed {when} (failure {failing.total} in a row): {failing.last.error}"
+    return condition(WRITER_AVAILABLE, False, "PromotionFails", message)
 
 
 def _pages_condition(facts: Facts) -> Condition:

@@ -1,6 +1,7 @@
 """Find out whether replay has stopped for all replicas, and which instance gets the cluster past that."""
 
 from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.lifecycle.failing_writers import find_failing_writers
 
 
 def find_stranded_position(facts: Facts) -> int | None:
@@ -19,9 +20,12 @@ def find_resyncing(facts: Facts) -> Pod | None:
 
 
 def find_stranded_instance(facts: Facts) -> Pod | None:
-    """Return an instance that can carry out a backtrack, if replay has stopped so that none can become the writer."""
-    if facts.writer or find_resyncing(facts) or facts.is_secondary or find_stranded_position(facts) is None:
+    """Return an instance that can carry out a backtrack, if stopped replay or failures leave no writer."""
+    if facts.writer or find_resyncing(facts) or facts.is_secondary:
         return None
+    if find_stranded_position(facts) is None:
+        failing = find_failing_writers(facts)
+        return failing.pod if failing else None
     stranded = (
         p for p in facts.instance_pods if p.instance_status and p.instance_status.stranded and not p.terminating
     )

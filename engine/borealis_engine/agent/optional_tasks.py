@@ -1,0 +1,49 @@
+"""Holds back the tasks that a writer does not need in order to serve, after earlier writers have failed."""
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from contextlib import closing
+from typing import Any
+
+log = logging.getLogger(__name__)
+
+
+class OptionalTasks:
+    """The gate through which each optional task of a writer starts. It is open unless `suspend` has closed it."""
+
+    def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
+        self._on_change = on_change
+        self._allowed = asyncio.Event()
+        self._allowed.set()
+
+    @property
+    def is_suspended(self) -> bool:
+        """Return whether tasks are held back."""
+        return not self._allowed.is_set()
+
+    def suspend(self) -> None:
+        """Hold back the tasks that start from now on."""
+        log.warning("optional tasks are suspended, because earlier writers have failed")
+        self._allowed.clear()
+
+    def resume(self) -> None:
+        """Start the tasks that were held back."""
+        if self.is_suspended:
+            log.info("optional tasks are no longer suspended")
+            self._allowed.set()
+            self._on_change()
+
+    def defer(self, work: Coroutine[Any, Any, None]) -> Coroutine[Any, Any, None]:
+        """Return a task that does `work` once that is allowed."""
+        if not self.is_suspended:
+            return work
+
+        async def run() -> None:
+            with closing(work):  # it may never begin
+                await self._allowed.wait()
+                await work
+
+        deferred = run()
+        deferred.__qualname__ = work.__qualname__  # a task's faults are reported by this name
+        return deferred

@@ -1,0 +1,111 @@
+"""Which ends of a leadership count as failures, and how long a reader stays out of promotions that fail."""
+
+from dataclasses import replace
+
+import pytest
+from borealis_engine.agent import failures
+from borealis_engine.agent.failures import EpochWatch, OwnFailures
+from borealis_engine.client.errors import Cause
+from borealis_engine.contract.failures import WriterFailure, choose_pause
+from borealis_engine.contract.status import Turn
+from borealis_engine.postgres.serverlog import CrashReport
+
+FIRST = Turn(allowed=True, places=3)
+FORMER_WRITER = replace(FIRST, place=2)
+
+
+@pytest.mark.parametrize(
+    ("cause", "served", "crashed", "counts"),
+    [
+        (Cause.OTHER, False, False, True),
+        (Cause.SERVER_DIED, False, False, True),
+        (Cause.FENCED, False, False, False),
+        (Cause.LEASE_LOST, True, False, True),
+        (Cause.SERVER_DIED, True, True, True),
+        (Cause.SERVER_DIED, True, False, False),
+        (Cause.RESIGNED, True, False, False),
+        (Cause.PAUSED, True, False, False),
+    ],
+)
+def test_only_a_fault_counts_and_it_outlives_the_container(tmp_path, cause, served, crashed, counts):
+    own = OwnFailures(tmp_path)
+    own.note_election(5)
+    own.note_end("no", cause, served=served, crashed=crashed)
+    assert (OwnFailures(tmp_path).last is not None) == counts
+
+
+def test_the_end_of_a_writer_that_has_lasted_does_not_count(tmp_path):
+    own = OwnFailures(tmp_path)
+    own.note_election(5)
+    own.clear()
+    own.note_end("no", Cause.LEASE_LOST, served=True)
+    assert own.last is None
+
+
+def test_an_agent_that_is_killed_as_a_new_writer_again_and_again_suspends_its_tasks_for_ever_longer(tmp_path):
+    seen = []
+    for epoch in range(1, 12):
+        own = OwnFailures(tmp_path)
+        seen.append(own.suspension_s)
+        own.note_election(epoch)
+    assert seen == [0, 0, 0, 60, 120, 240, 480, 960, 1920, 3600, 3600]
+
+
+def measure_wait(turn, *, promised, followed, own=None):
+    """Return the seconds for which a reader waits that has watched epoch 2 last."""
+    watch = EpochWatch()
+    watch.note_leader(2, 0.0)
+    watch.note_epoch(promised, 100.0)
+    return next(s for s in range(1000) if not watch.must_wait(turn, own, followed=followed, now=100.0 + s))
+
+
+def failed(count, epoch):
+    return WriterFailure(count=count, epoch=epoch, at=0.0, error="no")
+
+
+@pytest.mark.parametrize("epoch", [2, 3], ids=["the first failover", "a second one soon afterwards"])
+def test_an_ordinary_failover_does_not_wait(epoch):
+    assert measure_wait(FIRST, promised=epoch, followed=epoch) == 0
+
+
+def test_after_one_failed_promotion_the_former_writer_comes_first_and_the_failed_reader_last():
+    turns = ((FORMER_WRITER, None), (replace(FIRST, place=1), None), (FIRST, failed(1, 3)))
+    waits = [measure_wait(turn, promised=3, followed=2, own=own) for turn, own in turns]
+    assert failures.RETURN_S == waits[0] < waits[1] < waits[2]
+
+
+@pytest.mark.parametrize("count", [1, 2, 4, 6, 99])
+def test_after_further_ones_the_last_candidate_comes_long_before_all_others(count):
+    epoch = 3 + count
+    assert measure_wait(FIRST, promised=epoch, followed=2, own=failed(count, epoch)) == choose_pause(count)
+    assert measure_wait(FORMER_WRITER, promised=epoch, followed=2) >= choose_pause(count) + failures.SPARE_S
+
+
+def test_a_writer_that_lasts_ends_the_caution():
+    watch = EpochWatch()
+    watch.note_leader(2, 0.0)
+    assert not watch.note_leader(6, 1.0)
+    assert watch.must_wait(FIRST, None, followed=6, now=1.0 + failures.LASTING_S)
+    assert watch.note_leader(6, 1.0 + failures.LASTING_S)
+    assert not watch.must_wait(FIRST, None, followed=6, now=1.0 + failures.LASTING_S)
+
+
+@pytest.mark.parametrize(
+    ("log", "report"),
+    [
+        ("FATAL:  28P01: password authentication failed", ""),
+        ('LOG:  00000: background worker "launcher" (PID 7) exited with exit code 1', ""),
+        (
+            "PANIC:  XX000: bad\nLOG:  00000: checkpointer process (PID 7) was terminated by signal 6: Aborted",
+            "PANIC:  XX000: bad",
+        ),
+        (
+            "FATAL:  53200: out of shared memory\nLOG:  00000: startup process (PID 7) exited with exit code 1",
+            "FATAL:  53200: out of shared memory",
+        ),
+    ],
+)
+def test_a_crash_is_reported_in_the_servers_first_words(log, report):
+    crash = CrashReport()
+    crash.read(log)
+    assert crash.text == report

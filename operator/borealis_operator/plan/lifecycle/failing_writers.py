@@ -1,0 +1,40 @@
+"""Find out whether promotions or new writers keep failing (decision 119)."""
+
+from dataclasses import dataclass
+from typing import Final
+
+from borealis_engine.contract.failures import WriterFailure
+
+from borealis_operator.plan.facts import Facts, Pod
+
+REPEATED: Final = 2  # writers that have served and failed, from which on that is no accident
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailingWriters:
+    """The failures since a writer last ran well."""
+
+    pod: Pod  # that failed last
+    last: WriterFailure
+    total: int  # of all instances
+
+
+def list_failures(facts: Facts) -> list[tuple[Pod, WriterFailure]]:
+    """Return the instances that have failed as the writer, but for those that know a fault of their own."""
+    return [
+        (pod, pod.instance_status.failure)
+        for pod in facts.instance_pods
+        if pod.instance_status and pod.instance_status.failure and not pod.terminating and not pod.cannot_write
+    ]
+
+
+def find_failing_writers(facts: Facts) -> FailingWriters | None:
+    """Return the failures that leave the cluster without a writer; None if it has one, or has merely lost one."""
+    failures = list_failures(facts)
+    if facts.writer or facts.is_secondary or not failures:
+        return None
+    pod, last = max(failures, key=lambda each: each[1].epoch)
+    total = sum(failure.count for _, failure in failures)
+    if last.epoch < facts.cluster.status.epoch or (last.served and total < REPEATED):
+        return None
+    return FailingWriters(pod=pod, last=last, total=total)
