@@ -25,6 +25,7 @@ from borealis_engine.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.postgres.sql.running_writes import watch_writes
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
 from borealis_engine.postgres.sql.transaction_ids import with_transaction_id
+from borealis_engine.postgres.sql.wraparound import assist_vacuum
 from borealis_engine.postgres.upgrade.draining import await_transactions, drain_slots, rehearse_drain
 from borealis_engine.postgres.upgrade.statistics import complete_statistics
 from borealis_engine.postgres.writer_rules import WriterRules
@@ -83,7 +84,7 @@ class PostgresWriter:
         return (heed_feedback(self._log_writer, self._file, members),)
 
     def optional_chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the tasks that list the hot pages and complete the statistics."""
+        """Return the tasks that list the hot pages, complete the statistics, and assist vacuum at wraparound."""
 
         async def analyze() -> None:
             self.upgrade_notes = await complete_statistics(self._sql_address)
@@ -92,6 +93,7 @@ class PostgresWriter:
         return (
             keep_hot_pages(self._sql_address, members),
             analyze(),
+            assist_vacuum(self._sql_address),
         )
 
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:

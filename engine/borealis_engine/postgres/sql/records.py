@@ -18,11 +18,11 @@ class Subject(StrEnum):
     UPGRADE = "pg_stats"  # `upgrade.statistics`
     ROLE = "pg_roles"  # `declared.records`
     OWNING = "pg_auth_members"  # `declared.records`
+    FILLER = "pg_locks"  # `wraparound`
 
 
-CARRIED: Final = tuple(
-    kind for kind in Subject if kind not in (Subject.SLOT, Subject.UPGRADE)
-)  # an upgrade rewrites those
+# An upgrade rewrites the first two, and does not need the last
+CARRIED: Final = tuple(kind for kind in Subject if kind not in (Subject.SLOT, Subject.UPGRADE, Subject.FILLER))
 _SAME: Final = "classoid = %(kind)s::regclass and objoid = %(role)s and provider = %(key)s"
 _PUT: Final = f"""
     with old as (update pg_shseclabel set label = %(value)s where {_SAME} returning 1)

@@ -14,12 +14,12 @@ from borealis_engine.host.errors import CommandFailed
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.initdb import pack_image, run_initdb, run_once
 from borealis_engine.postgres.postmaster import LAUNCHER
+from borealis_engine.postgres.sql.transaction_ids import STOP_AGE
 from borealis_engine.postgres.testing import place
 from borealis_engine.proto.image import Image
 
 FORGOTTEN: Final = "forgotten"  # the name of the prepared transaction
 LEFT: Final = 3000  # IDs until the stop, give or take a few
-_STOP: Final = (1 << 31) - 3_000_000  # the age at which PostgreSQL refuses either kind of ID (varsup.c, multixact.c)
 _PAGE: Final = 8192
 _PAGES_PER_SEGMENT: Final = 32
 
@@ -59,7 +59,7 @@ def make_old_image(binaries: Binaries, counter: Counter) -> Image:
 
 def _advance(binaries: Binaries, data: Path, account: Account | None, counter: Counter) -> None:
     """Move a counter, and create the segment that holds the state of its next value."""
-    value = _STOP - LEFT
+    value = STOP_AGE - LEFT  # multixacts stop at the same age (multixact.c)
     if counter is Counter.TRANSACTIONS:
         option = f"--next-transaction-id={value}"
         folder, per_page = data / "pg_xact", 4 * _PAGE

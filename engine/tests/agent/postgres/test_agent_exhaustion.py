@@ -66,6 +66,15 @@ async def use_up(writer, counter=Counter.TRANSACTIONS, spec=SPEC):
     await writer.until(lambda status: status.durable_lsn >= end)
 
 
+async def add_subscription(writer):
+    """Add one that is enabled, which a backtrack has to change. Its publisher is a socket that does not exist."""
+    address = {"host": str(writer.directory / f"run-{writer.number}"), "user": names.SUPERUSER, "dbname": "postgres"}
+    async with await psycopg.AsyncConnection.connect(**address, autocommit=True) as session:
+        publisher = f"connection 'host={writer.directory}/none' publication p"
+        await session.execute(f"create subscription s {publisher} with (connect = false)")
+        await session.execute("alter subscription s enable")
+
+
 async def fail_over(writer, reader):
     """Kill the writer, and require that the first promotion of the reader succeeds."""
     await writer.kill()
@@ -88,7 +97,7 @@ async def repair(writer, counter=Counter.TRANSACTIONS, spec=SPEC):
                 writer, spec, "begin", "table busy for share", "savepoint s", "update busy set n = 0 returning n"
             )
 
-    await eventually(writes, writer.log, seconds=DEADLINE_S, every=0.2)
+    await eventually(writes, writer.log, seconds=DEADLINE_S / 3, every=0.2)
 
 
 @pytest.mark.parametrize("counter", Counter, ids=lambda counter: counter.name.lower())
@@ -99,12 +108,24 @@ async def test_a_reader_is_promoted_after_the_ids_have_run_out(pods, counter):
     await repair(reader, counter)
 
 
+async def test_the_temporary_tables_of_the_lost_writer_do_not_keep_vacuum_from_ending_the_stop(pods):
+    writer, reader = pods
+    async with await writer.connect(SPEC) as session:
+        await session.execute("create temporary table orphan (i int)")
+        await use_up(writer)
+        await fail_over(writer, reader)
+    await repair(reader)
+    assert await ask(reader, SPEC, "select from pg_class where relname = 'orphan'") == []
+
+
 async def test_a_backtrack_reaches_a_point_without_transaction_ids(pods):
     writer, _ = pods
+    await add_subscription(writer)
     await use_up(writer)
     point = await read_lsn(writer, SPEC)
     async with asyncio.timeout(DEADLINE_S):
         assert (await writer.backtrack("back", point)).stage is BacktrackStage.DONE
+    assert await ask(writer, SPEC, "select subenabled from pg_subscription") == [(False,)]
     await repair(writer)
 
 
