@@ -4,12 +4,15 @@ Invariant: the record outlives the container, and is cleared only when a writer 
 tasks, or a backtrack has changed the database.
 """
 
+import asyncio
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.agent.kept_settings import keep_value, read_kept_value
+from borealis_engine.agent.optional_tasks import OptionalTasks
 from borealis_engine.client.errors import Cause
 from borealis_engine.contract.failures import WriterFailure, choose_pause
 from borealis_engine.contract.formats import JsonValue
@@ -87,6 +90,15 @@ class OwnFailures:
         if record != self._record:
             self._record = record
             keep_value(self._file, record)
+
+
+async def outlast_failures(failures: OwnFailures, optional: OptionalTasks, on_change: Callable[[], None]) -> None:
+    """Resume a writer's optional tasks after their suspension, and forget its failures once it has lasted with them."""
+    await asyncio.sleep(failures.suspension_s)
+    optional.resume()
+    await asyncio.sleep(LASTING_S)
+    failures.clear()
+    on_change()
 
 
 class EpochWatch:

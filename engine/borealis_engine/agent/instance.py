@@ -17,7 +17,7 @@ from typing import Final
 
 from borealis_engine.agent import takeover
 from borealis_engine.agent.attachment import OTHER_VERSION_S, Attachment, InstanceIdentity
-from borealis_engine.agent.failures import LASTING_S
+from borealis_engine.agent.failures import outlast_failures
 from borealis_engine.agent.keepers import Keepers
 from borealis_engine.agent.libraries import Libraries
 from borealis_engine.agent.optional_tasks import OptionalTasks
@@ -413,9 +413,9 @@ class Instance:
         )
         self._wanted.clear()
         keepers = Keepers(self.attachment, replica, leadership, self._members, self._on_change)
-        if suspension_s := self._failures.suspension_s:
+        if self._failures.suspension_s:
             self._optional.suspend()
-        self.attachment.accompany(self._outlast_failures(suspension_s))
+        self.attachment.accompany(outlast_failures(self._failures, self._optional, self._on_change))
         keepers.start(writer, self._optional)
         self.attachment.accompany(self._borrower.run())
         counters.promotions += 1
@@ -423,14 +423,6 @@ class Instance:
         self._role = Writing(leadership=leadership, writer=writer, keepers=keepers, promoted=promoted)
         self._state.become(Role.WRITER, "", ready=True)
         return True
-
-    async def _outlast_failures(self, suspension_s: float) -> None:
-        """Resume the optional tasks after their suspension. Once the writer has lasted with them, it counts as well."""
-        await asyncio.sleep(suspension_s)
-        self._optional.resume()
-        await asyncio.sleep(LASTING_S)
-        self._failures.clear()
-        self._on_change()
 
     def _new_leadership(self) -> Leadership:
         records = self.attachment.replica and self.attachment.replica.records

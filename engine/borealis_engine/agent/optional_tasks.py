@@ -44,6 +44,5 @@ class OptionalTasks:
                 await self._allowed.wait()
                 await work
 
-        deferred = run()
-        deferred.__qualname__ = work.__qualname__  # a task's faults are reported by this name
-        return deferred
+        run.__qualname__ = getattr(work, "__qualname__", run.__qualname__)  # a task's faults are reported by this name
+        return run()

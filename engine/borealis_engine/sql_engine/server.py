@@ -36,6 +36,8 @@ WhileClosed: TypeAlias = Callable[[str], Awaitable[None]]
 class Server(Protocol):
     """One server. Its coroutines raise ServerDied if it has ended or does not answer."""
 
+    crash_report: str  # the server's own message about a crash; empty if it has logged none
+
     @property
     def process(self) -> ServerProcess:
         """The running process, by which the agent watches and stops the server. Raise ServerDied before `start`."""
@@ -67,10 +69,6 @@ class Server(Protocol):
     @property
     def replay_failure(self) -> str:
         """The record at which replay has ended the server, and why; else empty. The text is the same at each start."""
-
-    @property
-    def crash_report(self) -> str:
-        """The server's own message about a crash; empty if it has logged none."""
 
     @property
     def consumers(self) -> Consumers | None:

@@ -97,7 +97,7 @@ async def crash(writer):
 async def test_a_writer_that_has_crashed_twice_postpones_its_optional_tasks(agents):
     writer = agents[0]
     await writer.start(
-        {ENV_CONSTANTS: json.dumps({"agent.failures.SUSPENSION_S": 8.0, "agent.instance.LASTING_S": 8.0})}
+        {ENV_CONSTANTS: json.dumps({"agent.failures.SUSPENSION_S": 8.0, "agent.failures.LASTING_S": 8.0})}
     )
     await writer.lead(SPEC)
     for count in (1, 2):

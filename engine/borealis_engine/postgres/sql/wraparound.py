@@ -3,9 +3,9 @@
 Both obstacles need a transaction ID, which neither autovacuum nor a user gets by then:
 
 - The temporary tables of sessions that have ended, also with their writer. Autovacuum cannot freeze them.
-- Empty pages at the end of pg_shseclabel, such as a dropped slot leaves. The failsafe of vacuum does not truncate an old
-  table, but judges this shared catalog by its age in whichever database has filled the relation cache's file. So the
-  truncation fails at each attempt, and the catalog stays old in template0.
+- Empty pages at the end of pg_shseclabel, such as a dropped slot leaves. The failsafe of vacuum does not truncate an
+  old table, but judges this shared catalog by its age in whichever database has filled the relation cache's file.
+  So the truncation fails at each attempt, and the catalog stays old in template0.
 """
 
 import asyncio
@@ -69,7 +69,7 @@ async def _look(sql_address: SqlAddress, connection: Session, stopped_at: object
             await delete_records(connection, Subject.FILLER)
         return None
     if stopped_at is None:
-        log.warning("transaction IDs have run out: see docs/runbooks/BorealisNoWriter.md")
+        log.warning("transaction IDs have run out: see docs/guides/wraparound.md")
         stopped_at = now
     if await rows(connection, _ENDS_EMPTY) == [(True,)]:
         await with_transaction_id(connection, partial(connection.execute, _FILL.encode()))

@@ -26,7 +26,9 @@ pytestmark = [
     pytest.mark.usefixtures("hurried"),
     pytest.mark.long,
 ]
-SETTINGS = {names.ENV_SETTINGS: Settings(parameters={"autovacuum_naptime": "1", "wal_level": "logical"}).to_json()}
+# The only worker waits for the table `locked`, so the table `busy` stays old too
+PARAMETERS = {"autovacuum_naptime": "1", "autovacuum_max_workers": "1", "wal_level": "logical"}
+SETTINGS = {names.ENV_SETTINGS: Settings(parameters=PARAMETERS).to_json()}
 old_image = cache(make_old_image)
 
 
@@ -61,7 +63,7 @@ async def pods(folder, binaries, counter):
 
 async def use_up(writer, counter=Counter.TRANSACTIONS, spec=SPEC):
     with pytest.raises(psycopg.errors.ProgramLimitExceeded, match="wraparound data loss"):
-        await ask(writer, spec, "set synchronous_commit = off", counter.value)
+        await ask(writer, spec, "set synchronous_commit = off", "set statement_timeout = '1min'", counter.value)
     [(end,)] = await ask(writer, spec, "select pg_logical_emit_message(false, 'test', '') - '0/0'")
     await writer.until(lambda status: status.durable_lsn >= end)
 
@@ -151,9 +153,8 @@ async def test_a_slot_that_holds_the_limit_back_is_inherited_and_can_be_dropped(
     # The creation of a slot waits for every prepared transaction. The session's lock goes on keeping autovacuum away
     async with await writer.connect(SPEC) as holder:
         await holder.execute("begin")
-        locking = asyncio.create_task(holder.execute("lock table locked in share update exclusive mode"))
+        await holder.execute("lock table busy in share update exclusive mode")
         await ask(writer, SPEC, f"rollback prepared '{FORGOTTEN}'")
-        await locking
         await ask(writer, SPEC, "select pg_create_logical_replication_slot('s', 'test_decoding')")
         await holder.execute(f"prepare transaction '{FORGOTTEN}'")
     await use_up(writer)

@@ -82,7 +82,7 @@ def _writer_condition(a: InstancesAssessment) -> Condition:
 
 
 def _failing_condition(failing: FailingWriters) -> Condition:
-    """Give the server's error. The message changes with each failure only, and not with each step of an attempt."""
+    """Report the server's error. The message changes with each failure only, and not with each step of an attempt."""
     when = "soon after its promotion" if failing.last.served else "in its promotion"
     message = f"{failing.pod.name} failed {when} (failure {failing.total} in a row): {failing.last.error}"
     return condition(WRITER_AVAILABLE, False, "PromotionFails", message)
