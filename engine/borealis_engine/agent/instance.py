@@ -466,5 +466,7 @@ class Instance:
             if replica.server.promotion.begun or not replica.server.process.alive:
                 raise error
             await replica.server.promotion.stay_replica()
-        self._failures.note_end(str(error), getattr(error, "cause", Cause.OTHER), served=False)
+        # An instance of another major version has not failed: it makes way for its replacement
+        cause = Cause.RESIGNED if isinstance(error, OtherVersion) else getattr(error, "cause", Cause.OTHER)
+        self._failures.note_end(str(error), cause, served=False)
         self._state.become(Role.READER if replica else Role.STARTING, str(error))
