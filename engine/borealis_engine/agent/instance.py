@@ -390,6 +390,8 @@ class Instance:
             replica = await self._attach_elected(leadership, elected)
             self._state.become(Role.PROMOTING, f"elected for epoch {elected.epoch}, replaying")
             await takeover.prepare(replica, leadership, elected)
+            if not replica.server.promotion.begun and self._would_drop_slots(replica):
+                raise PromotionFailed("the server first restarts with the parameters that its replication slots need")
         except (LeadershipEnded, PromotionFailed, OtherVersion) as error:
             await self._stand_back(leadership, error)
             return False
@@ -448,7 +450,8 @@ class Instance:
         """
         replica = self.attachment.replica
         if replica is not None:
-            if replica.image.end > branch_start(elected.history) and not replica.server.read_limits().excess:
+            needs_restart = replica.server.read_limits().excess or self._would_drop_slots(replica)
+            if replica.image.end > branch_start(elected.history) and not needs_restart:
                 return replica
             await self.attachment.detach()
         try:
@@ -456,6 +459,10 @@ class Instance:
         except LeadershipEnded:
             await self.attachment.detach()
             raise
+
+    def _would_drop_slots(self, replica: Replica) -> bool:
+        consumers = replica.server.consumers
+        return self.attachment.tuning.protect_slots(len(consumers.stored) if consumers else 0)
 
     async def _stand_back(self, leadership: Leadership, error: Exception) -> None:
         log.info("not promoted: %s", error)

@@ -16,7 +16,7 @@ from borealis_engine.agent.admission import ClientLogins, require_well_formed
 from borealis_engine.agent.kept_settings import keep_settings, read_kept_settings
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.vetting import Vetting
-from borealis_engine.contract.settings import SLOT_PARAMETERS, Settings
+from borealis_engine.contract.settings import SLOT_PARAMETERS, Settings, list_slot_needs
 from borealis_engine.contract.topology import Topology
 from borealis_engine.host.errors import ServerDied, StartFailed
 from borealis_engine.logins.attempts import LoginCounters
@@ -77,6 +77,8 @@ class Tuning:
         self.pending: tuple[str, ...] = ()  # names that need a restart of the server
         self._engine, self._setup, self._purpose = engine, setup, purpose
         self._vetting = Vetting(engine, setup)
+        self._attempted: Mapping[str, str] = {}  # the parameters with which the last start began
+        self._for_slots: Mapping[str, str] = {}  # see `protect_slots`; settings with another digest reset them
         self._lock = asyncio.Lock()  # guards the settings in force
 
     @property
@@ -97,9 +99,21 @@ class Tuning:
         known, policy = self._wanted.logins, settings.logins
         if known and policy and policy.kubernetes is None:
             settings = replace(settings, logins=replace(policy, kubernetes=known.kubernetes))
+        if settings.digest != self._wanted.digest:
+            self._for_slots = {}
         self._wanted = settings
         keep_settings(self._setup.run, settings)
         self.logins.enforce(settings.logins)
+
+    def protect_slots(self, count: int) -> bool:
+        """Return whether the server must restart before its promotion, which would drop some of `count` logical slots.
+
+        The next start then overrides the parameters at fault. The operator holds such changes back, but it does not
+        know the slots of an adopted volume, nor one that was created a moment ago.
+        """
+        needs = list_slot_needs(self._attempted, count)
+        self._for_slots = {**self._for_slots, **needs}
+        return bool(needs)
 
     def forget(self) -> None:
         """Note that the server has ended and no settings are in force."""
@@ -117,6 +131,7 @@ class Tuning:
             vetted = await self._vetting.vet(settings)
             base = ServerConfiguration(purpose=self._purpose, floor=floor or {}, leads=leads)
             configuration = self._choose(base, settings, vetted)
+            self._attempted = configuration.parameters
             try:
                 replica = await make(configuration)
             except StartFailed as error:
@@ -172,9 +187,8 @@ class Tuning:
     def _choose(self, base: ServerConfiguration, settings: Settings, vetted: Vetted) -> ServerConfiguration:
         """Return a configuration with all that the settings decide."""
         read_only, admission = settings.read_only or self._full, self.logins.admission(settings.logins)
-        return replace(
-            base, parameters=vetted.accepted, read_only=read_only, admission=admission, topology=self.topology
-        )
+        parameters = {**vetted.accepted, **self._for_slots}
+        return replace(base, parameters=parameters, read_only=read_only, admission=admission, topology=self.topology)
 
     async def set_topology(self, topology: Topology, server: Callable[[], Server | None]) -> None:
         """Take the operator's topology, and give it to the server if one runs. Raise ServerDied if that fails."""
@@ -202,7 +216,7 @@ class Tuning:
         if any(settings.fallbacks.get(name) not in (None, vetted.accepted.get(name)) for name in report.refused):
             # Only the running server has noticed these
             vetted = await self._vetting.vet(settings, refused=refused)
-            await server.configure(replace(server.configuration, parameters=vetted.accepted))
+            await server.configure(self._choose(server.configuration, settings, vetted))
             report = await server.review_parameters()
         in_force = {name: value for name, value in vetted.accepted.items() if name not in report.refused}
         self.refused = {

@@ -108,6 +108,20 @@ def parse_size(value: str, unit: str = "MB") -> int:
     return int(found[1]) * _UNITS[found[2] or unit] if found else 0
 
 
+def list_slot_needs(parameters: Mapping[str, str], count: int) -> dict[str, str]:
+    """Return the least values with which a writer keeps `count` logical slots, where `parameters` fall short of them.
+
+    A malformed number is left to the server, which refuses it.
+    """
+    needs = dict[str, str]()
+    if count and parameters.get(WAL_LEVEL, "").lower() != "logical":
+        needs[WAL_LEVEL] = "logical"
+    places = parameters.get(SLOTS, str(DEFAULT_SLOTS))
+    if count and places.isascii() and places.isdecimal() and int(places) <= count:
+        needs[SLOTS] = str(count + 1)  # the log writer has a slot too
+    return needs
+
+
 def list_spellings(value: str) -> tuple[str, ...]:
     """Return the ways in which a spec may write a parameter's value."""
     same = {"on": ("true", "1"), "off": ("false", "0")}.get(value, ())

@@ -17,6 +17,8 @@ from tests import dashboard
 from tests.prometheus import scraping
 from tests.proxy_clients import committing
 
+from .upgrading import allow_replication
+
 pytestmark = [pytest.mark.cluster, pytest.mark.slow]
 
 API = "/api/v1/namespaces/default"
@@ -195,6 +197,38 @@ def test_a_value_that_postgresql_does_not_start_with_costs_nothing_but_itself(he
     healthy.until(lambda: condition(healthy, "ParametersApplied").get("reason") == "Applied", "it was not taken back")
     healthy.until(lambda: condition(healthy, "InstancesUpToDate").get("status") == "True", "the rollout did not end")
     healthy.until(lambda: show(healthy, ROLLED, reader=True) == VALUE, "the reader lost the other parameters")
+
+
+def test_a_mistake_in_the_parameters_costs_no_slot_and_no_value(healthy: LocalCluster) -> None:
+    def await_reason(reason: str) -> str:
+        healthy.until(lambda: condition(healthy, "ParametersApplied").get("reason") == reason, f"it is not {reason}")
+        return condition(healthy, "ParametersApplied")["message"]
+
+    healthy.patch({"parameters": {"wal_level": "logical", "work_mem": "9MB"}})
+    await_reason("Applied")
+    healthy.until(lambda: healthy.settled() and healthy.healthy(), "the cluster has not settled")
+    allow_replication(healthy)
+    healthy.ask("create table captured (id int)")
+    healthy.ask("select pg_create_logical_replication_slot('kept', 'test_decoding')")
+    healthy.ask("insert into captured values (1)")
+    healthy.until(lambda: healthy.status().get("replicationSlots"), "the status does not show the slot")
+
+    healthy.patch({"parameters": {"wal_level": "logicl", "work_mem": "lots"}})
+    message = await_reason("ParameterRefused")
+    assert "(it remains 9MB)" in message
+    assert "wal_level: remains logical, because the change would drop replication slots (kept)" in message
+    healthy.borealis("stop", "quickstart")
+    healthy.borealis("start", "quickstart")
+    healthy.until(healthy.healthy, "the cluster does not start")
+    healthy.borealis("failover", "quickstart")
+    healthy.until(lambda: healthy.settled() and healthy.healthy(), "the cluster has not settled")
+
+    healthy.ask("insert into captured values (2)")
+    changes = "select right(data, 1) from pg_logical_slot_peek_changes('kept', null, null) where data like 'table%'"
+    assert (healthy.ask(changes), show(healthy, "work_mem")) == (["1", "2"], "9MB")
+    healthy.ask("select pg_drop_replication_slot('kept')")
+    healthy.patch({"parameters": {"wal_level": "logical", "work_mem": None}})
+    await_reason("Applied")
 
 
 def test_verify_full_by_the_services_name_and_by_no_other(healthy: LocalCluster, tmp_path: Path) -> None:

@@ -81,7 +81,7 @@ class Slots:
     @property
     def consumers(self) -> Consumers | None:
         """Return the slots and the WAL that they need; None before the first look."""
-        if self._replayed is None:
+        if self._replayed is None and not (self.lasting and self.lasting.stored):
             return None
         pin, since = self.lasting and self.lasting.pin, time.monotonic() - REPORTED_S
         dropped = (SlotStatus(name=name, dropped=why) for name, (why, at) in self._dropped.items() if at > since)

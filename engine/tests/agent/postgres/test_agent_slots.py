@@ -284,7 +284,7 @@ async def test_a_backtrack_invalidates_a_slot_and_a_clone_has_none(pods, folder)
     assert await ask(writer, SPEC, INSERTS) == inserted(3)
 
 
-async def test_a_slot_that_keeps_too_much_or_lacks_its_wal_level_is_dropped_for_good_and_reported(pods):
+async def test_a_slot_that_keeps_too_much_is_dropped_for_good_and_reported(pods):
     writer, _, _ = pods
 
     async def find_loss():
@@ -299,13 +299,24 @@ async def test_a_slot_that_keeps_too_much_or_lacks_its_wal_level_is_dropped_for_
     await lead(writer)
     assert await ask(writer, SPEC, SLOTS) == []
 
-    await ask(writer, SPEC, CREATE.format("s"))
-    await start(writer, wal_level="replica")
+
+@pytest.mark.parametrize(
+    "edit", [{"wal_level": "logicl"}, {"wal_level": "replica"}, {"max_replication_slots": "1"}], ids=str
+)
+async def test_a_successor_whose_parameters_would_drop_a_slot_restarts_with_others(pods, edit):
+    writer, reader, _ = pods
+    await ask(writer, SPEC, "insert into t values (1)")
+    await start(reader, **edit)
+    await reader.until(lambda status: status.consumers and status.consumers.stored == ("s",))
+    await writer.kill()
+    await lead(reader)
+    await ask(reader, SPEC, "insert into t values (2)")
+    assert await ask(reader, SPEC, INSERTS) == inserted(1, 2)
+
+    await reader.kill()
+    await start(writer, **edit)  # it is elected before it has seen the slot, as on an adopted volume
     await lead(writer)
-    assert await find_loss() == ["wal_level is replica"]
-    await start(writer)
-    await lead(writer)
-    assert await ask(writer, SPEC, SLOTS) == []
+    assert await ask(writer, SPEC, INSERTS) == inserted(1, 2)
 
 
 async def test_the_master_user_publishes_all_tables_and_no_other_role_does(pods):

@@ -15,6 +15,7 @@ from borealis_engine.contract.settings import (
     SLOT_LIMIT,
     SLOTS,
     WAL_LEVEL,
+    list_slot_needs,
     parse_size,
 )
 
@@ -65,17 +66,13 @@ def _is_unreadable(facts: Facts, name: str) -> bool:
 
 
 def _list_holds(asked: Mapping[str, str], accepted: Mapping[str, str], slots: Sequence[SlotStatus]) -> Iterator[_Hold]:
-    """A malformed number is left to the instances, which refuse it."""
-    if not slots:
-        return
-    if asked.get(WAL_LEVEL, "").lower() != "logical":
-        yield _Hold(WAL_LEVEL, "logical", slots, "set it to logical")
-
-    needed = len(slots) + 1  # the log writer has a slot too
-    places = _parse_count(asked.get(SLOTS, str(DEFAULT_SLOTS)))
-    if places is not None and places < needed:
-        before = _parse_count(accepted.get(SLOTS, "")) or DEFAULT_SLOTS
-        yield _Hold(SLOTS, str(max(before, needed)), slots, f"set it to at least {needed}")
+    needs = list_slot_needs(asked, len(slots))
+    if WAL_LEVEL in needs:
+        yield _Hold(WAL_LEVEL, needs[WAL_LEVEL], slots, "set it to logical")
+    if SLOTS in needs:
+        before = {SLOTS: accepted.get(SLOTS, str(DEFAULT_SLOTS))}
+        value = (before | list_slot_needs(before, len(slots)))[SLOTS]
+        yield _Hold(SLOTS, value, slots, f"set it to at least {needs[SLOTS]}")
 
     limit = parse_size(asked[SLOT_LIMIT]) if SLOT_LIMIT in asked else DEFAULT_SLOT_LIMIT
     endangered = [slot for slot in slots if 0 < limit < slot.limit and slot.retained > NEAR_LIMIT * limit]
@@ -84,10 +81,6 @@ def _list_holds(asked: Mapping[str, str], accepted: Mapping[str, str], slots: Se
         if parse_size(value) < endangered[0].limit:
             value = f"{endangered[0].limit >> 20}MB"
         yield _Hold(SLOT_LIMIT, value, endangered, "let the consumers catch up, raise it")
-
-
-def _parse_count(value: str) -> int | None:
-    return int(value) if value.isascii() and value.isdecimal() else None
 
 
 def _explain(hold: _Hold) -> str:

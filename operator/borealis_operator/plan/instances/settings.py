@@ -91,16 +91,16 @@ def parameters_condition(facts: Facts, wanted: Settings, *, waits: str) -> Condi
     if own := sorted(asked.reserved.items()):
         problems = "; ".join(f"spec.parameters.{name}: is reserved by Borealis: {why}; remove it" for name, why in own)
         return condition(APPLIED, False, "ParameterReserved", problems)
+    held = "; ".join(f"spec.parameters.{name}: {why}" for name, why in choose_values(facts).held.items())
     if refused := _refused(facts, wanted):
         by_reason: dict[str, list[str]] = {}
         for name, why in sorted(refused.items()):
             by_reason.setdefault(why, []).append(f"spec.parameters.{name}")
         problems = "; ".join(f"{', '.join(names)}: {why}" for why, names in by_reason.items())
         message = f"{problems}; correct or remove it, the other parameters are in effect"
-        return condition(APPLIED, False, "ParameterRefused", message)
-    if held := choose_values(facts).held:
-        problems = "; ".join(f"spec.parameters.{name}: {why}" for name, why in held.items())
-        return condition(APPLIED, False, "ParameterHeld", problems)
+        return condition(APPLIED, False, "ParameterRefused", f"{message}; {held}" if held else message)
+    if held:
+        return condition(APPLIED, False, "ParameterHeld", held)
     if unfinished := _check_progress(facts, wanted, waits):
         return unfinished
     if asked.ignored:
