@@ -143,6 +143,7 @@ conditions:
         Healthy: The WAL of every slot is available.
       false:
         SlotNearLimit: The listed slots have reached three quarters of the WAL limit at which they are dropped.
+        SlotPluginMissing: The output plugin of the listed slots is no longer allowed. They are kept, but their consumers cannot read them.
         SlotLost: A slot was dropped or invalidated. The message names the slot and the cause.
     DeletionScheduled:
       means: An edit of the spec will [delete data](deletions.md#the-notice-period) unless it is reverted. The message has the time and the remedy. Present for one hour after the edit.

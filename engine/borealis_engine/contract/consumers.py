@@ -23,6 +23,7 @@ class SlotStatus(JsonValue):
     limit: int = 0  # the agent drops the slot if it retains more
     invalidated: str = ""  # why it cannot be read any more; empty if it can
     dropped: str = ""  # why the agent has dropped it lately; empty if it exists
+    lacks_plugin: bool = False  # the server no longer allows its output plugin, so no consumer can read it
 
     @property
     def is_logical_and_valid(self) -> bool:

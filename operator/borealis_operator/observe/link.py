@@ -245,7 +245,10 @@ def _of_gateway(seen: GatewayStatus) -> tuple[object, ...]:
 
 
 def _of_consumers(seen: Consumers) -> tuple[object, ...]:
-    slots = [(slot.name, slot.active, slot.is_near_limit, slot.invalidated, slot.dropped) for slot in seen.slots]
+    slots = [
+        (slot.name, slot.active, slot.is_near_limit, slot.invalidated, slot.dropped, slot.lacks_plugin)
+        for slot in seen.slots
+    ]
     return bool(seen.needed_lsn), slots, seen.stored
 
 

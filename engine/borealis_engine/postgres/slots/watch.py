@@ -18,6 +18,7 @@ import psycopg
 from borealis_engine.contract.consumers import REPORTED_S, Consumers, SlotStatus
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.volume import Lsn, parse_lsn
+from borealis_engine.postgres.extensions.parameters import PLUGINS, split_libraries
 from borealis_engine.postgres.settings import STANDBY_NAME, PostgresConfiguration
 from borealis_engine.postgres.slots.lasting import Inheritance, LastingSlots
 from borealis_engine.postgres.slots.store import STORED
@@ -166,6 +167,7 @@ class Slots:
         found, seen = await rows(connection, _OF_USERS), list[SlotStatus]()
         kept = {name: int(str(behind)) - self._measure_bridge(str(name)) for name, *_, behind in found}
         limit = choose_limit(self._configuration().slot_limit, kept=max(kept.values(), default=0), free=self._free())
+        [(allowed,)] = await rows(connection, "select current_setting(%s, true)", (PLUGINS,))
         for name, database, plugin, active, is_lost, lag, _ in found:
             stored = self.lasting and self.lasting.stored.get(str(name))
             slot = SlotStatus(
@@ -176,6 +178,7 @@ class Slots:
                 lag=0 if is_lost else int(str(lag)),
                 retained=0 if is_lost else max(kept[name], 0),
                 limit=limit,
+                lacks_plugin=bool(plugin) and allowed is not None and plugin not in split_libraries(str(allowed)),
                 invalidated=((stored and stored.lost) or "PostgreSQL has invalidated it") if is_lost else "",
             )
             self._dropped.pop(slot.name, None)

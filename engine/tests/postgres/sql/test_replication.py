@@ -12,6 +12,7 @@ from borealis_engine.contract.names import REPLICATION
 from borealis_engine.contract.settings import SLOT_LIMIT
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.postgres.binaries import Binaries
+from borealis_engine.postgres.extensions.parameters import PLUGINS
 from borealis_engine.postgres.formats.wal import find_end
 from borealis_engine.postgres.settings import STANDBY_NAME, PostgresConfiguration
 from borealis_engine.postgres.slots.watch import Slots
@@ -144,3 +145,17 @@ async def test_a_reader_keeps_no_slots_and_they_are_in_no_promotions_way(
         assert await rows(agent, NAMES) == [(STANDBY_NAME,)]
         await replica.server.promotion.stay_replica()
         assert await rows(agent, NAMES) == []
+
+
+async def test_a_slot_is_reported_exactly_if_its_plugin_is_no_longer_allowed(sql_address: SqlAddress) -> None:
+    slots = Slots(sql_address, lambda: CONFIGURATION)
+    async with session(sql_address) as connection:
+        await connection.execute("select pg_create_logical_replication_slot('feed', 'test_decoding')")
+        await slots.drop_excess(connection)
+        assert [slot.lacks_plugin for slot in slots.consumers.slots] == [False]
+        # Only recent minor releases have the parameter
+        has_list = await rows(
+            connection, "select set_config(name, 'pgoutput', false) from pg_settings where name = %s", (PLUGINS,)
+        )
+        await slots.drop_excess(connection)
+        assert [slot.lacks_plugin for slot in slots.consumers.slots] == [bool(has_list)]

@@ -26,6 +26,12 @@ def slot_conditions(facts: Facts) -> Iterator[Condition]:
     if lost := [_LOSSES[slot["state"]].format_map(slot) for slot in slots if slot["state"] in _LOSSES]:
         message = f"{'; '.join(lost)}. The consumer needs a new slot and a new copy of the data"
         yield condition(SLOTS_HEALTHY, False, "SlotLost", message[:1024])
+    elif unreadable := _list_without_plugin(facts):
+        message = (
+            f"these slots cannot be read, because their output plugin is no longer allowed: {', '.join(unreadable)}; "
+            "list it in spec.extensions or spec.parameters.output_plugin_libraries before they reach their limit"
+        )
+        yield condition(SLOTS_HEALTHY, False, "SlotPluginMissing", message[:1024])
     elif near:
         message = (
             f"these slots will be dropped when they retain {format_size(near[0]['limitBytes'])} of WAL, and are near "
@@ -55,6 +61,12 @@ def list_logical_slots(facts: Facts) -> list[SlotStatus]:
         else:
             found.pop(name, None)
     return [found[name] for name in sorted(found)]
+
+
+def _list_without_plugin(facts: Facts) -> list[str]:
+    status = facts.writer.instance_status if facts.writer else None
+    slots = status.consumers.slots if status and status.consumers else ()
+    return [f"{slot.name} ({slot.plugin})" for slot in slots if slot.lacks_plugin]
 
 
 def _list_slots(facts: Facts) -> list[dict[str, Any]]:

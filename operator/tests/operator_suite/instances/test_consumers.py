@@ -36,6 +36,7 @@ async def test_slots_are_listed_and_a_warning_comes_before_the_loss(running):
 
     assert (await judge(replace(SLOT, retained=76)))["reason"] == "SlotNearLimit"
     assert "SlotNearLimit" in running.events()
+    assert "cdc (wal2json); list it" in (await judge(replace(SLOT, plugin="wal2json", lacks_plugin=True)))["message"]
     assert "cdc is invalidated: a backtrack" in (await judge(replace(SLOT, invalidated="a backtrack")))["message"]
     assert (await judge(replace(SLOT, dropped="it kept too much")))["reason"] == "SlotLost"
     assert told(running)["Ready"]["status"] == "True"

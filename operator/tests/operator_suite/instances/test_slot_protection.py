@@ -74,7 +74,8 @@ async def test_an_edit_that_would_drop_a_slot_waits_until_the_slot_is_gone(runni
     for words in (f"spec.parameters.{held}: remains {GOOD[held]}", "cdc0", "pg_drop_replication_slot"):
         assert words in found["message"]
     assert GOOD.items() | {("work_mem", "8MB")} <= (await read_new_pod(running)).parameters.items()
-    admit(running.kube.objects["DBCluster", KEY.namespace, KEY.name])
+    cluster = running.kube.objects["DBCluster", KEY.namespace, KEY.name]
+    assert admit({"apiVersion": "borealis.dev/v1alpha1", **cluster}) == []
 
     report(running, running.status["writer"], slots=())
     await running.settle()
