@@ -6,7 +6,7 @@ from borealis_engine.postgres.testing import place
 from tests.guests import render_java
 
 from .test_debezium import REFUSALS, Consumer, allow_capture, answers, hurt, inserting, kill_writer
-from .upgrading import follow, read_version, run_cluster
+from .upgrading import follow, read_version, refuse, run_cluster
 
 pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
 SPEC = {"readers": 0, "parameters": {"wal_level": "logical"}}
@@ -64,4 +64,24 @@ def test_the_captured_tables_are_written(captured):
     with inserting(shop.uri()):
         follow(shop, "upgrade", "shop", "--to", "18", faults={})
     assert read_version(shop) == "18"
+    add_last_row(shop, consumer)
+
+
+def test_a_filter_of_messages_fails_the_check_and_heartbeats_are_the_remedy(captured):
+    shop, consumer = captured
+
+    def reconfigure(line, key):
+        consumer.stop()
+        with (consumer.folder / "properties").open("a") as properties:
+            print(line, file=properties)
+        shop.ask(f"insert into events values ({key})")
+        consumer.catch_up(shop)
+
+    reconfigure("message.prefix.exclude.list=.*", 2)
+    said = refuse(shop, "upgrade", "shop", "--to", "18", "--check")
+    assert "have not confirmed the last commits within 75 s: debezium" in said
+    assert "heartbeat.interval.ms" in said
+
+    reconfigure("heartbeat.interval.ms=1000", 3)
+    follow(shop, "upgrade", "shop", "--to", "18", faults={})
     add_last_row(shop, consumer)

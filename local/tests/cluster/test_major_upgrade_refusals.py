@@ -71,12 +71,6 @@ def streaming(local: LocalCluster) -> Iterator["subprocess.Popen[bytes]"]:
     local.ask(f"select pg_drop_replication_slot('{SLOT}')")
 
 
-def test_a_consumer_that_does_not_confirm_fails_the_check(local: LocalCluster) -> None:
-    with streaming(local) as consumer:
-        consumer.send_signal(signal.SIGSTOP)
-        assert f"have not confirmed the last commits within 75 s: {SLOT}" in refuse(local, *UPGRADE, "--check")
-
-
 def test_a_consumer_that_stops_in_the_cut_over(local: LocalCluster) -> None:
     with streaming(local) as consumer, psycopg.connect(local.uri()) as session, begin(local, *UPGRADE) as command:
         session.execute("select 1")  # the writer waits for this transaction
