@@ -390,7 +390,7 @@ class Instance:
             replica = await self._attach_elected(leadership, elected)
             self._state.become(Role.PROMOTING, f"elected for epoch {elected.epoch}, replaying")
             await takeover.prepare(replica, leadership, elected)
-            if not replica.server.promotion.begun and self._would_drop_slots(replica):
+            if not replica.server.promotion.begun and self.attachment.tuning.protect_slots(replica.server):
                 raise PromotionFailed("the server first restarts with the parameters that its replication slots need")
         except (LeadershipEnded, PromotionFailed, OtherVersion) as error:
             await self._stand_back(leadership, error)
@@ -443,14 +443,14 @@ class Instance:
         )
 
     async def _attach_elected(self, leadership: Leadership, elected: Elected) -> Replica:
-        """Return the replica to promote. Attach one if there is none, if the election has found a backtrack, or if a
-        limit is to be lowered: a server writes the limits with which it was started into the log.
+        """Return the replica to promote. Attach one if there is none, if the election has found a backtrack, if it
+        would drop slots, or if a limit is to be lowered: a server writes the limits of its start into the log.
 
         That stops when the leadership ends: the new replica may wait for a D that only this leadership announces.
         """
         replica = self.attachment.replica
         if replica is not None:
-            needs_restart = replica.server.read_limits().excess or self._would_drop_slots(replica)
+            needs_restart = self.attachment.tuning.protect_slots(replica.server) or replica.server.read_limits().excess
             if replica.image.end > branch_start(elected.history) and not needs_restart:
                 return replica
             await self.attachment.detach()
@@ -459,10 +459,6 @@ class Instance:
         except LeadershipEnded:
             await self.attachment.detach()
             raise
-
-    def _would_drop_slots(self, replica: Replica) -> bool:
-        consumers = replica.server.consumers
-        return self.attachment.tuning.protect_slots(len(consumers.stored) if consumers else 0)
 
     async def _stand_back(self, leadership: Leadership, error: Exception) -> None:
         log.info("not promoted: %s", error)

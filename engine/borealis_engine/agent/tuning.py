@@ -105,13 +105,14 @@ class Tuning:
         keep_settings(self._setup.run, settings)
         self.logins.enforce(settings.logins)
 
-    def protect_slots(self, count: int) -> bool:
-        """Return whether the server must restart before its promotion, which would drop some of `count` logical slots.
+    def protect_slots(self, server: Server) -> bool:
+        """Return whether the server must restart before its promotion, which would drop logical slots.
 
         The next start then overrides the parameters at fault. The operator holds such changes back, but it does not
         know the slots of an adopted volume, nor one that was created a moment ago.
         """
-        needs = list_slot_needs(self._attempted, count)
+        consumers = server.consumers
+        needs = list_slot_needs(self._attempted, len(consumers.stored) if consumers else 0)
         self._for_slots = {**self._for_slots, **needs}
         return bool(needs)
 
