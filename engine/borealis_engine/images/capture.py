@@ -23,6 +23,7 @@ from borealis_engine.images.blob_cipher import BlobEncryptor, seal_manifest
 from borealis_engine.images.blob_usage import BlobUsage, find_used, find_whole
 from borealis_engine.images.blob_writer import BlobWriter
 from borealis_engine.images.changes import ALL, ChangedPages, find_changes, settle
+from borealis_engine.images.extraction import select_files
 from borealis_engine.images.file_listing import FileTimes, ImageFiles, find_files
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Read, Stretch, find_placements, read_tree, visit_pages
@@ -316,13 +317,8 @@ async def compare(
     The content of those files is compared whose path is `wanted`, apart from missing pages. Raise ManifestMalformed
     if the image is malformed.
     """
-    tree, seen = await read_tree(manifest, read, keys), find_files(data, rules)
-    alone = (tree.directories ^ seen.directories) | (tree.files.keys() ^ seen.files.keys())
-    differences = {path: "only the image or only the directory has it" for path in alone}
-    for path in tree.files.keys() & seen.files.keys():
-        there, here = tree.files[path].size, seen.files[path].size
-        if there != here:
-            differences[path] = f"{there} bytes in the image, {here} in the directory"
+    tree = await read_tree(manifest, read, keys)
+    differences = await asyncio.to_thread(_compare_listings, tree, data, rules)
 
     def compare_pages(path: str, stretches: Iterable[Stretch]) -> None:
         if path not in differences:
@@ -332,10 +328,22 @@ async def compare(
                     if content[: len(here)] != here:
                         differences[path] = f"pages from {offset // PAGE} on differ"
 
-    compared = {path: file for path, file in tree.files.items() if wanted(path)}
+    compared = await asyncio.to_thread(select_files, tree, lambda file: wanted(file.path))
     extents = ((path, n) for path in lazy.paths & compared.keys() for n in range(count_extents(compared[path].size)))
     holes = await asyncio.to_thread(lambda: {extent: lazy.find_holes(*extent) for extent in extents})
     await visit_pages(
         replace(tree, files=compared), read, compare_pages, lambda pages: None, lambda *at: holes.get(at, 0)
     )
     return tuple(f"{path}: {differences[path]}" for path in sorted(differences))
+
+
+def _compare_listings(tree: FileTree, data: Path, rules: FileRules) -> dict[str, str]:
+    """Return by path how the names and sizes in an image differ from those in a directory."""
+    seen = find_files(data, rules)
+    alone = (tree.directories ^ seen.directories) | (tree.files.keys() ^ seen.files.keys())
+    differences = dict.fromkeys(alone, "only the image or only the directory has it")
+    for path in tree.files.keys() & seen.files.keys():
+        there, here = tree.files[path].size, seen.files[path].size
+        if there != here:
+            differences[path] = f"{there} bytes in the image, {here} in the directory"
+    return differences

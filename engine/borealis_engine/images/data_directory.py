@@ -16,7 +16,7 @@ from borealis_engine.host.account import Account
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import AttachFailed, DiskTooSmall
 from borealis_engine.images.archive import unpack
-from borealis_engine.images.extraction import OnProgress, extract_files
+from borealis_engine.images.extraction import OnProgress, extract_files, select_files
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.initial_image import decrypt_image
 from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles, find_lazy_files
@@ -78,7 +78,7 @@ class DataDirectory:
                 image.manifest, path, image.read, on_progress, is_wanted_now, reserve=reserve, keys=image.keys
             )
             faults = None
-            if later := {name: file for name, file in tree.files.items() if not is_wanted_now(file)}:
+            if later := await asyncio.to_thread(select_files, tree, lambda file: not is_wanted_now(file)):
                 missing = await asyncio.to_thread(MissingPages.create, path, later, sockets=sockets, evicts=evicts)
                 faults = PageFaults(missing, replace(tree, files=later), image.read, image.locate)
         except OSError as error:

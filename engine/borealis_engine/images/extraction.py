@@ -45,7 +45,7 @@ async def extract_files(
 
     try:
         tree = await read_tree(manifest, read, keys)
-        now = replace(tree, files={path: file for path, file in tree.files.items() if wanted(file)})
+        now = replace(tree, files=await asyncio.to_thread(select_files, tree, wanted))
         size = sum(file.size for file in now.files.values())
         _require_space(manifest.point.size if reserve else size, data)
         await _create(tree, data, lambda file: reserve and not wanted(file))
@@ -55,6 +55,11 @@ async def extract_files(
     except ManifestMalformed as error:
         raise AttachFailed(f"the image is malformed: {error}") from error
     return tree
+
+
+def select_files(tree: FileTree, wanted: Callable[[FileEntry], bool]) -> dict[str, FileEntry]:
+    """Return the wanted files by path. There may be a million, so the event loop calls this in a thread."""
+    return {path: file for path, file in tree.files.items() if wanted(file)}
 
 
 def _require_space(size: int, data: Path) -> None:

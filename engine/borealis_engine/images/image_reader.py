@@ -20,6 +20,7 @@ Visit: TypeAlias = Callable[[str, Iterable[Stretch]], None]
 Item = TypeVar("Item")
 RUN: Final = 1 << 20  # bytes of small pieces that are read at once
 PARALLEL: Final = 8  # reads under way
+FEW: Final = 1000  # pieces that the event loop sorts itself, since a query may wait for them
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,22 +40,25 @@ async def read_tree(manifest: Manifest, read: Read, keys: KeyRing | None = None)
     def unseal(place: str, piece: Piece, texts: Mapping[Piece, bytes]) -> bytes:
         return decryptor.open(piece.blob, place, texts[piece]) if decryptor else texts[piece]
 
-    def parse_buckets(texts: Mapping[Piece, bytes]) -> list[Bucket]:
-        return [parse_bucket(unseal(bucket_place(n), each, texts), each.blob) for n, each in enumerate(manifest.tree)]
+    def parse_buckets(texts: Mapping[Piece, bytes]) -> tuple[list[Bucket], dict[str, Piece]]:
+        """Return the buckets, and the lists of extents of the large files."""
+        found = [parse_bucket(unseal(bucket_place(n), each, texts), each.blob) for n, each in enumerate(manifest.tree)]
+        files = (file for bucket in found for file in bucket.files)
+        return found, {file.path: file.extents for file in files if isinstance(file, LargeFile)}
 
-    buckets = await asyncio.to_thread(parse_buckets, await read_pieces(manifest.tree, read))
-    files = {file.path: file for bucket in buckets for file in bucket.files}
-    large = {path: file.extents for path, file in files.items() if isinstance(file, LargeFile)}
-    lists = await read_pieces(large.values(), read)
-    return FileTree(
-        directories=frozenset(path for bucket in buckets for path in bucket.directories),
-        files=files,
-        lists={path: unseal(list_place(path), piece, lists) for path, piece in large.items()},
-        buckets=manifest.tree,
-        blobs=manifest.blobs,
-        loan=manifest.loan,
-        decryptor=decryptor,
-    )
+    def assemble(lists: Mapping[Piece, bytes]) -> FileTree:
+        return FileTree(
+            directories=frozenset(path for bucket in buckets for path in bucket.directories),
+            files={file.path: file for bucket in buckets for file in bucket.files},
+            lists={path: unseal(list_place(path), piece, lists) for path, piece in large.items()},
+            buckets=manifest.tree,
+            blobs=manifest.blobs,
+            loan=manifest.loan,
+            decryptor=decryptor,
+        )
+
+    buckets, large = await asyncio.to_thread(parse_buckets, await read_pieces(manifest.tree, read))
+    return await asyncio.to_thread(assemble, await read_pieces(large.values(), read))
 
 
 async def read_pieces(pieces: Iterable[Piece], read: Read, parallel: int = PARALLEL) -> dict[Piece, bytes]:
@@ -65,7 +69,9 @@ async def read_pieces(pieces: Iterable[Piece], read: Read, parallel: int = PARAL
         data = await read(run.whole)
         found.update((piece, bytes(part)) for piece, part in _split(run, data))
 
-    await each_in_parallel(join_pieces(pieces, RUN), keep, parallel)
+    wanted = list(pieces)
+    runs = join_pieces(wanted, RUN)
+    await each_in_parallel(await asyncio.to_thread(list, runs) if len(wanted) > FEW else runs, keep, parallel)
     return found
 
 
@@ -78,20 +84,29 @@ async def visit_pages(
 ) -> None:
     """Call `visit` with the content of every file, in no order and on several threads at once.
 
-    `progress` gets the number of pages that were visited. `without` returns the pages to leave out, as bits.
+    `progress` gets the number of pages that were visited. `without` returns the pages to leave out, as bits, in a
+    thread.
     """
     placements = defaultdict[Piece, list[Placement]](list)
-    for placement in find_placements(tree):
-        if live := placement.live & ~without(placement.path, placement.extent):
-            placements[placement.layer.piece].append(replace(placement, live=live))
+
+    def plan_runs() -> list[PieceRun]:
+        for placement in find_placements(tree):
+            if live := placement.live & ~without(placement.path, placement.extent):
+                placements[placement.layer.piece].append(replace(placement, live=live))
+        return list(join_pieces(placements, RUN))
+
+    def visit_run(run: PieceRun, data: bytes) -> int:
+        pages = 0
+        for piece, part in _split(run, data):
+            for placement in placements[piece]:
+                visit(placement.path, _stretches(tree, placement, part))
+                pages += placement.live.bit_count()
+        return pages
 
     async def fetch(run: PieceRun) -> None:
-        data = await read(run.whole)
-        parts = [(placement, part) for piece, part in _split(run, data) for placement in placements[piece]]
-        await asyncio.to_thread(_visit_all, tree, parts, visit)
-        progress(sum(placement.live.bit_count() for placement, _ in parts))
+        progress(await asyncio.to_thread(visit_run, run, await read(run.whole)))
 
-    await each_in_parallel(join_pieces(placements, RUN), fetch)
+    await each_in_parallel(await asyncio.to_thread(plan_runs), fetch)
 
 
 def find_placements(tree: FileTree) -> Iterator[Placement]:
@@ -101,11 +116,6 @@ def find_placements(tree: FileTree) -> Iterator[Placement]:
             for layer, live in find_live(extent, count_pages(file.size, number)):
                 if live:
                     yield Placement(path=path, extent=number, layer=layer, live=live)
-
-
-def _visit_all(tree: FileTree, parts: Sequence[tuple[Placement, memoryview]], visit: Visit) -> None:
-    for placement, data in parts:
-        visit(placement.path, _stretches(tree, placement, data))
 
 
 def _stretches(tree: FileTree, placement: Placement, data: memoryview) -> Iterator[Stretch]:

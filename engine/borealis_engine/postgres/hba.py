@@ -14,9 +14,10 @@ from borealis_engine.logins.service import HOST
 from borealis_engine.postgres.settings import AGENTS
 from borealis_engine.sql_engine.setup import Admission
 
-# ClientAuthentication, libpq/auth.c. The superuser is refused with TLS too
+# ClientAuthentication, libpq/auth.c. The superuser is refused with TLS too. The two names are short, and without
+# that bound a user's message that repeats the beginning would take quadratic time
 _PLAINTEXT: Final = re.compile(
-    rf'pg_hba\.conf rejects connection for host "[^"]*", user "(?!{SUPERUSER}").*", no encryption$', re.MULTILINE
+    rf'(?m)pg_hba\.conf rejects connection for host "[^"]*+", user "(?!{SUPERUSER}").{{0,600}}", no encryption$'
 )
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from itertools import accumulate, pairwise
-from typing import Final, TypeVar
+from typing import Final, ParamSpec, TypeVar
 
 from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.host.errors import ServerDied, StatementFailed
@@ -59,6 +59,7 @@ _QUEUED: Final = """
     select 1 from performance_schema.metadata_locks where owner_thread_id = ps_thread_id(%s) and object_type = 'TABLE'
     and object_schema = %s and object_name = %s and lock_type = 'EXCLUSIVE' and lock_status = 'PENDING'
 """
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -137,13 +138,15 @@ class _Vetting:
             raise
         await session.rows("unlock tables")
 
-    async def _compute(self, work: Callable[[_Question], T]) -> T:
-        question = self._question
-        return work(question) if len(question.statement) <= SHORT else await asyncio.to_thread(work, question)
+    async def _compute(self, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+        """Apply a rule whose cost grows with the statement. For a long one that happens in a thread."""
+        if len(self._question.statement) <= SHORT:
+            return work(*args, **kwargs)
+        return await asyncio.to_thread(work, *args, **kwargs)
 
     async def _find_insertion(self) -> str:
         """Return what ALTER TABLE needs to drop a generated key, behind its offset; an empty string if nothing."""
-        table, offset = await self._compute(_read_unparsed)
+        table, offset = await self._compute(_read_unparsed, self._question)
         if table is None or not keys.may_displace_generated_key(table):
             return ""
         rows = await self._sessions.rows(_COLUMNS, (table.database, table.table))
@@ -151,15 +154,15 @@ class _Vetting:
         return clauses and f"{offset}{frames.SEPARATOR}{clauses}"
 
     async def _vet(self) -> str:
-        refusal, code, table = await self._compute(_read)
+        refusal, code, table = await self._compute(_read, self._question)
         if not refusal and code[0].key == "set":
             [(enabled,)] = await self._sessions.rows(f"select @@global.{refusals.STOPWORDS}")
-            return refusals.explain_stopwords(code, enabled=bool(enabled))
+            return await self._compute(refusals.explain_stopwords, code, enabled=bool(enabled))
         if refusal or table is None:
             return refusal or frames.KEYLESS
         if table.exists:
             return await self._compare_with_table(table) or frames.KEYLESS
-        return refusals.explain_zone(table, (), ()) or await self._vet_creation(code, table)
+        return await self._compute(refusals.explain_zone, table, (), ()) or await self._vet_creation(code, table)
 
     async def _vet_creation(self, code: Code, table: TableDefinition) -> str:
         if table.like:
@@ -167,21 +170,16 @@ class _Vetting:
             model = frames.SEPARATOR.join(table.like)
             return frames.UNLESS_TEMPORARY + (model.lower() if folded else model)
         sources = await self._list_sources(code, table) if table.selects else []
-        garbled = await self._compute(lambda asked: find_garbled(code, asked.charset, asked.sql_mode, sources))
+        garbled = await self._compute(find_garbled, code, self._question.charset, self._question.sql_mode, sources)
         if garbled and table.selects:
             return explain_selection(garbled)
         return "" if keys.can_take_generated_key(table) and not garbled else frames.KEYLESS
 
     async def _list_sources(self, code: Code, table: TableDefinition) -> list[SourceColumn]:
         """Return the columns that CREATE TABLE ... SELECT may copy: any word in it may name a table or a column."""
-        rest = code[table.name_end :]
-        words = {each.name for each in rest if each.name.lower() in table.names}
-        names = [self._question.database, *filter(_NAME.fullmatch, words)]
+        words, takes_all = await self._compute(_read_selection, code, table)
+        names = [self._question.database, *words]
         query = _SOURCES.format(", ".join(["%s"] * len(names)))
-        takes_all = any(
-            token.key == "table" or (token.key == "*" and before.key != "(")
-            for before, token in pairwise(code[table.name_end - 1 :])
-        )
         return [
             SourceColumn(name=name, type=kind, charset=charset, default=default)
             for name, kind, charset, default in await self._sessions.rows(query, 2 * names)
@@ -201,7 +199,8 @@ class _Vetting:
             return refusal
         if zoned:
             expressions = [row[-1] for row in (*rows, *await self._sessions.rows(_CHECKS, place))]
-            if refusal := refusals.explain_zone(table, present, [_ESCAPED.sub(r"\1", each) for each in expressions]):
+            # In a thread even for a short statement: the expressions of the table may be long
+            if refusal := await asyncio.to_thread(_explain_present_zone, table, present, expressions):
                 return refusal
         return await self._check_numbering(table, present) if numbered else ""
 
@@ -259,6 +258,20 @@ def _read(question: _Question) -> tuple[str, Code, TableDefinition | None]:
     table = parse_table(code, question.database)
     refusal = refusals.explain_setting(question.statement, code, question.sql_mode) or refusals.explain_schedule(code)
     return refusal or (refusals.explain_expressions(table) if table else ""), code, table
+
+
+def _explain_present_zone(table: TableDefinition, present: Sequence[PresentColumn], shown: Sequence[str]) -> str:
+    return refusals.explain_zone(table, present, [_ESCAPED.sub(r"\1", each) for each in shown])
+
+
+def _read_selection(code: Code, table: TableDefinition) -> tuple[list[str], bool]:
+    """Return the words of CREATE TABLE ... SELECT that may be names, and whether it may select all columns."""
+    words = {each.name for each in code[table.name_end :] if each.name.lower() in table.names}
+    takes_all = any(
+        token.key == "table" or (token.key == "*" and before.key != "(")
+        for before, token in pairwise(code[table.name_end - 1 :])
+    )
+    return list(filter(_NAME.fullmatch, words)), takes_all
 
 
 def _read_unparsed(question: _Question) -> tuple[TableDefinition | None, int]:

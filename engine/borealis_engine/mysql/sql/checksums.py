@@ -40,7 +40,8 @@ DEFINITIONS: Final = tuple(Table("", kind) for kind in KINDS)
 
 async def list_tables(sessions: Sessions) -> dict[Table, int]:
     """Return all tables with the bytes of their files; 0 for one of partitions."""
-    return {Table(database, name): int(size) for database, name, size in await sessions.rows(_TABLES)}
+    found = await sessions.rows(_TABLES)
+    return await asyncio.to_thread(lambda: {Table(database, name): int(size) for database, name, size in found})
 
 
 async def checksum_tables(

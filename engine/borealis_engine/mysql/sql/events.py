@@ -8,12 +8,13 @@ Invariant: an event keeps its definer and its character set, and one that cannot
 
 import asyncio
 import logging
+from collections.abc import Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from borealis_engine.contract.mysql_names import quote_name
 from borealis_engine.host.errors import ServerDied, StatementFailed
 from borealis_engine.mysql.sql.schema import EVENTS
-from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions
+from borealis_engine.mysql.sql.session import MysqlRefusal, Row, Session, Sessions
 
 log = logging.getLogger(__name__)
 EVERY_S: Final = 1.0
@@ -33,6 +34,15 @@ class Event(NamedTuple):
     charset: str
     collation: str
     read_only: bool  # its database is. MySQL neither runs nor alters it meanwhile
+
+
+class _Plan(NamedTuple):
+    """What one look at the events calls for."""
+
+    dormant: set[Name]
+    restored: list[tuple[Name, Event, str]]  # each with the state that the last writer has noted
+    added: set[Name]  # to the table of enabled events
+    removed: set[Name]
 
 
 async def keep_events(sessions: Sessions) -> None:
@@ -56,19 +66,17 @@ class _Keeper:
 
     async def reconcile(self) -> None:
         sessions = self._sessions
-        there = {(database, name): Event(*rest) for database, name, *rest in await sessions.rows(_THERE)}
-        noted = set(await sessions.rows(f"select db, name from {EVENTS}"))
-        replicated = {name for name, event in there.items() if event.status.endswith("SIDE_DISABLED")}
-        dormant = self._dormant = replicated if self._dormant is None else replicated & self._dormant
-        for name in sorted(dormant):
-            if not there[name].read_only:
-                await self._restore(name, there[name], "enable" if name in noted else "disable")
-        enabled = {name for name, event in there.items() if event.status == "ENABLED"} | dormant & noted
-        if enabled != noted:
+        there = await sessions.rows(_THERE)
+        noted = await sessions.rows(f"select db, name from {EVENTS}")
+        plan = await asyncio.to_thread(_plan_changes, there, noted, self._dormant)
+        self._dormant = plan.dormant
+        for name, event, state in plan.restored:
+            await self._restore(name, event, state)
+        if plan.added or plan.removed:
             async with sessions.open(logged=True) as session:
-                for name in enabled - noted:
+                for name in plan.added:
                     await session.rows(f"insert into {EVENTS} values (%s, %s)", name)
-                for name in noted - enabled:
+                for name in plan.removed:
                     await session.rows(f"delete from {EVENTS} where db = %s and name = %s", name)
 
     async def _restore(self, name: Name, event: Event, state: str) -> None:
@@ -79,6 +87,22 @@ class _Keeper:
             if name not in self._refused:
                 log.warning("event %s.%s is not %sd yet: %s", *name, state, error)
             self._refused.add(name)
+
+
+def _plan_changes(events: Sequence[Row], enabled_rows: Sequence[Row], was_dormant: set[Name] | None) -> _Plan:
+    """Compare the events with the table of enabled ones. There may be very many, so this runs in a thread."""
+    there = {(database, name): Event(*rest) for database, name, *rest in events}
+    noted = {(database, name) for database, name in enabled_rows}
+    replicated = {name for name, event in there.items() if event.status.endswith("SIDE_DISABLED")}
+    dormant = replicated if was_dormant is None else replicated & was_dormant
+    alterable = (name for name in sorted(dormant) if not there[name].read_only)
+    enabled = {name for name, event in there.items() if event.status == "ENABLED"} | dormant & noted
+    return _Plan(
+        dormant=dormant,
+        restored=[(name, there[name], "enable" if name in noted else "disable") for name in alterable],
+        added=enabled - noted,
+        removed=noted - enabled,
+    )
 
 
 async def _set_state(session: Session, name: Name, event: Event, state: str) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -11,7 +11,7 @@ from borealis_engine.host.errors import ServerDied, StatementFailed
 from borealis_engine.images.lazy.hot_pages import GROUP_PAGES, GROUPS, MOST_EXTENTS
 from borealis_engine.mysql.image_files import FILES
 from borealis_engine.mysql.settings import HOT_PAGES
-from borealis_engine.mysql.sql.session import Sessions
+from borealis_engine.mysql.sql.session import Row, Sessions
 from borealis_engine.proto.pages import PAGE
 
 log = logging.getLogger(__name__)
@@ -32,14 +32,14 @@ async def list_hot_pages(sessions: Sessions, data: Path) -> str | None:
         async with asyncio.timeout(DUMP_S):
             while not dump.exists():  # noqa: ASYNC110 (InnoDB renames the file when it is complete)
                 await asyncio.sleep(LOOK_S)
-        files = {int(space): (path.removeprefix("./"), size) for space, path, size in await sessions.rows(_FILES)}
-        return await asyncio.to_thread(_render, dump, files)
+        return await asyncio.to_thread(_render, dump, await sessions.rows(_FILES))
     except (ServerDied, StatementFailed, OSError) as error:
         log.warning("the hot pages are not listed now: %s", str(error) or "InnoDB does not write its list")
         return None
 
 
-def _render(dump: Path, files: Mapping[int, tuple[str, int]]) -> str:
+def _render(dump: Path, tablespaces: Sequence[Row]) -> str:
+    files = {int(space): (path.removeprefix("./"), size) for space, path, size in tablespaces}
     lazy = {space: file for space, file in files.items() if FILES.may_lack_pages(file[0])}
     groups = defaultdict[tuple[str, int], int](int)
     with dump.open() as lines:

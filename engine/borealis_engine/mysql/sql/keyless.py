@@ -14,12 +14,21 @@ LOOK_S: Final = 5.0
 REST: Final = 100  # times as long as a search took, before the next one
 NAMED: Final = 20  # tables in the status
 # MySQL shows PRI also for a unique key of NOT NULL columns that takes the place of a primary key
-_KEYLESS: Final = """
-    select table_schema, table_name from information_schema.columns
+_KEYLESS: Final = f"""
+    select table_schema, table_name, count(*) over () from information_schema.columns
     join information_schema.tables using (table_schema, table_name)
     where table_type = 'BASE TABLE' and table_schema not in ('mysql', 'sys', 'performance_schema')
-    group by 1, 2 having not sum(column_key = 'PRI') order by 1, 2
+    group by table_schema, table_name having not sum(column_key = 'PRI')
+    order by table_schema, table_name limit {NAMED}
 """
+
+
+async def find_keyless(sessions: Sessions) -> tuple[str, ...]:
+    """Return the names of the first NAMED of these tables, and how many more there are."""
+    found = await sessions.rows(_KEYLESS)
+    names = tuple(f"{database}.{table}" for database, table, _ in found)
+    more = found[0][-1] - len(found) if found else 0
+    return (*names, f"{more} more") if more else names
 
 
 async def watch_keyless(
@@ -33,10 +42,10 @@ async def watch_keyless(
             await asyncio.sleep(0 if searched is None else LOOK_S / 5)  # DDL is counted before it is visible
             began = time.monotonic()
             try:
-                names = [".".join(table) for table in await sessions.rows(_KEYLESS)]
+                found = await find_keyless(sessions)
             except (ServerDied, StatementFailed) as error:
                 log.warning("whether all tables have a primary key is not known: %s", error)
             else:
                 searched = statements
-                report((*names[:NAMED], *([f"{len(names) - NAMED} more"] if names[NAMED:] else ())))
+                report(found)
         await asyncio.sleep(max(LOOK_S, REST * (time.monotonic() - began)))

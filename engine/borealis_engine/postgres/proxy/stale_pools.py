@@ -6,8 +6,9 @@ passes a revoked CONNECT, or works as the role that had its name before.
 
 import asyncio
 import logging
+import time
 from collections.abc import Awaitable, Callable, Collection
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 import psycopg
 
@@ -16,6 +17,7 @@ from borealis_engine.postgres.sql.session import Session, rows
 
 log = logging.getLogger(__name__)
 LOOK_S: Final = 1.0
+State: TypeAlias = list[tuple[object, ...]]  # a result of LOGIN_STATE
 
 
 class Pool(NamedTuple):
@@ -38,17 +40,19 @@ async def watch_login_state(
     connect: Callable[[], Awaitable[Session]], on_stale: Callable[[Collection[Pool]], None]
 ) -> None:
     """Call `on_stale` with the patterns of the pools that each change at one writer affects, until cancelled."""
-    known: set[tuple[object, ...]] | None = None
+    known: State | None = None
     failing = False
     while True:
         try:
             async with await connect() as session:
                 while True:
-                    found, failing = set(await rows(session, LOGIN_STATE)), False
-                    if known is not None and (patterns := _compare_states(known, found)):
+                    began = time.monotonic()
+                    found = await rows(session, LOGIN_STATE)
+                    failing = False
+                    if known is not None and (patterns := await asyncio.to_thread(_compare_states, known, found)):
                         on_stale(patterns)
                     known = found
-                    await asyncio.sleep(LOOK_S)
+                    await asyncio.sleep(max(LOOK_S, time.monotonic() - began))  # there may be 100,000 roles
         except psycopg.Error as error:
             if not failing:
                 log.info("cannot watch for changes of roles: %s", error)
@@ -56,13 +60,16 @@ async def watch_login_state(
             await asyncio.sleep(LOOK_S)
 
 
-def _compare_states(before: set[tuple[object, ...]], after: set[tuple[object, ...]]) -> set[Pool]:
+def _compare_states(before: State, after: State) -> set[Pool]:
     """Return the patterns that two results of LOGIN_STATE differ in.
 
     A single new role changes nothing. Among other changes, it may have the name of one that was created and renamed
     between the two results.
     """
-    added, removed = after - before, {row for row in before - after if row[0] != "barred"}
+    if before == after:
+        return set()
+    added = set(after).difference(before)
+    removed = {row for row in set(before).difference(after) if row[0] != "barred"}
     if not removed and [row[0] for row in added] == ["role"]:
         return set()
     return {Pool(_decode(role), _decode(database)) for _, role, database, _ in added | removed}

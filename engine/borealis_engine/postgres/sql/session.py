@@ -23,6 +23,7 @@ from borealis_engine.transport.tasks import expect_within
 AGENT: Final = "borealis agent"  # application_name
 RELOAD_S: Final = 10.0  # seconds until a new configuration must be in force
 POLL_S: Final = 0.005
+BATCH: Final = 1000  # rows that are converted in one turn of the event loop
 _OWN_WAY: Final = {  # settings of the agent's sessions: value, and the first major version that knows it
     "statement_timeout": ("0", 15),
     "lock_timeout": ("0", 15),
@@ -147,8 +148,13 @@ async def persist(sql_address: SqlAddress, work: Callable[[Session], Awaitable[T
 
 
 async def rows(connection: Session, query: str, given: Params | None = None) -> list[tuple[object, ...]]:
-    """Return all rows of a query."""
-    return await (await connection.execute(query.encode(), given)).fetchall()
+    """Return all rows of a query. Other tasks run between two batches of a large result."""
+    cursor = await connection.execute(query.encode(), given)
+    found = await cursor.fetchmany(BATCH)
+    while len(found) < cursor.rowcount:
+        await asyncio.sleep(0)
+        found += await cursor.fetchmany(BATCH)
+    return found
 
 
 async def again_and_again(sql_address: SqlAddress, look: Callable[[Session], Awaitable[None]], every_s: float) -> None:
