@@ -96,7 +96,7 @@ async def test_the_watches_of_an_instance(server):
 
 async def test_the_statistics_after_an_upgrade_and_the_vacuum_before_a_pause(server):
     async with session(server) as connection:
-        await mark_incomplete(connection)
+        await mark_incomplete(connection, ())
     await without_stall(complete_statistics(server))
     assert await without_stall(prepare_pause(server)) == ""
 

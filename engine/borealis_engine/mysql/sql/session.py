@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Self, TypeAlias
 
 import aiomysql
 from pymysql.err import MySQLError
@@ -22,6 +22,7 @@ from borealis_engine.transport.tasks import STEP_S, expect_within
 AGENT: Final = "borealis agent"  # program_name
 AGENT_HOST: Final = "localhost"  # names are not resolved, so only the unix socket has this one
 CONNECT_S: Final = 30.0
+BATCH: Final = 1000  # rows that are read in one turn of the event loop
 LOCK_TIMEOUT: Final = 1205  # ER_LOCK_WAIT_TIMEOUT
 _CLIENT_ERRORS: Final = range(2000, 3000)  # of the driver: the connection is gone
 _ENDING: Final = (0, 1053)  # no code, and ER_SERVER_SHUTDOWN
@@ -51,10 +52,31 @@ class QuietCursor(aiomysql.Cursor):  # type: ignore[misc]
         return
 
 
+class _PacedConnection(aiomysql.Connection):  # type: ignore[misc]
+    """Lets other tasks run between two batches of a large result. The driver reads all that has arrived at once."""
+
+    packets = 0  # of the present statement; `Session.rows` resets it
+
+    async def open(self) -> Self:
+        """Connect and log in."""
+        await self._connect()
+        return self
+
+    async def _read_packet(self, *given: Any) -> Any:
+        self.packets += 1
+        if not self.packets % BATCH:
+            try:
+                await asyncio.sleep(0)
+            except asyncio.CancelledError:
+                self.close()  # the next statement would get the rest of this result
+                raise
+        return await super()._read_packet(*given)
+
+
 class Session:
     """One connection in autocommit mode."""
 
-    def __init__(self, connection: aiomysql.Connection) -> None:
+    def __init__(self, connection: _PacedConnection) -> None:
         self._connection = connection
         self.id: int = connection.thread_id()
 
@@ -63,6 +85,7 @@ class Session:
         task = asyncio.current_task()
         try:
             with expect_within(f"an SQL statement of {task.get_name() if task else 'the agent'}", seconds):
+                self._connection.packets = 0
                 cursor = await self._connection.cursor(QuietCursor)
                 await cursor.execute(query, params)
                 return list(await cursor.fetchall())
@@ -136,16 +159,15 @@ class Sessions:
     async def _connect(self) -> Session:
         try:
             async with asyncio.timeout(CONNECT_S):
-                return Session(
-                    await aiomysql.connect(
-                        unix_socket=str(self.socket),
-                        user=SUPERUSER,
-                        autocommit=True,
-                        charset="utf8mb4",
-                        init_command=_OWN_WAY,
-                        program_name=AGENT,
-                    )
+                connection = _PacedConnection(
+                    unix_socket=str(self.socket),
+                    user=SUPERUSER,
+                    autocommit=True,
+                    charset="utf8mb4",
+                    init_command=_OWN_WAY,
+                    program_name=AGENT,
                 )
+                return Session(await connection.open())
         except (MySQLError, OSError) as error:  # TimeoutError is an OSError
             raise ServerDied(str(_translate(error, ServerDied))) from None
 
