@@ -88,6 +88,13 @@ groups:
           summary: "A replication slot of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} needs attention: {{ $labels.reason }}"
           description: The slot is about to be dropped, or is lost already; condition SlotsHealthy names it.
           runbook_url: RUNBOOKS/BorealisSlotAtRisk.md
+      - alert: BorealisDeletionScheduled
+        expr: max by (dbcluster_namespace, dbcluster, reason) (borealis_operator_cluster_condition{condition="DeletionScheduled"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "An edit of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} will delete data: {{ $labels.reason }}"
+          description: The edit takes effect within an hour, unless it is reverted. Condition DeletionScheduled names the field and the time.
+          runbook_url: RUNBOOKS/BorealisDeletionScheduled.md
       - alert: BorealisPodsNotRunning
         expr: min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="PodsRunning"}) == 0
         for: 15m

@@ -115,6 +115,7 @@ def test_readers_and_the_proxy_resume_it_also_after_its_storage_has_stopped(shop
 
 
 def test_a_snapshot_and_a_clone_resume_it_and_the_clone_expires(shop: LocalCluster):
+    shop.patch({"serverless": {"secondsUntilDeepPause": 10}})
     (count,) = shop.ask("select count(*) from orders")
     await_pause(shop, "DeepPause")
     shop.borealis("snapshot", "create", "shop", "paused")

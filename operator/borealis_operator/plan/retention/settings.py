@@ -38,7 +38,7 @@ class Setting:
     inputs: tuple[str, ...]  # beginnings of field names; while such a field is invalid, the value stays as it is
 
 
-def is_protected(cluster: Cluster) -> bool:
+def _is_protected(cluster: Cluster) -> bool:
     """Return whether deletion protection is on. It counts as on while its field is invalid."""
     return cluster.spec.deletion_protection or "spec.deletionProtection" in cluster.wrong_fields
 
@@ -114,7 +114,7 @@ SETTINGS: Final = (
     Setting(
         field=TTL,
         loss="the cluster is deleted with its data",
-        read=lambda cluster: 0 if is_protected(cluster) else int(cluster.spec.ttl_s),
+        read=lambda cluster: 0 if _is_protected(cluster) or cluster.deleting else int(cluster.spec.ttl_s),
         write=lambda spec, _: spec,  # `plan.cluster.expiry` needs both values
         observe=lambda _: 0,
         keeps_less=lambda new, old: 0 < int(new) < (int(old) or math.inf),

@@ -5,6 +5,7 @@ from borealis_operator.api.errors import KubeError
 from borealis_operator.api.fields import timestamp
 from borealis_operator.render.objects import rfc3339
 
+from ..cluster.test_snapshots import commit, declare, delete
 from ..maintenance.test_serverless import SPEC as SERVERLESS
 from ..maintenance.test_serverless import finish_resume, pause
 from ..reconcile.test_adoption import orphan, recreate
@@ -128,6 +129,17 @@ async def test_no_request_to_apply_maintenance_hastens_it(stage: Stage) -> None:
     await stage.settle()
     assert stage.status["pendingMaintenance"] == []
     await expect_deletion_after_notice(stage, since=edited)
+
+
+async def test_a_deletion_that_waits_gets_no_notice(stage: Stage) -> None:
+    """`borealis delete` lifts the protection, and no edit would keep the cluster afterwards."""
+    await age(stage, {"ttl": "3d", "deletionProtection": True})
+    commit(stage, 0x5000000)
+    declare(stage)
+    await stage.settle()
+    delete(stage)
+    await edit(stage, deletionProtection=False)
+    assert (told(stage)["SnapshotsExist"]["status"], notice(stage)) == ("True", "")
 
 
 async def test_a_stopped_cluster_gets_the_notice(stage: Stage) -> None:
