@@ -7,13 +7,16 @@ class Operation(StrEnum):
     """A planned change of a cluster. Operations that are requested together are admitted in this order."""
 
     CREATE = "create"
+    ADOPTION = "adoption"
     BACKTRACK = "backtrack"
     MAJOR_UPGRADE = "major-upgrade"
+    UPGRADE_CHECK = "upgrade-check"
     REGION_SWITCHOVER = "region-switchover"
     REBUILD = "rebuild"
     SWITCHOVER = "switchover"
     INSTANCE_ROLLOUT = "instance-rollout"
     STORAGE_ROLLOUT = "storage-rollout"
+    RESYNC = "resync"  # a repair: it is shown, and never waits
     STOP = "stop"
     DELETE = "delete"
 

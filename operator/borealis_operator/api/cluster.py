@@ -249,6 +249,11 @@ class Cluster:
         return self.adoption.volume_created if self.adoption else self.created
 
     @property
+    def held_members(self) -> tuple[str, ...]:
+        """Names of the storage nodes with restored disks that stay down until a new epoch has begun."""
+        return self.adoption.held if self.adoption else ()
+
+    @property
     def history_start(self) -> float:
         """Since when the positions that Backtracks recorded are valid. On restored disks, they may mean other data."""
         return self.created if self.adoption and self.adoption.backup_owner else self.volume_created

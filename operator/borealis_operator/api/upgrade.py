@@ -15,6 +15,7 @@ ANNOTATION_CHECK: Final = f"{GROUP}/check-upgrade"
 ANNOTATION_RETRY: Final = f"{GROUP}/retry-upgrade"  # another value repeats an upgrade that has failed or was undone
 ANNOTATION_LEFT: Final = f"{GROUP}/left-behind"  # on a Snapshot: it is taken where the last change of version has left
 UPGRADE, CHECK, CHANGE = "upgrade", "upgradeCheck", "lastVersionChange"  # fields of the status
+INPUTS: Final = "inputDigest"  # in the first two of them
 
 
 class UpgradeStep(StrEnum):
@@ -54,6 +55,7 @@ class UpgradeState:
     expected_s: int = 0  # the downtime by the last rehearsal
     attempts: int = 0  # cut-overs that were begun
     generation: int = 0  # of the spec for which it has failed
+    inputs: str = ""  # a digest of those fields of that spec whose change repeats it
 
     @property
     def to(self) -> str:
@@ -72,6 +74,7 @@ class UpgradeState:
             "expectedDowntimeSeconds": self.expected_s,
             "attempts": self.attempts,
             "observedGeneration": self.generation,
+            INPUTS: self.inputs,
         }
 
 
@@ -100,6 +103,7 @@ def read_upgrade_state(status: Raw, field: str) -> UpgradeState | None:
         expected_s=int(raw.get("expectedDowntimeSeconds", 0)),
         attempts=int(raw.get("attempts", 0)),
         generation=int(raw.get("observedGeneration", 0)),
+        inputs=str(raw.get(INPUTS, "")),
     )
 
 

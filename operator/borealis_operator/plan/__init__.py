@@ -1,9 +1,10 @@
 """Decisions: facts in, actions out. Pure functions: time and entropy come in as facts.
 
-`cluster.assessment.assess` judges everything about a cluster once. Each package then gives steps, conditions
-and events from its own part of the assessment:
+`assessment.assess` judges everything about a cluster once, and `cluster.mode_choice` chooses the mode of the pass. The
+steps of `cluster.steps` then take actions, conditions and events from one package for each feature or component:
 
-cluster > regions | rollout > access > instances > storage > lifecycle
+cluster > adoption | serverless | shutdown > major_upgrade | regions | rollout | snapshots
+        > access > instances > storage > lifecycle
 
 A decision has a reason, which becomes the message of a condition or an event.
 """

@@ -1,18 +1,17 @@
 """`Reconciler.once(key)`: one level-triggered pass over one DBCluster, and when to look again.
 
-A pass observes, assesses once, plans, executes, and reports. It reads everything afresh but `plan.facts.Memory`
-and, in a large Kubernetes cluster, the nodes.
+A pass observes, assesses once, chooses a mode, plans, executes, and reports. It reads everything afresh but
+`plan.facts.Memory` and, in a large Kubernetes cluster, the nodes.
 """
 
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 from weakref import WeakValueDictionary
 
-from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.catalogue import Catalogue
@@ -28,21 +27,27 @@ from borealis_operator.observe.expiry import first_expiry
 from borealis_operator.observe.port import Agents
 from borealis_operator.observe.source import with_origin
 from borealis_operator.observe.surroundings import SurroundingsCache
-from borealis_operator.plan.actions import Action, AskPromotion, InOrder
-from borealis_operator.plan.adoption.ownership import ownership_steps
-from borealis_operator.plan.adoption.record import record_steps
+from borealis_operator.plan.actions import Action, AskPromotion
 from borealis_operator.plan.adoption.restored_disks import (
     explain_comparison,
-    restoration_steps,
-    restrain_pods,
-    suspend_waits,
 )
 from borealis_operator.plan.assessment import Assessment, assess
 from borealis_operator.plan.cluster.failure import failure_steps
-from borealis_operator.plan.cluster.host_labels import with_host_labels
 from borealis_operator.plan.cluster.measures import measure_cluster
+from borealis_operator.plan.cluster.mode_choice import decide_mode
+from borealis_operator.plan.cluster.modes import (
+    Adopting,
+    ChangingVersion,
+    ComparingDisks,
+    Deferred,
+    Mode,
+    Need,
+    Paused,
+    Serving,
+    ShuttingDown,
+)
 from borealis_operator.plan.cluster.pass_plan import plan_pass, plan_report
-from borealis_operator.plan.cluster.shutdown import plan_shutdown, report_shutdown
+from borealis_operator.plan.cluster.step import Pass
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.switchover import Switchover
 from borealis_operator.plan.lifecycle.deletion import (
@@ -50,9 +55,6 @@ from borealis_operator.plan.lifecycle.deletion import (
     removal_begun,
 )
 from borealis_operator.plan.major_upgrade.upgrader import decide_departure
-from borealis_operator.plan.major_upgrade.version_change import version_steps
-from borealis_operator.plan.serverless.activity import find_paused_writer, is_pause_unconfirmed
-from borealis_operator.plan.serverless.pause import plan_pause, report_pause
 from borealis_operator.plan.storage.loans import find_new_borrowers
 from borealis_operator.reconcile import metrics
 from borealis_operator.reconcile.adoption import adopt_volume
@@ -158,57 +160,67 @@ class Reconciler:
         cluster, faults = self._parse(raw)
         if cluster.deleting and removal_begun(cluster.status.raw):
             return INVALID_S
-        gone: OperatorError | None = None
-        if not cluster.status.epoch:
-            try:
-                cluster = await with_origin(self.kube, cluster, self.catalogue)
-            except SourceMissing as error:
-                if not cluster.status.raw.get("engineVersion"):
-                    raise
-                gone = error  # an instance has begun to copy it, and may still succeed; none could begin anew
-        facts = suspend_waits(await self._observe(cluster, faults))
-        if (first := _plan_first(facts)) and not await self._execute(cluster, first, facts.now):
-            return 0.0
-        assessment = assess(facts)
-        shutdown = assessment.storage.agenda.find_running(Operation.DELETE, Operation.STOP)
-        if shutdown and shutdown.kind is Operation.DELETE and not (shutdown.step or awaits_last_commits(raw)):
-            return FAILED_S  # the handler of the deletion removes it
-        if not shutdown and (find_paused_writer(facts) or is_pause_unconfirmed(facts)):
-            return await self._keep_paused(assessment)
-        self._memories.keep_waits(key, assessment.storage.waited, now=self.clock())
-        writer = facts.writer.instance_status if facts.writer else None
-        kinds = [each.kind for each in assessment.storage.agenda.requests] if writer else []
-        self._memories.keep_requested(key, kinds, writer.durable_lsn if writer else 0, now=self.clock())
-        if not shutdown and await self._move_writer(assessment):
-            return 0.0
-        plan = plan_shutdown(assessment, shutdown) if shutdown else plan_pass(assessment)
-        actions = [*with_host_labels(facts, restrain_pods(facts, plan.actions)), *record_steps(facts)]
-        refusal = gone or await self._execute(cluster, actions, facts.now) or explain_comparison(facts)
-        self._wake_borrowers(assessment)
-        report = partial(report_shutdown, operation=shutdown) if shutdown else plan_report
-        refusal = await self._execute(cluster, report(assessment, refusal=refusal), facts.now) or refusal
-        if facts.writer and facts.writer.serves(Role.WRITER):
-            self.writers.keep_writer(key, facts.writer.uid)
-        elif facts.is_secondary:
-            self.writers.forget_writer(key)
-        expiry = first_expiry(facts.objects)
-        metrics.CLUSTERS.count(key, measure_cluster(assessment), expiry=expiry, now=self.wall())
-        delay = max(plan.delay, FAILED_S) if refusal else plan.delay
-        waiting = None if shutdown else await take_snapshots(self.executor, facts)
-        return delay if waiting is None else min(delay, waiting)
+        cluster, missing_source = await self._find_origin(cluster)
+        a = assess(await self._observe(cluster, faults))
+        return await self._act(a, decide_mode(a, has_unsaved_commits=awaits_last_commits(raw)), missing_source)
 
-    async def _keep_paused(self, a: Assessment) -> float:
-        """Do the pass of a cluster whose writer has paused, once the operator has heard it."""
-        facts, cluster = a.facts, a.facts.cluster
-        self.writers.forget_writer(cluster.key)
-        if find_paused_writer(facts) is None:
-            return CONFLICT_S
-        plan = plan_pause(a)
-        refusal = await self._execute(cluster, [*plan.actions, *record_steps(facts)], facts.now)
-        self._wake_borrowers(a)
-        refusal = await self._execute(cluster, report_pause(a, refusal=refusal), facts.now) or refusal
-        metrics.CLUSTERS.count(cluster.key, measure_cluster(a), expiry=first_expiry(facts.objects), now=self.wall())
-        return max(plan.delay, FAILED_S) if refusal else plan.delay
+    async def _find_origin(self, cluster: Cluster) -> tuple[Cluster, SourceMissing | None]:
+        """Add the source to a cluster that has had no writer yet.
+
+        A source that has gone is returned instead of raised if an instance has begun to copy it, and may still succeed.
+        """
+        if cluster.status.epoch:
+            return cluster, None
+        try:
+            return await with_origin(self.kube, cluster, self.catalogue), None
+        except SourceMissing as error:
+            if not cluster.status.raw.get("engineVersion"):
+                raise
+            return cluster, error
+
+    async def _act(self, a: Assessment, mode: Mode, missing_source: SourceMissing | None) -> float:
+        """Do what the mode calls for, and return the delay until the next pass."""
+        match mode:
+            case Deferred():
+                return mode.delay
+            case Adopting() | ChangingVersion():
+                refusal = await self._execute(a.facts.cluster, mode.writes, a.facts.now)
+                return await self._act(a, mode.fallback, missing_source) if refusal else 0.0
+            case Serving() | ComparingDisks() | Paused() | ShuttingDown():
+                p = Pass(assessment=a, mode=mode)
+                self._remember(p)
+                if Need.WRITER in mode.provides and await self._move_writer(a):
+                    return 0.0
+                return await self._run_steps(p, missing_source)
+
+    def _remember(self, p: Pass) -> None:
+        """Keep the waits, the requested operations and the writer for the next passes."""
+        key = p.facts.cluster.key
+        writer = p.facts.writer
+        self._memories.keep_waits(key, p.storage.waited, now=self.clock())
+        if writer and writer.instance_status:
+            kinds = [each.kind for each in p.storage.agenda.requests]
+            self._memories.keep_requested(key, kinds, writer.instance_status.durable_lsn, now=self.clock())
+        else:
+            self._memories.keep_requested(key, (), 0, now=self.clock())
+        if writer and writer.serves(Role.WRITER):
+            self.writers.keep_writer(key, writer.uid)
+        elif p.facts.is_secondary or isinstance(p.mode, Paused):
+            self.writers.forget_writer(key)
+
+    async def _run_steps(self, p: Pass, missing_source: SourceMissing | None) -> float:
+        """Execute the work and then the report, in any mode. Without its source, a new cluster is only reported on."""
+        facts = p.facts
+        execute = partial(self._execute, facts.cluster, now=facts.now)
+        plan = plan_pass(p)
+        refusal = missing_source or await execute(plan.actions) or explain_comparison(facts)
+        self._wake_borrowers(p.assessment)
+        refusal = await execute(plan_report(replace(p, refusal=refusal))) or refusal
+        measures = measure_cluster(p.assessment)
+        metrics.CLUSTERS.count(facts.cluster.key, measures, expiry=first_expiry(facts.objects), now=self.wall())
+        delay = max(plan.delay, FAILED_S) if refusal else plan.delay
+        waiting = await take_snapshots(self.executor, facts) if Need.WRITER in p.mode.provides else None
+        return delay if waiting is None else min(delay, waiting)
 
     def _wake_borrowers(self, a: Assessment) -> None:
         """Wake the clones that wait for a loan of this pass. The operator watches no ConfigMap, so no event would."""
@@ -264,9 +276,3 @@ class Reconciler:
     async def _report_failure(self, raw: Object, error: OperatorError) -> None:
         now = self.wall()
         await self.executor.execute(read_reference(raw), [*failure_steps(raw, error, now=now)], now=now)
-
-
-def _plan_first(facts: Facts) -> list[Action]:
-    """Return the steps on which all other plans rest. They take a pass of their own."""
-    owning = tuple(ownership_steps(facts))
-    return [InOrder(parts=owning)] if owning else [*restoration_steps(facts)] or [*version_steps(facts)]

@@ -7,7 +7,7 @@ Invariants: every quorum that can elect includes the most advanced disk. No memb
 log never goes into the earlier backup, which may have later commits at the same LSNs.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
@@ -17,10 +17,10 @@ from borealis_engine.contract.volume import VolumeConfig, format_lsn
 from borealis_operator.api.adoption import ADOPTION, ANNOTATION_WITHOUT, Adoption, Stage, read_forgone
 from borealis_operator.api.errors import AdoptionPending
 from borealis_operator.api.fields import section
-from borealis_operator.api.names import LABEL_COMPONENT, STORAGE
 from borealis_operator.api.snapshot import pinned_position
-from borealis_operator.plan.actions import Action, Announce, AskPromotion, Create, Delete, InOrder, Patch, Replace
+from borealis_operator.plan.actions import Action, Announce, Delete, InOrder, Patch, Replace
 from borealis_operator.plan.facts import Facts, Volume
+from borealis_operator.plan.idle import end_pods
 from borealis_operator.plan.snapshots.taking import FAILED, SnapshotStatus, render_snapshot_phase
 from borealis_operator.plan.storage.configuration import FORMATTED, known_versions
 from borealis_operator.render.objects import render_volume, rfc3339
@@ -45,29 +45,17 @@ def restoration_steps(facts: Facts) -> Iterator[Action]:
             yield _write_stage(facts, {"stage": Stage.DONE.value, "held": None})
 
 
-def restrain_pods(facts: Facts, actions: Iterable[Action]) -> Iterator[Action]:
-    """Yield the actions of a pass that the present stage allows, and end the storage pods that must stay down."""
+def may_elect(facts: Facts) -> bool:
+    """Return whether pods may run that would lead the volume: not before the least advanced disks are down."""
     adoption = facts.cluster.adoption
     if adoption is None or adoption.stage is Stage.DONE:
-        yield from actions
-        return
-    held = [pod for pod in facts.storage_pods if pod.name in adoption.held]
-    yield from (Delete(kind="Pod", name=pod.name, uid=pod.uid) for pod in held if not pod.terminating)
-    may_elect = adoption.stage is Stage.ELECTING and not held
-    yield from (action for action in actions if _is_allowed(action, adoption, may_elect=may_elect))
+        return True
+    return adoption.stage is Stage.ELECTING and not any(pod.name in adoption.held for pod in facts.storage_pods)
 
 
-def suspend_waits(facts: Facts) -> Facts:
-    """Return facts by which no time has passed, so that `spec.storage.replacementDelay` does not run.
-
-    It does run if the user has given up so many disks that only their replacement can restore the write quorum.
-    """
-    adoption, config = facts.cluster.adoption, facts.volume.config if facts.volume else None
-    if adoption is None or config is None or adoption.stage is Stage.DONE:
-        return facts
-    if len(config.members) - len(adoption.held) < config.write_quorum:
-        return facts
-    return replace(facts, memory=replace(facts.memory, waited={}, elapsed=0.0))
+def held_member_steps(facts: Facts) -> Iterator[Delete]:
+    """End the storage pods that must stay down until a new epoch has begun."""
+    return end_pods(pod for pod in facts.storage_pods if pod.name in facts.cluster.held_members)
 
 
 def explain_comparison(facts: Facts) -> AdoptionPending | None:
@@ -80,15 +68,6 @@ def explain_comparison(facts: Facts) -> AdoptionPending | None:
         f"no instance starts until each restored disk has reported its last commit: waiting for {', '.join(awaited)}; "
         f"if that lasts, see condition StorageHealthy, or give a disk up by listing it in {ANNOTATION_WITHOUT}"
     )
-
-
-def _is_allowed(action: Action, adoption: Adoption, *, may_elect: bool) -> bool:
-    if isinstance(action, InOrder):
-        return all(_is_allowed(part, adoption, may_elect=may_elect) for part in action.parts)
-    if isinstance(action, Create) and action.manifest["kind"] == "Pod":
-        metadata = action.manifest["metadata"]
-        return metadata["name"] not in adoption.held if metadata["labels"][LABEL_COMPONENT] == STORAGE else may_elect
-    return may_elect or not isinstance(action, AskPromotion)
 
 
 def _read_reports(facts: Facts, config: VolumeConfig) -> dict[str, StorageStatus]:

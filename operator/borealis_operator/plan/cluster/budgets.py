@@ -20,7 +20,8 @@ from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.failover import Promote
 from borealis_operator.plan.instances.switchover import Switchover, awaits_successor
-from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.agenda import Removed
+from borealis_operator.plan.lifecycle.only_copy import find_only_copy
 from borealis_operator.plan.storage.eviction import Allowance, allow_storage_evictions
 from borealis_operator.render.budgets import BUDGET, LABEL_EVICTABLE, budget_name, render_budget
 

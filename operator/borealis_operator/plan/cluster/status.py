@@ -18,6 +18,7 @@ from borealis_operator.api.names import (
     writer_service,
 )
 from borealis_operator.api.parameters import ACCEPTED
+from borealis_operator.api.upgrade import CHECK, INPUTS, UPGRADE
 from borealis_operator.plan.access.custom_endpoints import CUSTOM_READY, render_custom_endpoints
 from borealis_operator.plan.access.instance_endpoints import render_instance_endpoints
 from borealis_operator.plan.access.proxy.report import PROXY_READY
@@ -73,7 +74,7 @@ from borealis_operator.plan.rollout.engine_image import find_proven_image, upgra
 from borealis_operator.plan.rollout.pending import render_pending
 from borealis_operator.plan.rollout.storage import STORAGE_UP_TO_DATE, storage_rollout_condition
 from borealis_operator.plan.running import pods_condition
-from borealis_operator.plan.serverless.activity import PAUSE, activity_conditions
+from borealis_operator.plan.serverless.activity import PAUSE, Activity, activity_conditions
 from borealis_operator.plan.serverless.resize import RESIZING, render_capacity, resize_conditions
 from borealis_operator.plan.storage.loans import render_source_status
 from borealis_operator.plan.storage.pages_report import render_volume_status
@@ -137,14 +138,14 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
 )
 
 
-def render_status(a: Assessment, *, trouble: OperatorError | None) -> Mapping[str, Any]:
-    """Return the status of the DBCluster as it should now be; `trouble` is what the pass could not do."""
+def render_status(a: Assessment, *, trouble: OperatorError | None, activity: Activity | None) -> Mapping[str, Any]:
+    """Return the full status. `trouble` is what the pass could not do, and `activity` why it does not pause."""
     facts, cluster, writer = a.facts, a.facts.cluster, a.facts.writer
     epoch = facts.leader.instance_status.epoch if facts.leader and facts.leader.instance_status else 0
     before, outage = cluster.status, name_outage(facts)
     phase = decide_phase(before.phase, before.epoch, writer, database_set=a.access.database_set, outage=outage)
     phase = decide_secondary_phase(facts, outage) if facts.is_secondary else phase
-    confirmed = (require_evidence(facts, each) for each in _conditions(a, trouble))
+    confirmed = (require_evidence(facts, each) for each in _conditions(a, trouble, activity))
     conditions = sorted(confirmed, key=lambda c: ORDER.index(c["type"]))
     used, now = a.storage.space.used, rfc3339(facts.now)
     return {
@@ -212,7 +213,7 @@ def _render_members(a: Assessment) -> list[dict[str, str]]:
     ]
 
 
-def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condition]:
+def _conditions(a: Assessment, trouble: OperatorError | None, activity: Activity | None) -> Iterator[Condition]:
     """Collect the conditions of all rooms."""
     instances = list(instance_conditions(a.instances))
     yield broken_condition(trouble) or _ready_condition(a, next(c for c in instances if c["type"] == WRITER_AVAILABLE))
@@ -223,7 +224,7 @@ def _conditions(a: Assessment, trouble: OperatorError | None) -> Iterator[Condit
     yield from upgrade_conditions(a.facts)
     yield from version_conditions(a.facts, a.storage.agenda)
     yield from delay_conditions(a.storage.agenda)
-    yield from activity_conditions(a)
+    yield from activity_conditions(a.facts, activity)
     yield from resize_conditions(a.facts)
     yield from access_conditions(a.access)
     yield from encryption_conditions(a.facts)
@@ -291,11 +292,17 @@ def status_patch(
     """
     moving = [key for key in ("durableLsn", "volume", "backup", "replication", EARLIEST, LATEST) if key in before]
     moving += [key for key in RECENT_FIELDS if key not in before]
+    moving += [key for key in (UPGRADE, CHECK) if _lacks_only(before.get(key), after.get(key), INPUTS)]
     moving += [SLOTS] if SLOTS not in before or _list_states(before) == _list_states(after) else []
     changed = {k: v for k, v in after.items() if before.get(k) != v}
     settled = changed.keys() - {*moving, "lsnTime"}
     stale = changed.keys() & set(moving) and now - timestamp(before.get("lsnTime")) >= MOVING_EVERY_S
     return changed if settled or (stale and refresh) else {}
+
+
+def _lacks_only(before: Mapping[str, Any] | None, after: Mapping[str, Any] | None, recent: str) -> bool:
+    """Return whether a live object is as it should be, but for a recent field that an older CRD drops."""
+    return before == {key: value for key, value in (after or {}).items() if key != recent}
 
 
 def _list_states(status: Mapping[str, Any]) -> list[tuple[str, str]]:

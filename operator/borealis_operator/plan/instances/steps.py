@@ -29,7 +29,8 @@ from borealis_operator.plan.instances.pod_replacement import plan_replacement, p
 from borealis_operator.plan.instances.quota import Entitlement
 from borealis_operator.plan.instances.settings import withhold_secrets
 from borealis_operator.plan.instances.source_key import source_key_steps
-from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.agenda import Removed
+from borealis_operator.plan.lifecycle.only_copy import find_only_copy
 from borealis_operator.plan.lifecycle.stranded import find_resyncing
 from borealis_operator.plan.rollout.instances import rollout_steps
 from borealis_operator.plan.storage.zones import is_stand_in

@@ -89,8 +89,10 @@ def decide_switchover(
         return _postpone(occasion, condition(SWITCHOVER_READY, False, reason, why), brief=True)
     sound = [p for p in facts.instance_pods if is_sound_reader(p) and p.name not in leaving]
     readers = [p for p in sound if occasion.to in ("", p.instance)]
-    if not readers:
-        return _postpone(occasion, condition(SWITCHOVER_READY, False, "NoSuccessor", _describe_lack(facts, occasion)))
+    only_copy = None if writer.terminating else agenda.find_only_copy(Operation.SWITCHOVER)
+    if only_copy or not readers:
+        lack = only_copy.message if only_copy and readers else _describe_lack(facts, occasion)
+        return _postpone(occasion, condition(SWITCHOVER_READY, False, "NoSuccessor", lack))
     cordoned = {node.name for node in facts.nodes if not node.schedulable}
     chosen = decide_promotion(
         _select_fit(facts, readers) or (readers if writer.terminating else []),

@@ -2,10 +2,30 @@
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Final
 
 from borealis_engine.contract.operations import Operation, WaitReason
 
 from borealis_operator.plan.lifecycle.table import TABLE, Verdict
+
+BACKGROUND: Final = {  # the status names these only while no operation of a lower number runs; others have 0
+    Operation.ADOPTION: 1,
+    Operation.RESYNC: 1,
+    Operation.UPGRADE_CHECK: 2,
+    Operation.INSTANCE_ROLLOUT: 3,
+    Operation.STORAGE_ROLLOUT: 3,
+}
+
+
+class Removed(Enum):
+    """What a step takes away."""
+
+    WRITER = auto()  # its data directory, while a replica or an upgrader takes over
+    INSTANCES = auto()  # the writer, without a successor
+    GATEWAY = auto()  # for good, so that other regions get no further log
+    STORAGE = auto()  # all storage pods, or their disks
+    LOG = auto()  # of a secondary that is rebuilt
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +45,7 @@ class OperationRequest:
     step: str = ""  # empty until it has begun
     blocker: Wait | None = None  # why it could not run even alone; only its verdicts `QUEUE` apply meanwhile
     awaits: Wait | None = None  # what its step waits for while it runs
+    removes: Removed | None = None  # in its next step, which waits while that holds the only copy of a commit
 
     def holds_up(self, kind: Operation) -> bool:
         """Return whether this operation, once admitted, keeps one of `kind` from running."""
@@ -42,8 +63,7 @@ class Agenda:
     @property
     def current(self) -> OperationRequest | None:
         """The operation that the status names: one that runs, else one that cannot begin."""
-        minor = (Operation.INSTANCE_ROLLOUT, Operation.STORAGE_ROLLOUT)
-        return min(self.admitted, key=lambda each: (each.blocker is not None, each.kind in minor), default=None)
+        return min(self.admitted, key=lambda it: (it.blocker is not None, BACKGROUND.get(it.kind, 0)), default=None)
 
     def is_requested(self, kind: Operation) -> bool:
         """Return whether an operation runs or waits."""
@@ -61,6 +81,11 @@ class Agenda:
         if refuser := next((each for each in holders if TABLE[each.kind][kind] is Verdict.REFUSE), None):
             return Wait(WaitReason.REFUSED, f"it is refused because of {refuser.title}")
         return Wait(WaitReason.OPERATION_IN_PROGRESS, f"it waits for {holders[0].title}") if holders else None
+
+    def find_only_copy(self, kind: Operation) -> Wait | None:
+        """Return why the next step of a requested operation would remove the only copy of a commit; else None."""
+        waits = (each.blocker or each.awaits for each in self.requests if each.kind is kind)
+        return next((wait for wait in waits if wait and wait.reason is WaitReason.ONLY_COPY), None)
 
     @property
     def waits(self) -> dict[Operation, Wait]:

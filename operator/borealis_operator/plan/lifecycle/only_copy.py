@@ -1,10 +1,10 @@
 """Decide whether a step would remove the only copy of an acknowledged commit.
 
-Stop, deletion, rollout, rebuild and the disruption budgets ask before they act. A backup or a secondary counts as a
-copy only once it has reported an end of the log that an election has fixed.
+Each requested operation declares what it removes, and `requests.list_requests` asks for all of them. The disruption
+budgets ask too. A backup or a secondary counts as a copy only once it has reported an end of the log that an election
+has fixed.
 """
 
-from enum import Enum, auto
 from typing import Final, assert_never
 
 from borealis_engine.contract.mandates import has_whole_log
@@ -14,7 +14,7 @@ from borealis_engine.contract.status import BackupStatus, InstanceStatus, Role
 
 from borealis_operator.api.snapshot import pinned_position
 from borealis_operator.plan.facts import Facts, Requested
-from borealis_operator.plan.lifecycle.agenda import Wait
+from borealis_operator.plan.lifecycle.agenda import Removed, Wait
 from borealis_operator.plan.lifecycle.stranded import find_resyncing
 
 # Such a secondary may have all of the log, and yet be unable to take over without its primary
@@ -23,20 +23,15 @@ PATIENCE_S: Final = 120.0  # for a replica that is silent or starting, so that i
 UNREPLAYED: Final = Wait(WaitReason.ONLY_COPY, "no replica has replayed the latest commits yet")
 
 
-class Removed(Enum):
-    """What a step takes away."""
-
-    WRITER = auto()  # its data directory
-    GATEWAY = auto()  # for good, so that other regions get no further log
-    STORAGE = auto()  # all storage pods, or their disks
-    LOG = auto()  # of a secondary that is rebuilt
-
-
-def find_only_copy(facts: Facts, removed: Removed, *, backup: BackupStatus | None = None) -> Wait | None:
-    """Return why the step has to wait; None if it loses nothing. `backup` is how far the backup reaches."""
+def find_only_copy(
+    facts: Facts, removed: Removed, *, kind: Operation = Operation.STOP, backup: BackupStatus | None = None
+) -> Wait | None:
+    """Return why a step of `kind` has to wait; None if it loses nothing. `backup` is how far the backup reaches."""
     match removed:
         case Removed.WRITER:
             return _check_replicas(facts)
+        case Removed.INSTANCES:
+            return _find_unreplayed(facts, kind)
         case Removed.GATEWAY:
             return _check_secondaries(facts)
         case Removed.STORAGE:
@@ -47,7 +42,7 @@ def find_only_copy(facts: Facts, removed: Removed, *, backup: BackupStatus | Non
             assert_never(removed)
 
 
-def find_unreplayed(facts: Facts, kind: Operation) -> Wait | None:
+def _find_unreplayed(facts: Facts, kind: Operation) -> Wait | None:
     """Return why the writer must not end without a successor: a failure of replay is known, or may be yet to show.
 
     The operation does not wait for commits from after its request.
@@ -75,7 +70,7 @@ def _recall_writer(facts: Facts) -> InstanceStatus | None:
 def check_deletion(facts: Facts) -> Wait | None:
     """Return why a backup or another region could not use all commits. Only the cluster can recover its log."""
     if facts.writer or facts.is_secondary or find_resyncing(facts):
-        return find_unreplayed(facts, Operation.DELETE)
+        return _find_unreplayed(facts, Operation.DELETE)
     if facts.has_stopped_replay:
         remedy = "set spec.stopped to false, then see" if facts.cluster.spec.stopped else "see"
         return Wait(WaitReason.ONLY_COPY, f"replay has stopped without a writer ({remedy} condition ReplayRunning)")
@@ -85,11 +80,9 @@ def check_deletion(facts: Facts) -> Wait | None:
     return None
 
 
-def check_restart(facts: Facts) -> Wait | None:
-    """Return why a rollout must not restart the writer. With readers, the switchover waits for one to catch up."""
-    if len(facts.instance_pods) > 1:
-        return _check_replicas(facts)
-    return find_unreplayed(facts, Operation.INSTANCE_ROLLOUT)
+def find_removed_by_restart(facts: Facts) -> Removed:
+    """Return what a rollout takes away with the writer. With readers, the switchover waits for one to catch up."""
+    return Removed.WRITER if len(facts.instance_pods) > 1 else Removed.INSTANCES
 
 
 def _check_replicas(facts: Facts) -> Wait | None:

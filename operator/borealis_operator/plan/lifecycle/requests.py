@@ -3,20 +3,22 @@
 Steps are read from the conditions and the volume's configuration, so another operator resumes where this one ends.
 """
 
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from borealis_engine.contract.mandates import find_obstacle
 from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState, UnfitReason, read_unfit_reason
-from borealis_engine.contract.status import Role
+from borealis_engine.contract.status import InstanceStatus, Role
 
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.failover import IN_PROGRESS, REQUEST, FailoverReason, read_last_failover
 from borealis_operator.api.names import CREATING, STOPPED
 from borealis_operator.api.pods.gateway import FIELD, GlobalSpec
+from borealis_operator.plan.adoption.request import find_adoption_request
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait
+from borealis_operator.plan.lifecycle.agenda import OperationRequest, Removed, Wait
 from borealis_operator.plan.lifecycle.deletion import (
     INCOMPLETE,
     REMOVING,
@@ -25,10 +27,10 @@ from borealis_operator.plan.lifecycle.deletion import (
     deletion_conditions,
     service_ended,
 )
-from borealis_operator.plan.lifecycle.only_copy import Removed, check_restart, find_only_copy, find_unreplayed
+from borealis_operator.plan.lifecycle.only_copy import find_only_copy, find_removed_by_restart
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
-from borealis_operator.plan.major_upgrade.request import find_upgrade_request
+from borealis_operator.plan.major_upgrade.request import find_check_request, find_upgrade_request
 from borealis_operator.plan.restarts import SCHEDULED
 
 REPLICATING, BACKING_UP, TERMINATING = "replicating", "backing-up", "terminating"  # steps of a deletion or a stop
@@ -41,20 +43,35 @@ _OF_PEER: Final[dict[str, WaitReason]] = {
 
 
 def list_requests(facts: Facts) -> list[OperationRequest]:
-    """Return at most one request of each kind."""
+    """Return at most one request of each kind. Each waits while its next step would remove the only copy."""
     found = (
         _find_creation(facts),
+        find_adoption_request(facts),
         _find_backtrack(facts),
         find_upgrade_request(facts),
+        find_check_request(facts),
         facts.regions and _find_region_switchover(facts, facts.regions),
         _find_rebuild(facts),
         _find_switchover(facts),
         _find_rollout(facts, Operation.INSTANCE_ROLLOUT, "InstancesUpToDate"),
         _find_rollout(facts, Operation.STORAGE_ROLLOUT, "StorageUpToDate"),
+        _find_resync(facts),
         _find_stop(facts),
         _find_deletion(facts),
     )
-    return [each for each in found if each]
+    return [_guard_only_copy(facts, each) for each in found if each]
+
+
+def _guard_only_copy(facts: Facts, request: OperationRequest) -> OperationRequest:
+    """A blocker with a specific reason stays, since the user has to resolve that one too."""
+    wait = request.removes and find_only_copy(facts, request.removes, kind=request.kind)
+    if not wait:
+        return request
+    if request.step:
+        return replace(request, awaits=wait)
+    if request.blocker is None or request.blocker.reason is WaitReason.NOT_READY:
+        return replace(request, blocker=wait)
+    return request
 
 
 def read_global(facts: Facts) -> GlobalSpec | None:
@@ -114,7 +131,7 @@ def _find_region_switchover(facts: Facts, known: GlobalConfig) -> OperationReque
         return None
     target, obstacle = seen.find_peer(asked.request.primary), find_obstacle(known, asked.request.primary, seen)
     reason = _OF_PEER.get(read_unfit_reason(target.report if target else None), WaitReason.PEER_NOT_READY)
-    return request(blocker=Wait(reason, obstacle) if obstacle else find_only_copy(facts, Removed.WRITER))
+    return request(blocker=Wait(reason, obstacle) if obstacle else None, removes=Removed.WRITER)
 
 
 def _find_rebuild(facts: Facts) -> OperationRequest | None:
@@ -123,14 +140,10 @@ def _find_rebuild(facts: Facts) -> OperationRequest | None:
         return None
     request = partial(OperationRequest, kind=Operation.REBUILD, title="the rebuild of this secondary")
     if seen and seen.state in (RelayState.DIVERGED, RelayState.OUTDATED):
-        return request(
-            step="preserving", awaits=find_only_copy(facts, Removed.LOG) or _cite(facts, "GlobalReplication")
-        )
-    return (
-        request(step="seeding", awaits=_cite(facts, "GlobalReplication"))
-        if known.rebuilds and not known.seeded
-        else None
-    )
+        return request(step="preserving", awaits=_cite(facts, "GlobalReplication"), removes=Removed.LOG)
+    if known.rebuilds and not known.seeded:
+        return request(step="seeding", awaits=_cite(facts, "GlobalReplication"))
+    return None
 
 
 def _find_switchover(facts: Facts) -> OperationRequest | None:
@@ -140,9 +153,15 @@ def _find_switchover(facts: Facts) -> OperationRequest | None:
         begun = (last.reason, last.status) == (FailoverReason.REQUESTED, IN_PROGRESS)
         return request(step="promoting") if begun and facts.now - last.started < SWITCHOVER_S else None
     valid = not any(field.startswith(REQUEST) for field in facts.cluster.wrong_fields)  # `to` may be left out
-    if asked and valid and asked.epoch == writer.instance_status.epoch and asked.to != writer.instance:
-        return request(blocker=_cite(facts, "SwitchoverReady"))
+    if asked and valid and _is_writer_of(writer.instance_status, asked.epoch) and asked.to != writer.instance:
+        return request(blocker=_cite(facts, "SwitchoverReady"), removes=Removed.WRITER)
     return None
+
+
+def _is_writer_of(writer: InstanceStatus, epoch: int) -> bool:
+    """A paused writer resumes in the next epoch. That does not carry out a request to end its earlier one."""
+    has_resumed = writer.promoted is not None and writer.promoted.resumed
+    return writer.epoch == epoch or (has_resumed and writer.epoch == epoch + 1)
 
 
 def _find_rollout(facts: Facts, kind: Operation, up_to_date: str) -> OperationRequest | None:
@@ -150,9 +169,20 @@ def _find_rollout(facts: Facts, kind: Operation, up_to_date: str) -> OperationRe
     written = facts.cluster.status.condition(up_to_date)
     if written.get("status") != "False" or written["reason"] == SCHEDULED:
         return None
-    only_copy = check_restart(facts) if kind is Operation.INSTANCE_ROLLOUT else None
-    awaits = only_copy or _cite(facts, up_to_date) if written["reason"] == "Waiting" else None
-    return OperationRequest(kind=kind, title="the rolling restart", step="restarting", awaits=awaits)
+    request = partial(OperationRequest, kind=kind, title="the rolling restart", step="restarting")
+    if written["reason"] != "Waiting":
+        return request()
+    removes = find_removed_by_restart(facts) if kind is Operation.INSTANCE_ROLLOUT else None
+    return request(awaits=_cite(facts, up_to_date), removes=removes)
+
+
+def _find_resync(facts: Facts) -> OperationRequest | None:
+    """It is an operation from the writer's first answer on; `plan.cluster.resync` asks for it."""
+    answers = (pod.instance_status.resync for pod in facts.instance_pods if pod.instance_status)
+    if (resync := next(filter(None, answers), None)) is None:
+        return None
+    step = "copying" if resync.running else "preparing"
+    return OperationRequest(kind=Operation.RESYNC, title="the resynchronization of the replicas", step=step)
 
 
 def _find_stop(facts: Facts) -> OperationRequest | None:
@@ -166,10 +196,11 @@ def _find_stop(facts: Facts) -> OperationRequest | None:
     can_take = facts.leader is not None and facts.leader.serves(Role.WRITER, Role.GATEWAY) and not facts.awaits_seed
     if due := [each.name for each in facts.snapshots if each.is_due and can_take]:
         return request(blocker=Wait(WaitReason.SNAPSHOT_PENDING, f"it waits for Snapshot {due[0]}"))
-    return request(blocker=find_unreplayed(facts, Operation.STOP))
+    return request(removes=Removed.INSTANCES)
 
 
 def _find_deletion(facts: Facts) -> OperationRequest | None:
+    """Conditions guard the only copy here, because they keep the disks and a user can give the commits up."""
     if not facts.cluster.deleting:
         return None
     request = partial(OperationRequest, kind=Operation.DELETE, title="the deletion of the cluster")

@@ -16,21 +16,25 @@ class Verdict(StrEnum):
     PREEMPT = "pre-empt"  # it runs, and its own row applies to the other one
 
 
-# A row is the running operation. The columns are the requested ones, in the order of the rows.
+# A row is the running operation. The columns are the requested ones, in the order of the rows; `pre` is "pre-empt".
 # Nothing may hold up `delete`: only the conditions in `deletion` keep the disks of a deleted cluster.
+# Nor may anything hold up `adoption` and `resync`, which have begun as soon as they are found.
 _ROWS: Final = """
-                   create  backtrack  upgrade   region    rebuild  switchover  instances  storage  stop      delete
-create             go      wait       wait      wait      go       wait        go         go       wait      pre-empt
-backtrack          wait    go         wait      wait      wait     wait        wait       wait     wait      pre-empt
-major-upgrade      wait    wait       go        wait      wait     wait        wait       wait     wait      pre-empt
-region-switchover  wait    refuse     wait      go        wait     wait        wait       wait     queue     go
-rebuild            go      refuse     wait      wait      go       wait        go         go       pre-empt  pre-empt
-switchover         wait    wait       wait      pre-empt  wait     go          wait       wait     pre-empt  pre-empt
-instance-rollout   go      pre-empt   pre-empt  pre-empt  go       pre-empt    go         go       pre-empt  pre-empt
-storage-rollout    go      pre-empt   pre-empt  pre-empt  go       pre-empt    go         go       pre-empt  pre-empt
-stop               wait    refuse     wait      wait      wait     refuse      queue      queue    go        pre-empt
-delete             refuse  refuse     refuse    go        refuse   queue       queue      queue    refuse    go
-"""
+                   create  adopt  back    upgrade  check   region  rebuild  switch  inst.  stor.  resync  stop    delete
+create             go      go     wait    wait     wait    wait    go       wait    go     go     go      wait    pre
+adoption           go      go     refuse  wait     wait    wait    wait     wait    go     go     go      go      go
+backtrack          wait    pre    go      wait     wait    wait    wait     wait    wait   wait   go      wait    pre
+major-upgrade      wait    pre    wait    go       wait    wait    wait     wait    wait   wait   go      wait    pre
+upgrade-check      pre     pre    pre     wait     go      pre     pre      go      go     go     go      pre     pre
+region-switchover  wait    pre    refuse  wait     wait    go      wait     wait    wait   wait   go      queue   go
+rebuild            go      pre    refuse  wait     wait    wait    go       wait    go     go     go      pre     pre
+switchover         wait    pre    wait    wait     go      pre     wait     go      wait   wait   go      pre     pre
+instance-rollout   go      go     pre     pre      go      pre     go       pre     go     go     go      pre     pre
+storage-rollout    go      go     pre     pre      go      pre     go       pre     go     go     go      pre     pre
+resync             go      go     go      go       go      go      go       go      go     go     go      go      go
+stop               wait    go     refuse  wait     wait    wait    wait     refuse  queue  queue  go      go      pre
+delete             refuse  go     refuse  refuse   refuse  go      refuse   queue   queue  queue  go      refuse  go
+""".replace(" pre", " pre-empt")
 TABLE: Final = {
     Operation(running): dict(zip(Operation, map(Verdict, verdicts), strict=True))
     for running, *verdicts in map(str.split, _ROWS.strip().splitlines()[1:])

@@ -30,9 +30,11 @@ from borealis_operator.plan.major_upgrade.drain import (
     lacks_drain_rehearsal,
 )
 from borealis_operator.plan.major_upgrade.request import (
+    UNASSIGNED,
     Assignment,
+    digest_inputs,
     explain_missing_image,
-    find_assignment,
+    find_admitted_assignment,
     find_departure,
     find_leading_upgrader,
     find_state,
@@ -74,9 +76,10 @@ def _advance(facts: Facts, agenda: Agenda, field: str, state: UpgradeState) -> U
             if hold
             else _rehearse(facts, state, "the cut-over is due, so the rehearsal is repeated")
         )
-    assignment = find_assignment(facts)
+    assignment = find_admitted_assignment(facts, agenda)
     if assignment is None or assignment.field != field:
-        return _rehearse(facts, state, "it waits until the cluster serves, and has no other use for the upgrader")
+        wait = agenda.find_wait(Operation.UPGRADE_CHECK) if field == CHECK else None
+        return _rehearse(facts, state, wait.message if wait else UNASSIGNED)
     if (status := assignment.status) is None:
         is_undecided = find_leading_upgrader(facts) or (assignment.pod and assignment.pod.runs_unheard)
         return state if is_undecided and state.message else _rehearse(facts, state, _describe_start(facts, assignment))
@@ -114,6 +117,9 @@ def _conclude_check(facts: Facts, state: UpgradeState, status: UpgraderStatus) -
 
 def _await_turn(facts: Facts, agenda: Agenda, state: UpgradeState, status: UpgraderStatus) -> UpgradeState:
     if state.step is UpgradeStep.SWITCHING:
+        only_copy = agenda.find_only_copy(Operation.MAJOR_UPGRADE)
+        if only_copy and status.stage is UpgraderStage.READY and not find_departure(facts, status):
+            return replace(state, step=UpgradeStep.WAITING, message=only_copy.message, attempts=state.attempts - 1)
         return replace(state, message=status.message or "the writer completes its transactions")
     if hold := _describe_hold(facts):
         return replace(state, step=UpgradeStep.SCHEDULED, message=hold)
@@ -125,7 +131,8 @@ def _await_turn(facts: Facts, agenda: Agenda, state: UpgradeState, status: Upgra
 
 def _describe_hold(facts: Facts) -> str:
     """A version that was asked for at the creation, as for a clone, waits for no window."""
-    hold = describe_hold(facts) if facts.cluster.generation > 1 else ""
+    is_from_creation = facts.cluster.generation == 1 and facts.cluster.adoption is None
+    hold = "" if is_from_creation else describe_hold(facts)
     return hold and f"the cut-over {hold}"
 
 
@@ -147,7 +154,12 @@ def _rehearse(facts: Facts, state: UpgradeState, message: str) -> UpgradeState:
 def _fail(facts: Facts, state: UpgradeState, *obstacles: str) -> UpgradeState:
     message = f"the database is unchanged: {obstacles[0]}"
     return replace(
-        state, step=UpgradeStep.FAILED, message=message, obstacles=obstacles, generation=facts.cluster.generation
+        state,
+        step=UpgradeStep.FAILED,
+        message=message,
+        obstacles=obstacles,
+        generation=facts.cluster.generation,
+        inputs=digest_inputs(facts),
     )
 
 

@@ -3,6 +3,8 @@
 Invariant: the task follows from statuses that are written. So a pass that fails, or a new operator, finds the same one.
 """
 
+import hashlib
+import json
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -21,7 +23,7 @@ from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeS
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.parameter_values import choose_values
-from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait
+from borealis_operator.plan.lifecycle.agenda import Agenda, OperationRequest, Removed, Wait
 from borealis_operator.plan.major_upgrade.drain import (
     CONFIRMING,
     explain_drain_blocker,
@@ -32,6 +34,7 @@ from borealis_operator.render.secrets import render_extensions
 from borealis_operator.render.upgrader import render_task
 
 SILENT_S: Final = 20.0  # after which an upgrader counts as lost; a busy one may be silent for seconds
+UNASSIGNED: Final = "it waits until the cluster serves, and has no other use for the upgrader"
 WITH_UPGRADER: Final = (UpgradeStep.REHEARSING, UpgradeStep.WAITING, UpgradeStep.SWITCHING)
 
 
@@ -60,8 +63,33 @@ def find_state(facts: Facts, field: str) -> UpgradeState | None:
         return known if is_done or (is_checked and known and known.step.is_final) else None
     if known is None or known.request != asked or known.step.has_changed_version:
         return UpgradeState(request=asked)
-    is_retried = field == UPGRADE and known.step is UpgradeStep.FAILED and known.generation != cluster.generation
-    return UpgradeState(request=asked) if is_retried else known
+    return _retry_if_corrected(facts, known) if field == UPGRADE and known.step is UpgradeStep.FAILED else known
+
+
+def _retry_if_corrected(facts: Facts, failed: UpgradeState) -> UpgradeState:
+    """Repeat a failed upgrade only for a change of its inputs: each cut-over costs clients an outage.
+
+    An autoscaler changes the generation too. Without a recorded digest, only the annotation repeats the upgrade.
+    """
+    cluster = facts.cluster
+    if cluster.wrong_fields:
+        return failed
+    if failed.generation == cluster.generation:
+        return replace(failed, inputs=failed.inputs or digest_inputs(facts))  # release 0.3.0 recorded none
+    is_corrected = failed.inputs not in ("", digest_inputs(facts))
+    return UpgradeState(request=failed.request) if is_corrected else failed
+
+
+def digest_inputs(facts: Facts) -> str:
+    """Return a digest of the fields of the spec on which the outcome of an upgrade depends."""
+    spec = facts.cluster.spec
+    inputs = {
+        "parameters": dict(spec.parameters),
+        "extensions": render_extensions(facts.cluster),
+        "audit": spec.log_export is not None and spec.log_export.audit is not None,
+        "instance": (spec.instance_class, spec.resources.cpu, spec.resources.memory, spec.scratch.size),
+    }
+    return hashlib.sha256(json.dumps(inputs, sort_keys=True).encode()).hexdigest()[:16]
 
 
 def is_switching(facts: Facts) -> bool:
@@ -167,10 +195,29 @@ def find_upgrade_request(facts: Facts) -> OperationRequest | None:
         return None
     request = OperationRequest(kind=Operation.MAJOR_UPGRADE, title=f"the upgrade to {state.to}")
     if state.step is UpgradeStep.SWITCHING:
-        return replace(request, step=state.step.value)
+        return replace(request, step=state.step.value, removes=Removed.WRITER)
     if state.step is UpgradeStep.WAITING:
-        return replace(request, blocker=_find_blocker(facts))
+        return replace(request, blocker=_find_blocker(facts), removes=Removed.WRITER)
     return replace(request, step=state.step.value, blocker=Wait(WaitReason.NOT_READY, state.message))
+
+
+def find_check_request(facts: Facts) -> OperationRequest | None:
+    """Return the check of an upgrade as an operation. It has begun once the upgrader has no other task."""
+    state = find_state(facts, CHECK)
+    if state is None or state.step.is_final:
+        return None
+    request = OperationRequest(kind=Operation.UPGRADE_CHECK, title=f"the check of the upgrade to {state.to}")
+    task = _choose_task(facts)
+    if task is None or task.field != CHECK:
+        return replace(request, blocker=Wait(WaitReason.NOT_READY, UNASSIGNED))
+    return replace(request, step=state.step.value)
+
+
+def find_admitted_assignment(facts: Facts, agenda: Agenda) -> Assignment | None:
+    """Return what the upgrader is to do now. A check has none while another operation holds it up."""
+    assignment = find_assignment(facts)
+    is_held = assignment is not None and assignment.field == CHECK and agenda.find_wait(Operation.UPGRADE_CHECK)
+    return None if is_held else assignment
 
 
 def _find_blocker(facts: Facts) -> Wait | None:

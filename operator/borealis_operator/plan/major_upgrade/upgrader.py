@@ -22,6 +22,7 @@ from borealis_operator.plan.major_upgrade.drain import is_drain_rehearsal_due
 from borealis_operator.plan.major_upgrade.request import (
     SILENT_S,
     Assignment,
+    find_admitted_assignment,
     find_assignment,
     find_cutover_epoch,
     find_departure,
@@ -36,7 +37,9 @@ from borealis_operator.render.upgrader import render_upgrader_pod
 
 def upgrader_steps(a: InstancesAssessment) -> Iterator[Action]:
     """Ask for the cut-over if it is due, delete pods that are lost or have no task, and make a missing one."""
-    facts, config, assignment = a.facts, a.storage.configuration.config, find_assignment(a.facts)
+    facts = a.facts
+    config = a.storage.configuration.config
+    assignment = find_admitted_assignment(facts, a.storage.agenda)
     if assignment and assignment.pod and assignment.status and (epoch := find_cutover_epoch(facts, assignment)):
         yield AskCutover(pod=assignment.pod, request=CutoverRequest(attempt=assignment.status.attempt, epoch=epoch))
     if assignment:
@@ -62,7 +65,8 @@ def decide_departure(a: InstancesAssessment) -> AskDeparture | None:
         is_due = assignment.field == UPGRADE and is_switching(facts)
     else:  # the writer has looked the Backtrack up in the history, which may have it already
         is_due = bool((answer := writer.instance_status.backtrack) and answer.major)
-    if not (is_due and a.storage.agenda.find_running(Operation.MAJOR_UPGRADE, Operation.BACKTRACK)):
+    operation = a.storage.agenda.find_running(Operation.MAJOR_UPGRADE, Operation.BACKTRACK)
+    if not is_due or operation is None or a.storage.agenda.find_only_copy(operation.kind):
         return None
     return AskDeparture(pod=writer, request=DepartureRequest(attempt=status.attempt, drains=bool(assignment.field)))
 

@@ -16,9 +16,9 @@ from borealis_engine.contract.regions import GlobalConfig, RegionReport, RelaySt
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.agenda import Agenda, Removed
 from borealis_operator.plan.lifecycle.deletion import NOT_CAUGHT_UP, UNREPLICATED, describe_skip
-from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy, wants_backup
+from borealis_operator.plan.lifecycle.only_copy import find_only_copy, wants_backup
 
 NOTICE_S: Final = 2.0  # for a gateway to send its report; the time of a condition is rounded down to a second
 PATIENCE_S: Final = 10.0  # for a gateway that does not take the configuration

@@ -18,7 +18,8 @@ from borealis_operator.api.pods.containers import read_variable
 from borealis_operator.api.snapshot import Snapshot, pinned_position
 from borealis_operator.plan.actions import Action, Announce, Create, Delete, Patch
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy
+from borealis_operator.plan.lifecycle.agenda import Removed
+from borealis_operator.plan.lifecycle.only_copy import find_only_copy
 from borealis_operator.render.objects import render_diverged_snapshot
 
 STORING_S: Final = 120.0  # seconds after a Snapshot was taken for which a rebuild waits for the backup to keep it

@@ -30,7 +30,7 @@ from borealis_operator.plan.instances.settings import restart_names
 from borealis_operator.plan.instances.sizing import Size
 from borealis_operator.plan.instances.switchover import is_restarted_by_switchover
 from borealis_operator.plan.lifecycle.agenda import Agenda
-from borealis_operator.plan.lifecycle.only_copy import check_restart
+from borealis_operator.plan.lifecycle.only_copy import find_only_copy, find_removed_by_restart
 from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_upgrade
 from borealis_operator.render.pods import request_instance_pod
 
@@ -224,7 +224,7 @@ def _find_obstacle(facts: Facts, entitlements: Sequence[Entitlement], heard: int
         return "waits for the gateway" if facts.is_secondary else "waits for a writer"
     if heard < facts.write_quorum:
         return f"waits for {facts.write_quorum} storage nodes to answer, {heard} do"
-    if only_copy := check_restart(facts):
+    if only_copy := find_only_copy(facts, find_removed_by_restart(facts), kind=Operation.INSTANCE_ROLLOUT):
         return f"waits because {only_copy.message}"
     return _find_unrest(facts, entitlements)
 

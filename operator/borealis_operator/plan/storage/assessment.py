@@ -13,7 +13,7 @@ from borealis_operator.plan.storage.membership import decide_membership
 from borealis_operator.plan.storage.pages import KeptPages, judge_pages
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.space import Space, judge_space
-from borealis_operator.plan.storage.waiting import count_waits
+from borealis_operator.plan.storage.waiting import count_waits, recall_waits
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +54,7 @@ def assess_storage(facts: Facts, agenda: Agenda) -> StorageAssessment:
     writer_heard = facts.leader is not None and facts.leader.instance_status is not None
     page_nodes = tuple(judge_member(facts, node, pages=True) for node in (config.page_nodes if config else ()))
     others = (*([joining] if joining else []), *page_nodes)
-    waited = count_waits(members, others, facts.memory, heard=heard, delay=delay, writer_heard=writer_heard)
+    waited = count_waits(members, others, recall_waits(facts), heard=heard, delay=delay, writer_heard=writer_heard)
     members = tuple(_with_wait(health, waited) for health in members)
     page_nodes = tuple(_with_wait(health, waited) for health in page_nodes)
     joining = _with_wait(joining, waited) if joining else None

@@ -39,11 +39,11 @@ def _keep_member(a: StorageAssessment, member: Member, config: VolumeConfig) -> 
     """Make a missing claim or pod of one member; a pod that has ended for good is deleted, and made by a later pass.
 
     No claim is made once the volume is sealed: an empty disk cannot be the member that was lost with the old one.
-    Without an engine image no pod is made, and none is deleted for another one.
+    Without an engine image no pod is made, and none is deleted for another one. Nor is one made for a held member.
     """
     if not config.sealed and a.facts.claim(member.name) is None:
         yield Create(manifest=render_pvc(a.facts.cluster, member))
-    if not a.facts.cluster.spec.image:
+    if not a.facts.cluster.spec.image or member.name in a.facts.cluster.held_members:
         return
     pod = next((p for p in a.facts.storage_pods if p.name == member.name), None)
     if pod is None and (not config.sealed or _has_disk(a, member)):

@@ -10,7 +10,8 @@ from typing import Any, Final
 from borealis_engine.contract.status import StorageState
 from borealis_engine.contract.volume import MemberId, majority
 
-from borealis_operator.plan.facts import Memory, Waited
+from borealis_operator.api.adoption import Stage
+from borealis_operator.plan.facts import Facts, Memory, Waited
 from borealis_operator.plan.storage.member_health import Fate, MemberHealth, shared_cause
 
 PAYBACK: Final = 10  # seconds of slowness that a member pays back in each second in which it is in time
@@ -48,6 +49,18 @@ def count_waits(
             slow_s=min(slow, 2 * delay),  # enough to be replaced, and no long debt after that
         )
     return waits
+
+
+def recall_waits(facts: Facts) -> Memory:
+    """Return the memory from which the waits continue. No time counts until restored disks have elected a writer.
+
+    It does count if the user has given up so many disks that only their replacement can restore the write quorum.
+    """
+    adoption = facts.cluster.adoption
+    is_restoring = adoption is not None and adoption.stage is not Stage.DONE
+    if is_restoring and facts.member_count - len(facts.cluster.held_members) >= facts.write_quorum:
+        return Memory()
+    return facts.memory
 
 
 def read_waits(status: Mapping[str, Any]) -> dict[MemberId, Waited]:

@@ -7,10 +7,20 @@ from functools import partial
 from typing import Any
 
 from borealis_engine.contract.regions import GlobalConfig, RelayState
-from borealis_engine.contract.status import BacktrackStage, BackupStatus, InstanceStatus, Role
+from borealis_engine.contract.serverless import PauseState, ServerlessStatus
+from borealis_engine.contract.status import (
+    BacktrackStage,
+    BackupStatus,
+    InstanceStatus,
+    ResyncStatus,
+    Role,
+    StorageStatus,
+)
 from borealis_engine.contract.volume import format_lsn
 from borealis_operator.api.snapshot import parse_snapshot
+from borealis_operator.api.upgrade import ANNOTATION_CHECK
 from borealis_operator.kube.testing import Crash
+from borealis_operator.observe.testing import PROMOTION
 from borealis_operator.observe.testing_gateways import LOG_BEGINS
 from borealis_operator.plan.storage.pins import backup_pin_name
 from borealis_operator.reconcile.removal import Remover
@@ -18,12 +28,14 @@ from borealis_operator.render.objects import rfc3339
 
 from ..cluster.test_final_backup import CLAIM, SKIP, metadata
 from ..cluster.test_source import put
+from ..reconcile.test_adoption import ID, orphan, recreate
 from ..regions.linked import BACKUP, VOLUME, ask, copy_stage, gateways, join, place, spec_of
-from ..stage import KEY, Stage, change, make_stage
+from ..stage import KEY, Stage, change, make_stage, report_storage
 
 COMMIT = 0x100  # bytes of log
 SPEC = {"readers": 1, "backtrackWindow": 1}
-AT_REST: dict[tuple[int, bool], list[Stage]] = {}
+SERVERLESS = {"maxCapacity": 4, "secondsUntilAutoPause": 60, "secondsUntilDeepPause": 3600}
+AT_REST: dict[tuple[int, bool, bool], list[Stage]] = {}
 
 
 @dataclass(repr=False, eq=False)
@@ -36,6 +48,7 @@ class Region:
     rebuilds: int = 0
     store_works: bool = True
     backtracks_end: bool = True
+    resyncs_end: bool = True
     gone: bool = False
     _parsed: tuple[object, GlobalConfig | None] = (None, None)
 
@@ -81,9 +94,78 @@ class Region:
             stage.kube.crash_after = None
             stage.restart_operator()
 
-    def run_agents(self) -> None:
-        """Finish lost campaigns, backtracks and backups, which `FakeWorld` leaves to the tests."""
+    @property
+    def instances(self) -> dict[str, InstanceStatus]:
+        """The statuses of writer and readers, by the uid of their pods."""
+        statuses = self.stage.world.statuses.items()
+        return {uid: it for uid, it in statuses if isinstance(it, InstanceStatus) and "instance" in it.name}
+
+    def diverge_readers(self, tables: tuple[str, ...]) -> None:
+        readers = {uid: it for uid, it in self.instances.items() if it.role is Role.READER}
+        self.stage.world.statuses |= {uid: replace(it, differing=tables) for uid, it in readers.items()}
+
+    def stop_replay(self) -> None:
+        """Have readers and materializer fail at the same record."""
+        statuses = self.stage.world.statuses
+        for uid, it in statuses.items():
+            if isinstance(it, InstanceStatus) and it.role in (Role.READER, Role.MATERIALIZER):
+                statuses[uid] = replace(it, replay_error="error 1032", stranded=True)
+
+    def resume_replay(self) -> None:
+        statuses = self.stage.world.statuses
+        for uid, it in statuses.items():
+            if isinstance(it, InstanceStatus):
+                statuses[uid] = replace(it, replay_error="", stranded=False, differing=(), resync=None)
+
+    def end_sessions(self) -> None:
+        for uid, it in self.instances.items():
+            if it.serverless and it.serverless.state is PauseState.ACTIVE and not it.serverless.idle_since:
+                idle = replace(it.serverless, idle_since=self.stage.now)
+                self.stage.world.statuses[uid] = replace(it, serverless=idle)
+
+    def connect(self) -> None:
+        """Open a session on each instance. The paused writer begins to resume."""
+        for uid, it in self.instances.items():
+            if it.serverless:
+                state = PauseState.RESUMING if it.serverless.writer else PauseState.ACTIVE
+                busy = replace(it.serverless, state=state, idle_since=0.0)
+                self.stage.world.statuses[uid] = replace(it, serverless=busy)
+
+    def _resume_writer(self) -> None:
+        """A paused writer that resumes wins its election as soon as the storage nodes run."""
         world = self.stage.world
+        if sum(isinstance(it, StorageStatus) for it in world.statuses.values()) < 4 or world.writers():
+            return
+        for uid, it in self.instances.items():
+            if it.serverless and it.serverless.writer and it.serverless.state is PauseState.RESUMING:
+                world.epoch += 1
+                world.statuses[uid] = replace(
+                    it,
+                    role=Role.WRITER,
+                    epoch=world.epoch,
+                    promoted=replace(PROMOTION, resumed=True),
+                    serverless=ServerlessStatus(capacity=it.serverless.capacity),
+                )
+
+    def _resynchronize(self) -> None:
+        """The writer that was asked stops serving, and comes back as a reader once its files are a page image."""
+        for uid, it in self.instances.items():
+            if it.resync and self.resyncs_end:
+                if it.resync.running:
+                    self.resume_replay()
+                    self.stage.world.die(uid)
+                else:
+                    running = ResyncStatus(running=True, message="copying")
+                    self.stage.world.statuses[uid] = replace(it, role=Role.STOPPED, ready=False, resync=running)
+
+    def run_agents(self) -> None:
+        """Finish what `FakeWorld` leaves to the tests: lost campaigns, backtracks, backups, resumes and resyncs."""
+        world = self.stage.world
+        self._resume_writer()
+        self._resynchronize()
+        is_leading = world.writers() or any(getattr(it, "backup", None) for it in world.statuses.values())
+        if not self.gone and self.stage.status.get("adoption", {}).get("stage") == "electing" and is_leading:
+            report_storage(self.stage, epoch=world.epoch)
         for uid, it in world.statuses.items():
             if not isinstance(it, InstanceStatus):
                 continue
@@ -96,7 +178,9 @@ class Region:
                 final = backup.finishing and not gateways(self.stage) and not world.writers()
                 taken = (parse_snapshot(live) for key, live in self.stage.kube.objects.items() if key[0] == "Snapshot")
                 stored = tuple(backup_pin_name(each) for each in taken if each.restorable)
-                world.statuses[uid] = replace(it, backup=replace(backup, final=final, snapshots=stored))
+                world.statuses[uid] = replace(
+                    it, backup=replace(backup, final=final, snapshots=stored, end_lsn=world.lsn)
+                )
                 self.backed_up = len(self.log) if final else self.backed_up
 
 
@@ -113,14 +197,23 @@ class Fleet:
     def other(self, region: Region) -> Region:
         return self.us if region is self.eu else self.eu
 
-    def request(self, kind: str, region: Region) -> None:
+    def request(self, kind: str, region: Region) -> None:  # noqa: PLR0912
         """Ask for an operation as a user does."""
         stage, number = region.stage, next(self.numbers)
         match kind:
             case "backtrack":
                 put(stage, "Backtrack", f"back-{number}", spec={"clusterName": KEY.name, "lsn": "0/100"})
+                created = stage.kube.objects["Backtrack", KEY.namespace, f"back-{number}"]["metadata"]
+                created["creationTimestamp"] = rfc3339(stage.now)
             case "major-upgrade":
                 change(stage, engineVersion="18")
+            case "upgrade-check":
+                metadata(stage).setdefault("annotations", {})[ANNOTATION_CHECK] = f"18/{number}"
+            case "adoption" if not region.deleting and ID in metadata(stage).get("annotations", {}):
+                old = orphan(stage)
+                recreate(stage, old, old["metadata"]["annotations"])
+            case "resync":
+                region.diverge_readers(("app.orders",))
             case "region-switchover" if region.place:
                 ask(stage, primary=self.other(region).name, term=number)
             case "rebuild" if not region.is_primary:
@@ -179,9 +272,16 @@ class Fleet:
         for region in self.regions:
             world, region.stage.kube.crash_after = region.stage.world, None
             region.store_works = region.backtracks_end = world.gateway.relays = world.gateway.seeds = True
-            world.upgrades.switches = True
+            region.resyncs_end = world.upgrades.prepares = world.upgrades.switches = True
             world.no_access, world.deaf, world.unplugged = "", set(), {}
         await self.settle()
+        statuses = [dict(region.stage.world.statuses) for region in self.regions]
+        for region in self.regions:
+            region.connect()
+            if not region.stage.world.writers():  # a user has to recover a cluster whose writer was lost meanwhile
+                region.resume_replay()
+        if statuses != [region.stage.world.statuses for region in self.regions]:
+            await self.settle()
         primary = max(self.regions, key=lambda it: (it.place and it.place.mandate.rank, it.is_primary))
         primary = primary if primary.is_primary else self.other(primary)
         assert primary.stage.world.writers() or not primary.is_wanted, "no region writes"
@@ -267,6 +367,7 @@ def _list_unfinished(region: Region) -> Iterator[str]:
         "stop": spec.get("stopped") and holds.get("Stopped") != "True",
         "backtrack": any(each.get("status") not in ("completed", "failed") for each in region.statuses("Backtrack")),
         "major-upgrade": region.is_primary and status.get("upgrade", {}).get("step") in ("waiting", "switching"),
+        "upgrade-check": region.is_primary and status.get("upgradeCheck", {}).get("step") == "rehearsing",
         "region-switchover": moves and asked.get("term", 1) > status["global"]["term"],
         "switchover": status["writer"] and spec.get("failover", {}).get("epoch") == status["epoch"],
         "instance-rollout": holds.get("InstancesUpToDate") == "False",
@@ -282,12 +383,14 @@ def declare_fleet() -> Fleet:
     return Fleet(stage)
 
 
-async def make_fleet(regions: int = 2, *, backup: bool = False) -> Fleet:
-    """Return a copy of regions at rest. The first one is the primary."""
-    if (regions, backup) not in AT_REST:
+async def make_fleet(regions: int = 2, *, backup: bool = False, serverless: bool = False) -> Fleet:
+    """Return a copy of regions at rest. The first one is the primary. Serverless instances have a session."""
+    key = (regions, backup, serverless)
+    if key not in AT_REST:
         fleet = Fleet((both := await join()).eu, both.us) if regions == 2 else declare_fleet()
         for region in fleet.regions:
             change(region.stage, **SPEC, **({"backup": BACKUP} if backup else {}))
+            change(region.stage, **({"serverless": SERVERLESS} if serverless else {}))
         await fleet.settle()
-        AT_REST[regions, backup] = [each.stage for each in fleet.regions]
-    return Fleet(*map(copy_stage, AT_REST[regions, backup]))
+        AT_REST[key] = [each.stage for each in fleet.regions]
+    return Fleet(*map(copy_stage, AT_REST[key]))

@@ -1,9 +1,7 @@
 """No operation removes the only copy of an acknowledged commit, unless a user gives that commit up."""
 
-from dataclasses import replace
-
 import pytest
-from borealis_engine.contract.status import Role
+from borealis_engine.contract.operations import Operation
 from borealis_operator.plan.regions.departure import CATCH_UP_S, SILENCE_S
 from borealis_operator.render.objects import rfc3339
 
@@ -187,28 +185,48 @@ async def test_the_remedies_of_a_deletion_whose_other_region_is_lost_keep_what_c
     assert (fleet.eu.gone, fleet.us.gone, fleet.eu.backed_up) == (True, True, 1)
 
 
-def diverge_readers(region: Region, tables: tuple[str, ...]) -> None:
-    statuses = region.stage.world.statuses
-    readers = [uid for uid, it in statuses.items() if getattr(it, "role", None) is Role.READER]
-    statuses |= {uid: replace(statuses[uid], differing=tables) for uid in readers}
+KEEP_THE_WRITER = ("create", "adoption", "upgrade-check", "storage-rollout", "rebuild", "resync")
 
 
-@pytest.mark.parametrize("kind", ["stop", "instance-rollout"])
-async def test_the_writer_stays_while_replicas_have_diverged(kind: str) -> None:
-    fleet = await make_fleet(1)
-    stage = fleet.eu.stage
-    diverge_readers(fleet.eu, ("app.orders",))
-    await carry_out(fleet, kind, fleet.eu)
-    assert (deleted(stage), fleet.eu.waits) == ([], {kind: "OnlyCopy"})
+@pytest.mark.parametrize("fault", ["diverged", "stopped"])
+@pytest.mark.parametrize("kind", [kind.value for kind in Operation if kind is not Operation.BACKTRACK])
+async def test_the_writer_stays_while_it_has_the_only_copy(kind: str, fault: str) -> None:
+    """A Backtrack is left out, since it is how a user gives up those commits."""
+    fleet = await make_fleet(2 if kind == "region-switchover" else 1, backup=kind == "delete")
+    region = fleet.eu
+    stage = region.stage
+    writers = stage.world.writers()
+    region.resyncs_end = False
+    region.diverge_readers(("app.orders",)) if fault == "diverged" else region.stop_replay()
+    await carry_out(fleet, kind, region)
+    assert (stage.world.writers(), [name for name in deleted(stage) if "instance" in name]) == (writers, [])
+    assert region.waits == ({} if kind in KEEP_THE_WRITER else {kind: "OnlyCopy"})
+    assert (region.operation["kind"], region.operation["step"]) == ("resync", "preparing")
     budget = next(name for name in stage.named("PodDisruptionBudget") if "instance" in name)
     assert stage.kube.objects["PodDisruptionBudget", KEY.namespace, budget]["spec"]["minAvailable"] == 2
-    diverge_readers(fleet.eu, ())
     await fleet.finish()
+
+
+async def test_a_cut_over_is_taken_back_if_replay_stops_before_the_writer_departs() -> None:
+    fleet = await make_fleet(1)
+    stage = fleet.eu.stage
+    writers = stage.world.writers()
+    fleet.request("major-upgrade", fleet.eu)
+    for _ in range(20):
+        if stage.status.get("upgrade", {}).get("step") != "switching":
+            await fleet.run()
+    fleet.eu.resyncs_end = False
+    fleet.eu.stop_replay()
+    await fleet.settle()
+    assert (stage.world.writers(), fleet.eu.waits) == (writers, {"major-upgrade": "OnlyCopy"})
+    assert (stage.status["upgrade"]["step"], stage.status["upgrade"]["attempts"]) == ("waiting", 0)
+    await fleet.finish()
+    assert stage.status["engineVersion"] == "18"
 
 
 async def test_a_secondary_whose_readers_have_diverged_does_not_take_over() -> None:
     fleet = await make_fleet()
-    diverge_readers(fleet.us, ("app.orders",))
+    fleet.us.diverge_readers(("app.orders",))
     await carry_out(fleet, "region-switchover", fleet.eu)
     assert (fleet.eu.is_primary, judged(fleet.eu.stage, "GlobalReplication")[1]) == (True, "PeerBehind")
 

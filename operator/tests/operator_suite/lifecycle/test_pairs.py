@@ -8,35 +8,52 @@ from borealis_engine.contract.regions import GlobalConfig, UnfitReason, read_unf
 from borealis_operator.plan.lifecycle.agenda import OperationRequest, Wait, admit
 from borealis_operator.plan.lifecycle.table import TABLE, Verdict
 
-from ..stage import told
+from ..reconcile.test_adoption import restore
+from ..stage import KEY, told
 from .fleet import Fleet, Region, declare_fleet, make_fleet
 
 KINDS = [kind.value for kind in Operation]
 # What a user sees of the second operation: it Goes on, Waits, is Refused, or Pre-empts. The columns are in the order of
 # the rows. A dot means that it cannot arise in that cluster, such as a rollout without pods; the oracle still applies.
 SEEN = {
-    "create": ".WW..WGGWP",
-    "backtrack": "..WW.WWWWP",
-    "major-upgrade": ".W.W..WWWP",
-    "region-switchover": ".RW...WWWG",
-    "rebuild": ".R.....GPP",
-    "switchover": ".W.P..WWPP",
-    "instance-rollout": ".P.PG..GPP",
-    "storage-rollout": ".P.PG.G.PP",
-    "stop": ".RWW.....P",
-    "delete": ".RRG....R.",
+    "create": "..WWW..WGG.WP",
+    "adoption": "..RWW...GG.GG",
+    "backtrack": "...WWW.WWW.WP",
+    "major-upgrade": "..W.WW..WW.WP",
+    "upgrade-check": "..PW.P.GGGGPP",
+    "region-switchover": "..RWW...WW.WG",
+    "rebuild": "..R......G.PP",
+    "switchover": "..W.GP..WW.PP",
+    "instance-rollout": "..PPGPG..GGPP",
+    "storage-rollout": "..PPGPG.G.GPP",
+    "resync": "..G.G....G...",
+    "stop": "..RWWW......P",
+    "delete": "..RRRG.....R.",
 }
+WITH_BACKUP = ("adoption", "stop", "delete")  # which makes a stop or a deletion last
 LETTERS = {"OperationInProgress": "W", "Refused": "R"}
+
+
+async def restore_with_a_silent_disk(fleet: Fleet) -> None:
+    stage = fleet.eu.stage
+    restore(stage)
+    await fleet.run(3)
+    stage.world.unplug(stage.pod(f"{KEY.name}-storage-0")["metadata"]["uid"], silent_for=1)
 
 
 async def hold(fleet: Fleet, kind: str, region: Region) -> None:
     """Begin an operation, and keep it from finishing."""
     world, gateway = region.stage.world, fleet.us.stage.world.gateway
     region.backtracks_end = region.store_works = gateway.relays = gateway.seeds = world.upgrades.switches = False
+    region.resyncs_end = False
+    world.upgrades.prepares = kind != "upgrade-check"
     world.no_access = "not yet" if kind == "create" else ""
     fleet.commit()
-    fleet.request(kind, region)
-    await fleet.run({"create": 8, "major-upgrade": 9, "rebuild": 5}.get(kind, 1))
+    if kind == "adoption":
+        await restore_with_a_silent_disk(fleet)
+    else:
+        fleet.request(kind, region)
+    await fleet.run({"create": 8, "major-upgrade": 9, "rebuild": 5, "resync": 2}.get(kind, 1))
     if kind == "switchover":
         world.die(region.stage.pod(*world.writers())["metadata"]["uid"])
         world.deaf = {uid for uid, it in world.statuses.items() if "instance" in it.name}
@@ -45,21 +62,26 @@ async def hold(fleet: Fleet, kind: str, region: Region) -> None:
 
 
 async def observe(fleet: Fleet, first: str, second: str, region: Region) -> str:
-    for _ in range(3):
+    pre_empts_later = second == "major-upgrade" and first.endswith("rollout")  # once it has been rehearsed
+    for _ in range(12 if pre_empts_later else 3):
+        if pre_empts_later:
+            fleet.request(first, region)  # so that it lasts
         await fleet.run()
         if letter := LETTERS.get(region.waits.get(second)):
             return letter
         ready = told(region.stage)["Ready"]["reason"]
         ended = region.gone or (second, ready) in (("stop", "Stopped"), ("delete", "Deleting"))
-        if region.waits.get(first) in LETTERS or (ended and first not in region.waits):
+        goes_on = not region.gone and told(region.stage)["Reconciled"]["reason"] == "AdoptionPending"
+        if region.waits.get(first) in LETTERS or (ended and first not in region.waits and not goes_on):
             return "P"
     return "G"
 
 
 async def check_pair(first: str, second: str) -> None:
-    regions = 2 if {first, second} & {"region-switchover", "rebuild"} else 1
-    fleet = declare_fleet() if "create" in (first, second) else await make_fleet(regions, backup=first in KINDS[-2:])
-    needs_primary = ("backtrack", "major-upgrade", "region-switchover", "switchover")
+    has_peer = {first, second} & {"region-switchover", "rebuild"}
+    regions = 2 if has_peer and first != "adoption" else 1  # the restored disks of a region are refused
+    fleet = declare_fleet() if "create" in (first, second) else await make_fleet(regions, backup=first in WITH_BACKUP)
+    needs_primary = ("backtrack", "major-upgrade", "upgrade-check", "resync", "region-switchover", "switchover")
     region = fleet.us if "rebuild" in (first, second) and first not in needs_primary else fleet.eu
     fleet.request(first, region) if second == "create" else await hold(fleet, first, region)
     fleet.request(second, {"rebuild": fleet.us, "region-switchover": fleet.eu}.get(second, region))
@@ -76,7 +98,7 @@ async def test_a_pair_settles_as_the_manual_says(first: str, second: str) -> Non
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("first", KINDS)
+@pytest.mark.parametrize("first", [kind for kind in KINDS if set(TABLE[kind].values()) != {Verdict.GO}])
 async def test_the_removal_of_a_row_is_caught(first: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(TABLE, first, dict.fromkeys(Operation, Verdict.GO))
     with pytest.raises(AssertionError):
@@ -89,7 +111,9 @@ def test_the_table_is_complete_and_both_verdicts_of_a_pair_agree() -> None:
         there, back = TABLE[one][other], TABLE[other][one]
         assert (there is Verdict.GO) == (back is Verdict.GO), (one, other)
         assert not there is back is Verdict.PREEMPT, (one, other)
-    assert {row[Operation.DELETE] for row in TABLE.values()} == {Verdict.GO, Verdict.PREEMPT}
+    for kind in (Operation.DELETE, Operation.ADOPTION):
+        assert {row[kind] for row in TABLE.values()} == {Verdict.GO, Verdict.PREEMPT}
+    assert {row[Operation.RESYNC] for row in TABLE.values()} == {Verdict.GO}
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from borealis_operator.plan.storage.window import LEFT_VERSION, UNDO_S
 
 from ..cluster.test_final_backup import metadata
 from ..cluster.test_source import put
+from ..reconcile.test_adoption import orphan, recreate
 from ..stage import KEY, Stage, change, told, volume_of
 
 WINDOW = "sun:03:00-sun:04:00"  # the stage's clock begins on a Friday
@@ -156,6 +157,67 @@ async def test_a_failed_upgrade_leaves_the_writer_and_waits_for_another_request(
     annotate(shop, ANNOTATION_RETRY, "again")
     await shop.settle()
     assert (shop.status["engineVersion"], "EngineVersionCurrent" in told(shop)) == ("18", False)
+
+
+def edit(stage: Stage, **spec: object) -> None:
+    """Change the spec as the API server does, which counts the generation."""
+    change(stage, **spec)
+    metadata(stage)["generation"] += 1
+
+
+async def fail_an_upgrade(stage: Stage) -> None:
+    stage.world.upgrades.obstacles = ("a reg* column",)
+    await upgrade(stage)
+    assert stage.status["upgrade"]["step"] == "failed"
+    stage.world.upgrades.obstacles = ()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("spec", "version"),
+    [
+        ({"readers": 2}, "17"),
+        ({"failover": {"epoch": 2}}, "17"),
+        ({"deletionProtection": True}, "17"),
+        ({"parameters": "wrong"}, "17"),
+        ({"parameters": {"work_mem": "8MB"}}, "18"),
+        ({"extensions": [{"name": "pg_trgm"}]}, "18"),
+        ({"instance": {"resources": {"memory": "4Gi"}}}, "18"),
+    ],
+    ids=str,
+)
+@pytest.mark.parametrize("release", ["0.3.0", "this"])
+async def test_only_a_change_of_its_inputs_repeats_a_failed_upgrade(shop: Stage, release, spec, version) -> None:
+    await fail_an_upgrade(shop)
+    if release == "0.3.0":
+        del shop.status["upgrade"]["inputDigest"]
+        shop.now += 60
+        await shop.settle()
+    edit(shop, **spec)
+    await shop.settle(60)
+    assert shop.status["engineVersion"] == version
+
+
+async def test_a_crd_that_drops_the_digest_causes_neither_writes_nor_a_retry(shop: Stage) -> None:
+    await fail_an_upgrade(shop)
+    del shop.status["upgrade"]["inputDigest"]
+    writes = len(shop.kube.writes)
+    await shop.reconciler.once(KEY)
+    assert [each for each in shop.kube.writes[writes:] if each[1] == "DBCluster"] == []
+    edit(shop, readers=2)
+    await shop.settle()
+    assert shop.status["upgrade"]["step"] == "failed"
+
+
+async def test_an_adoption_neither_repeats_a_failed_upgrade_nor_skips_the_window(shop: Stage) -> None:
+    edit(shop, preferredMaintenanceWindow=WINDOW)
+    await fail_an_upgrade(shop)
+    recreate(shop, orphan(shop))
+    await shop.settle()
+    assert shop.status["upgrade"]["step"] == "failed"
+    annotate(shop, ANNOTATION_RETRY, "again")
+    await shop.settle()
+    assert shop.status["upgrade"]["step"] == "scheduled"
 
 
 async def test_a_missing_image_is_named(shop: Stage) -> None:

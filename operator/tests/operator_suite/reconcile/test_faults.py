@@ -117,7 +117,7 @@ async def test_a_lost_membership_is_told_once_and_endpoints_still_follow(running
 async def test_a_fault_of_the_operators_own_is_told_and_retried(
     running: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def fault(facts: object) -> None:
+    def fault(_: object) -> None:
         raise KeyError("spec")
 
     with monkeypatch.context() as patch:

@@ -21,6 +21,7 @@ from borealis_operator.render.objects import rfc3339
 from borealis_operator.render.secrets import PROXY_URI, render_role_secret
 
 READY: Final = "Ready"
+BY_THE_WRITER: Final = ("Applied", "Refused")  # reasons of `READY`
 GIVE_UP: Final = "to delete the object without dropping anything, set spec.deletionPolicy to Retain"
 
 
@@ -73,6 +74,18 @@ def declaration_steps(a: AccessAssessment) -> Iterator[Patch]:
             yield from _write(declaration, ready, now=a.facts.now)
         elif holds:
             yield from _write(declaration, {**ready, "message": f"{ready['message']}; {GIVE_UP}"}, now=a.facts.now)
+
+
+def is_unreported(judged: Judged) -> bool:
+    """Return whether an object's status or finalizer is out of date, as far as that shows without a writer."""
+    declaration = judged.declaration
+    if judged.is_held != (DROPS in declaration.finalizers):
+        return True
+    if declaration.deleting:
+        return judged.is_held and judged.entry is None  # its drop is yet to be sent
+    written = next((each["reason"] for each in declaration.status.get("conditions") or ()), "")
+    is_current = written == judged.problem[0] if judged.problem else written in BY_THE_WRITER
+    return not is_current or declaration.status.get("observedGeneration") != declaration.generation
 
 
 def orphan_declaration_steps(declaration: Declaration, *, now: float) -> Iterator[Patch]:

@@ -9,8 +9,9 @@ from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.instances.backup import READY
+from borealis_operator.plan.lifecycle.agenda import Removed
 from borealis_operator.plan.lifecycle.deletion import INCOMPLETE, describe_skip
-from borealis_operator.plan.lifecycle.only_copy import Removed, find_only_copy, wants_backup
+from borealis_operator.plan.lifecycle.only_copy import find_only_copy, wants_backup
 from borealis_operator.plan.storage.pages_report import describe_maker
 
 

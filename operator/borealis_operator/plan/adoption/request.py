@@ -1,0 +1,17 @@
+"""Find the adoption of restored disks as an operation. Original disks are adopted at once, and need none."""
+
+from borealis_engine.contract.operations import Operation
+
+from borealis_operator.api.adoption import Stage
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.lifecycle.agenda import OperationRequest
+from borealis_operator.plan.lifecycle.stop import is_backed_up
+
+
+def find_adoption_request(facts: Facts) -> OperationRequest | None:
+    """Return the adoption while it advances. In a stopped cluster it continues only after the start."""
+    adoption = facts.cluster.adoption
+    if adoption is None or adoption.stage is Stage.DONE or is_backed_up(facts):
+        return None
+    title = "the adoption of the restored disks"
+    return OperationRequest(kind=Operation.ADOPTION, title=title, step=adoption.stage.value)

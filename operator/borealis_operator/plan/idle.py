@@ -1,0 +1,44 @@
+"""What a stop, a deletion and a pause have in common: pods end on purpose, and the status claims less."""
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any, Final
+
+from borealis_operator.api.fields import Raw
+from borealis_operator.api.names import STOPPED
+from borealis_operator.plan.actions import Delete
+from borealis_operator.plan.conditions import Condition, stamp_conditions
+from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.backup import EARLIEST, LATEST
+from borealis_operator.plan.storage.assessment import StorageAssessment
+from borealis_operator.plan.storage.member_health import Fate
+from borealis_operator.render.objects import rfc3339
+
+OF_THE_VOLUME: Final = ("StorageHealthy", "PodsRunning")  # conditions that stay while storage nodes run
+LAST_KNOWN: Final = ("durableLsn", "storageUsed", "volume", "backup", EARLIEST, LATEST)  # fields that only pods report
+
+
+def end_pods(pods: Iterable[Pod]) -> Iterator[Delete]:
+    """Delete the pods that are not being deleted yet."""
+    return (Delete(kind="Pod", name=pod.name, uid=pod.uid) for pod in pods if not pod.terminating)
+
+
+def replace_conditions(facts: Facts, status: Raw, fresh: Sequence[Condition], kept: Collection[str]) -> dict[str, Any]:
+    """Return a status with the `fresh` conditions, and those of its own whose type is `kept`.
+
+    The others rest on pods that have ended, and must not stay True on old evidence.
+    """
+    cluster = facts.cluster
+    stamped = stamp_conditions(fresh, cluster.status.conditions, generation=cluster.generation, now=rfc3339(facts.now))
+    return {**status, "conditions": [*stamped, *(each for each in status["conditions"] if each["type"] in kept)]}
+
+
+def render_ended_nodes(a: StorageAssessment, status: Raw) -> dict[str, Any]:
+    """Return the lists of storage nodes while these are not meant to run: only a lost disk is worth a message."""
+    nodes = (*a.members, *a.page_nodes)
+    lost = {each.member.name: each.problem for each in nodes if each.fate is Fate.LOST}
+    return {
+        "members": [{**entry, "state": STOPPED} for entry in status["members"]],
+        "storageNodes": [
+            {**entry, "state": STOPPED, "message": lost.get(entry["name"], "")} for entry in status["storageNodes"]
+        ],
+    }

@@ -1,0 +1,101 @@
+"""Find the work of those steps whose plans do not show it while a cluster is paused.
+
+Each function belongs to one step of `plan.cluster.steps`, and yields messages for condition `Paused`. None of them
+reads a condition or needs a writer, so the same work keeps a cluster active and resumes a paused one.
+"""
+
+from collections.abc import Iterator
+
+from borealis_engine.contract.schedule import last_due
+
+from borealis_operator.api.names import reader_service, writer_service
+from borealis_operator.plan.access.declared.steps import is_unreported
+from borealis_operator.plan.access.tls.steps import tls_steps
+from borealis_operator.plan.assessment import Assessment
+from borealis_operator.plan.instances.backup import last_scheduled
+from borealis_operator.plan.restarts import describe_hold, describe_upgrade
+from borealis_operator.plan.serverless.activity import count_lost, read_paused_writer, read_serverless
+from borealis_operator.plan.snapshots.schedule import schedule_steps
+from borealis_operator.plan.storage.key_ring import choose_key_ring
+from borealis_operator.plan.storage.replacement import Stay
+
+
+def list_lost_endpoints(a: Assessment) -> Iterator[str]:
+    """Yield the endpoints that lead nowhere, so that no client could resume the cluster."""
+    cluster = a.facts.cluster
+    for name in (writer_service(cluster.name), reader_service(cluster.name)):
+        if a.facts.live("EndpointSlice", name) is None:
+            yield f"EndpointSlice {name} is being recreated"
+
+
+def list_renewals(a: Assessment) -> Iterator[str]:
+    """Yield the renewal of certificates, which all pods have to confirm."""
+    if any(tls_steps(a.access.tls)):
+        yield "certificates are being renewed"
+
+
+def list_storage_work(a: Assessment) -> Iterator[str]:
+    """Yield the changes of the volume's configuration that need an election or a page image."""
+    facts = a.facts
+    if facts.volume is None:
+        return
+    config = facts.volume.config
+    yield from (f"it waits for clone {each.name} to start" for each in facts.own_clones if not each.begun)
+    if choose_key_ring(facts, config) != config.key_ring:
+        yield "the data keys are being wrapped again"
+    if config.joining or not isinstance(a.storage.decision, Stay) or count_lost(a):
+        yield "a storage node is lost, or is being replaced or added; see condition StorageHealthy"
+
+
+def list_instance_work(a: Assessment) -> Iterator[str]:
+    """Yield missing and surplus pods, and DBInstances that are new or have changed."""
+    facts = a.facts
+    serverless = [pod for pod in facts.instance_pods if read_serverless(pod) and not pod.terminating]
+    entitled = [each for each in a.instances.entitlements if each.gets_pod]
+    if not len(serverless) == len(facts.instance_pods) == len(entitled):
+        yield "not all instances run as serverless ones yet; see condition InstancesUpToDate"
+    if a.instances.planned.create or a.instances.planned.delete:
+        yield "DBInstances are being created or deleted"
+    for instance in facts.instances:
+        observed = {each.get("observedGeneration") for each in instance.status.get("conditions") or ()}
+        if not instance.deleting and instance.generation not in observed:
+            yield f"it waits for DBInstance {instance.name}"
+
+
+def list_scheduled(a: Assessment) -> Iterator[str]:
+    """Yield a scheduled Snapshot that is due or has expired."""
+    facts = a.facts
+    schedule = facts.cluster.spec.snapshot_schedule
+    is_due = schedule is not None and last_due(schedule.cron, facts.now) > last_scheduled(facts)
+    if is_due or any(schedule_steps(facts, a.instances.backup)):
+        yield "it waits for a scheduled Snapshot"
+
+
+def list_maintenance(a: Assessment) -> Iterator[str]:
+    """Yield restarts that the maintenance window does not hold back."""
+    facts = a.facts
+    is_pending = facts.cluster.applies_maintenance or a.instances.rollout.due or describe_upgrade(facts, *facts.pods)
+    if is_pending and not describe_hold(facts):
+        yield "it waits for pending maintenance"
+
+
+def list_snapshots(a: Assessment) -> Iterator[str]:
+    """Yield the Snapshots that have yet to be taken, or to reach the backup."""
+    for snapshot in a.facts.snapshots:
+        if snapshot.is_due or (snapshot.awaits_backup and a.facts.cluster.spec.backup):
+            yield f"it waits for Snapshot {snapshot.name}"
+
+
+def list_database_work(a: Assessment) -> Iterator[str]:
+    """Yield a change of roles, databases or extensions that the last writer has not applied."""
+    paused = read_paused_writer(a.facts)
+    is_applied = a.access.database_set if paused is None else paused.database == a.access.digest
+    if not is_applied:
+        yield "roles, databases or extensions are being applied"
+
+
+def list_declarations(a: Assessment) -> Iterator[str]:
+    """Yield the Databases and DatabaseRoles whose status or finalizer is out of date."""
+    for judged in a.access.declared:
+        if is_unreported(judged):
+            yield f"it waits for {judged.declaration.kind} {judged.declaration.name}"

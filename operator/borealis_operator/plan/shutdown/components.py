@@ -1,0 +1,36 @@
+"""Decide which pods a stop or a deletion still needs (decisions 070, 090 and 101).
+
+Invariants: no storage node ends, and no disk is deleted, before the status says that the backup has every commit.
+Storage nodes run for as long as a clone reads them.
+"""
+
+from borealis_engine.contract.operations import Operation
+
+from borealis_operator.api.fields import section, timestamp
+from borealis_operator.api.names import GATEWAY, MATERIALIZER, STORAGE
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.lifecycle.agenda import OperationRequest
+from borealis_operator.plan.lifecycle.requests import BACKING_UP, REPLICATING
+from borealis_operator.plan.lifecycle.stop import is_backed_up
+
+
+def list_needed_components(facts: Facts, operation: OperationRequest) -> set[str]:
+    """Return the components that must run in the present step of a stop or a deletion that has begun."""
+    if operation.step == REPLICATING:
+        return {STORAGE, MATERIALIZER, GATEWAY}
+    if operation.step == BACKING_UP or operation.kind is Operation.DELETE:
+        return {STORAGE, MATERIALIZER}
+    return {STORAGE} if needs_volume(facts) else set()
+
+
+def list_reading_clones(facts: Facts) -> list[str]:
+    """Return the names of the clones that read pages from this cluster's storage nodes."""
+    return [clone.name for clone in facts.own_clones if clone.reading]
+
+
+def needs_volume(facts: Facts) -> bool:
+    """Return whether the storage nodes must run. A pod needs them to shut down, until its grace period is over."""
+    users = (facts.live("Pod", pod.name) or {} for pod in (*facts.instance_pods, *facts.materializer_pods))
+    ends = (timestamp(section(live, "metadata").get("deletionTimestamp")) for live in users)
+    is_used = any(not end or facts.now < end for end in ends)
+    return is_used or not is_backed_up(facts) or bool(list_reading_clones(facts))
