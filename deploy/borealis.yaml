@@ -2266,9 +2266,14 @@ spec:
                       description: Number of cut-overs that were started for this request.
                       type: integer
                     observedGeneration:
-                      description: Generation of the spec for which the upgrade failed. It is retried when the generation changes.
+                      description: Generation of the spec for which the upgrade failed.
                       type: integer
                       format: int64
+                    inputDigest:
+                      description: >-
+                        Digest of spec.parameters, spec.extensions, spec.audit and the size of the instances when the upgrade failed.
+                        The upgrade is retried when one of them changes.
+                      type: string
                 upgradeCheck:
                   description: The rehearsal that the annotation borealis.dev/check-upgrade requests.
                   type: object
@@ -2612,8 +2617,8 @@ spec:
                   properties:
                     kind:
                       description: >-
-                        create, backtrack, major-upgrade, region-switchover, rebuild, switchover, instance-rollout,
-                        storage-rollout, stop or delete. Later releases may add kinds.
+                        create, adoption, backtrack, major-upgrade, upgrade-check, region-switchover, rebuild, switchover,
+                        instance-rollout, storage-rollout, resync, stop or delete. Later releases may add kinds.
                       type: string
                     step:
                       description: The current step of the operation. It is waiting until the operation begins.
