@@ -34,6 +34,7 @@ def test_the_list_promises_a_notice_for_the_fields_that_get_one():
         ("operator/a.py", "return Pin(name=name, lsn=lsn)", True),
         ("engine/a.py", "run(f'DROP DATABASE {name}')", True),
         ("engine/a.py", "run(DROP_SLOT)", True),
+        ("engine/a.py", "run(partial(delete_slots, name))", True),
         ("engine/a.py", "store.delete(names)", True),
         ("engine/a.py", "'Return whether a user may drop role x.'", False),
         ("engine/store/a.py", "disk.remove(name)", True),

@@ -84,6 +84,8 @@ def _deletes(module: str, node: ast.AST) -> bool:
     if name == "Delete":
         kinds = [ast.unparse(each.value).strip("'") for each in node.keywords if each.arg == "kind"]
         return not any(kind in WITHOUT_DATA for kind in kinds)
+    if "delete_slots" in map(ast.unparse, (node.func, *node.args[:1])):  # also as the argument of `partial`
+        return True
     if name == "Pin":
         return module.startswith("operator/")
     return name == "delete" or (name in REMOVALS and module.startswith(ON_DISKS))

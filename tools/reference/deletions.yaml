@@ -53,6 +53,12 @@ deletions:
       cause: It retains more WAL than `max_slot_wal_keep_size`, or than the volume has space for
       safeguard: Condition `SlotsHealthy` warns at three quarters of the limit. An edit of `wal_level`, `max_replication_slots` or that limit [waits](../guides/replication.md#changes-that-would-drop-a-slot) while it would drop a slot
       source: [engine/postgres/slots/watch.py:_drop]
+    - action: Logical replication slots that a new writer cannot keep
+      cause: Its parameters do not allow them, as when a DBCluster adopts a volume with other `spec.parameters`
+      safeguard: In a running cluster, such an edit waits. An adopting DBCluster should keep the earlier parameters. A backtrack or a regional failover [invalidates slots](../guides/replication.md#after-a-change-of-writer)
+      source:
+        - engine/postgres/slots/lasting.py:adopt
+        - engine/postgres/slots/lasting.py:rewrite
     - action: The slot, subscription and temporary role of an import
       cause: "`borealis import`, when it finishes or is aborted"
       safeguard: The import has created them itself
@@ -127,6 +133,7 @@ harmless:
   They carry out a deletion that is decided elsewhere:
     - engine/backup/store/object_store.py:_delete
     - engine/backup/store/stored_log.py:delete
+    - engine/postgres/slots/lasting.py:_delete
     - engine/store/blobs.py:forget
     - engine/store/disk.py:remove
     - engine/store/summaries.py:remove_below
