@@ -24,7 +24,7 @@ SUSPENSION_S: Final = 60.0  # of optional tasks; it doubles with each further fa
 LONGEST_SUSPENSION_S: Final = 3600.0
 SUSPENDING_FAILURES: Final = 2
 SUSPENDING_ENDS: Final = 3  # failures and kills together. A kill may be the kernel's, for lack of memory, or a person's
-RETURN_S: Final = 15.0  # for an instance that has failed to serve as a reader again
+RETURN_S: Final = 8.0  # for an instance that has failed to serve as a reader again
 SPARE_S: Final = 30.0  # for that instance to begin its next attempt, before a reader that serves is put at risk
 STEP_S: Final = 2.0  # between the turns of two such readers
 LONGEST: Final = 600  # characters of an error
@@ -144,4 +144,7 @@ class EpochWatch:
             return 0.0
         # The order is reversed. So the former writer comes first, which has no sessions to lose
         place = turn.places if own is not None else turn.places - 1 - turn.place
-        return (RETURN_S if total <= 1 else choose_pause(total) + SPARE_S) + STEP_S * place
+        if total > 1:
+            return choose_pause(total) + SPARE_S + STEP_S * place
+        # The former writer learns of the failure only once it has attached, so the others allow for that
+        return RETURN_S + (SPARE_S / 2 if place else 0.0) + STEP_S * place

@@ -94,10 +94,16 @@ class Succession:
             await stop_tasks(*asking.values())
             self._connections.close()
 
+    def _find_followed(self) -> int:
+        """Return the last epoch that is known to have log. A promotion that fails may leave one without any."""
+        if (replica := self._attachment.replica) is None:
+            return 0
+        records = replica.records
+        return max((entry.epoch for entry in records.begun if entry.start < records.durable), default=0)
+
     def _note_leader(self) -> None:
         """Note that the leader of the followed epoch is alive. Once it has lasted, earlier failures are forgotten."""
-        epoch, _ = self._attachment.where
-        has_lasted = self._epochs.note_leader(epoch, time.monotonic())
+        has_lasted = self._epochs.note_leader(self._find_followed(), time.monotonic())
         if has_lasted and self._attachment.state.role is Role.READER:
             had_failed = self.failures.last is not None
             self.failures.clear()
@@ -125,7 +131,7 @@ class Succession:
         if reply is None or not self._is_eligible():
             return
         self._ask(self._elector.receive(self._members.config, member.id, reply, time.monotonic()))
-        followed, _ = self._attachment.where
+        followed = self._find_followed()
         self._epochs.note_epoch(reply.promised, time.monotonic())
         if reply.reason is Reason.LEASE and reply.promised == followed:
             self._note_leader()
