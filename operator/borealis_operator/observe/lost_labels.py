@@ -29,6 +29,7 @@ from borealis_operator.api.names import (
     writer_service,
 )
 from borealis_operator.kube.port import Kube
+from borealis_operator.observe.objects import read_volume
 from borealis_operator.plan.facts import Stripped
 from borealis_operator.render.policies import POLICY, policy_name
 
@@ -39,7 +40,7 @@ async def find_unlabelled(kube: Kube, cluster: Cluster, objects: Objects, instan
     """Return the cluster's objects that no selector finds; `instances` are the names of its DBInstances."""
     if not cluster.status.epoch:
         return {}  # before the first writer, missing objects have yet to be made
-    kinds = sorted({kind for kind, name in _expected(cluster) if (kind, name) not in objects})
+    kinds = sorted({kind for kind, name in _expected(cluster, objects) if (kind, name) not in objects})
     placed = {(o["metadata"].get("labels") or {}).get(LABEL_INSTANCE) for (k, _), o in objects.items() if k == "Pod"}
     if "Pod" not in kinds and set(instances) - placed:
         kinds.append("Pod")
@@ -63,7 +64,7 @@ def restore_labels(objects: Objects, cluster: str) -> tuple[Objects, tuple[Strip
     return seen, tuple(stripped)
 
 
-def _expected(cluster: Cluster) -> Iterator[tuple[str, str]]:
+def _expected(cluster: Cluster, objects: Objects) -> Iterator[tuple[str, str]]:
     """Yield (kind, name) of the objects that exist since the cluster had its first writer."""
     name, status = cluster.name, cluster.status.raw
     yield from (("ConfigMap", volume_name(name)), ("ConfigMap", record_name(name)))
@@ -82,11 +83,19 @@ def _expected(cluster: Cluster) -> Iterator[tuple[str, str]]:
         yield "Secret", proxy_settings_name(name)
     yield from (("Pod", str(pod)) for pod in status.get("proxies") or ())
     yield POLICY, policy_name(name)
-    for entry in status.get("storageNodes") or ():
-        yield "Pod", entry.get("name", "")
-        yield "PersistentVolumeClaim", entry.get("name", "")
+    for node in _list_storage_nodes(cluster, objects):
+        yield "Pod", node
+        yield "PersistentVolumeClaim", node
     if materializer := status.get("materializer"):
         yield "Pod", str(materializer)
     if place := status.get("global"):
         yield from ((kind, gateway_name(name)) for kind in ("Service", "Secret"))
         yield from [("Pod", str(place["gateway"]))] if place.get("gateway") else ()
+
+
+def _list_storage_nodes(cluster: Cluster, objects: Objects) -> list[str]:
+    """Return their names. The status has none right after an adoption, so the volume's configuration stands in."""
+    if entries := cluster.status.raw.get("storageNodes"):
+        return [entry.get("name", "") for entry in entries]
+    volume = read_volume(objects.get(("ConfigMap", volume_name(cluster.name))))
+    return [node.name for node in volume.config.storage_nodes] if volume else []
