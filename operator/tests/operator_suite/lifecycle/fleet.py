@@ -220,6 +220,8 @@ class Fleet:
                 stage.world.gateway.parted = stage.world.gateway.parted or RelayState.OUTDATED
             case "switchover":
                 change(stage, failover={"epoch": stage.status.get("epoch") or 1})
+            case "instance-rollout" if "serverless" in spec_of(stage):  # which excludes fixed resources
+                change(stage, serverless={**SERVERLESS, "maxCapacity": 4 + number})
             case "instance-rollout" | "storage-rollout":
                 change(stage, **{kind.removesuffix("-rollout"): {"resources": {"cpu": f"{500 + number}m"}}})
             case "stop" | "start":

@@ -22,7 +22,16 @@ from .fleet import SERVERLESS, Fleet, make_fleet
 pytestmark = pytest.mark.slow
 
 STARTS = ("paused", "deep", "adopted")
-OPERATIONS = ("backtrack", "major-upgrade", "upgrade-check", "switchover", "storage-rollout", "stop", "snapshot")
+OPERATIONS = (
+    "backtrack",
+    "major-upgrade",
+    "upgrade-check",
+    "switchover",
+    "instance-rollout",
+    "storage-rollout",
+    "stop",
+    "snapshot",
+)
 
 
 def edit_object(stage: Stage, kind: str, name: str, **spec: Any) -> None:
