@@ -11,6 +11,7 @@ from typing import Any
 
 import yaml
 from borealis_engine.contract import names as engine_names
+from borealis_engine.contract.dbcluster import annotations
 from borealis_engine.contract.extensions import PLAIN
 from borealis_operator.api import names as operator_names
 
@@ -102,7 +103,7 @@ def _of_values(prefix: str, values: Mapping[str, Any]) -> Iterator[str]:
 
 def _of_pods() -> Iterator[str]:
     """Yield routes, variables of the environment, labels and annotations."""
-    for name, value in (*vars(engine_names).items(), *vars(operator_names).items()):
+    for name, value in (*vars(engine_names).items(), *vars(annotations).items(), *vars(operator_names).items()):
         if name.isupper() and isinstance(value, str):
             kinds = {"/": "route", "BOREALIS_": "variable", f"{operator_names.GROUP}/": "key"}
             yield from (f"{kind} {value}" for start, kind in kinds.items() if value.startswith(start))

@@ -3,9 +3,10 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from borealis_engine.contract.dbcluster.phases import STOP_PHASES, Phase
+
 from borealis_operator.api.adoption import read_volume_id
 from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import PAUSES, STOPPED
 
 RESTORING, COPYING, SHARING, INDEPENDENT = "restoring", "copying", "sharing", "independent"  # `status.source.state`
 
@@ -53,12 +54,12 @@ def find_concerned(raw: Raw, *, source_before: Raw | None) -> tuple[str, ...]:
 
 def _may_have_pods(status: Raw) -> bool:
     """Return whether a clone may read. A stopped one does if its storage nodes run for clones of its own."""
-    return bool(status.get("engineVersion") and (status.get("status") != STOPPED or status.get("clones")))
+    return bool(status.get("engineVersion") and (status.get("status") != Phase.STOPPED or status.get("clones")))
 
 
 def is_paused(source: Raw) -> bool:
     """Return whether a DBCluster is stopped, or has not served since."""
-    return section(source, "spec").get("stopped") is True or section(source, "status").get("status") in PAUSES
+    return section(source, "spec").get("stopped") is True or section(source, "status").get("status") in STOP_PHASES
 
 
 def _find_wanted(raw: Raw) -> str:

@@ -2,10 +2,13 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from typing import Final
 
 from borealis_engine.contract.audit import LogExport
 from borealis_engine.contract.consumers import BINLOG_RETENTION
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY, ANNOTATION_CHECK, ANNOTATION_RETRY
+from borealis_engine.contract.dbcluster.parsing import parse_part
+from borealis_engine.contract.dbcluster.status import DBClusterStatus
 from borealis_engine.contract.engines import MYSQL, EngineProfile
 from borealis_engine.contract.volume import MEMBERS, PAGE_COPIES
 
@@ -49,11 +52,7 @@ from borealis_operator.api.parameters import (
 )
 from borealis_operator.api.pods.classes import CLASS_NAME
 from borealis_operator.api.pods.gateway import GlobalSpec, parse_global
-from borealis_operator.api.pods.maintenance import (
-    ANNOTATION_APPLY,
-    MaintenanceWindow,
-    parse_maintenance_window,
-)
+from borealis_operator.api.pods.maintenance import MaintenanceWindow, parse_maintenance_window
 from borealis_operator.api.pods.memory import describe_shortage
 from borealis_operator.api.pods.placement import Placement, parse_placement, parse_zones
 from borealis_operator.api.pods.proxy import ProxySpec, parse_proxy
@@ -70,7 +69,6 @@ from borealis_operator.api.services import (
 )
 from borealis_operator.api.source import Origin, Source, parse_source
 from borealis_operator.api.tls.spec import TlsSpec, parse_tls
-from borealis_operator.api.upgrade import ANNOTATION_CHECK, ANNOTATION_RETRY
 
 DEFAULT_READERS: Final = 1
 DEFAULT_SIZE: Final = "10Gi"
@@ -194,27 +192,15 @@ class ClusterSpec:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ClusterStatus:
+class ClusterStatus(DBClusterStatus):
     """What the operator wrote before. It outlives the operator."""
 
-    phase: str  # `status.status`; empty before the first pass
-    epoch: int  # of the last writer known; 0 before the first one
-    writer: str  # the name of its pod
-    raw: Mapping[str, Any]
+    raw: Raw = field(default_factory=dict)  # as written, for comparisons and for what a pass writes again unchanged
 
     @property
-    def is_secondary(self) -> bool:
-        """Whether the cluster was a secondary of a global database in the last pass."""
-        return section(self.raw, "global").get("role") == "secondary"
-
-    @property
-    def conditions(self) -> Sequence[Raw]:
-        """The conditions as they were written last."""
+    def raw_conditions(self) -> Sequence[Raw]:
+        """The conditions as they were written, with all their keys."""
         return self.raw.get("conditions") or ()
-
-    def condition(self, kind: str) -> Raw:
-        """Return one condition as it was written last; empty if it never was."""
-        return next((c for c in self.conditions if c["type"] == kind), {})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -308,17 +294,12 @@ def parse_cluster(raw: Raw, catalogue: Catalogue) -> Cluster:
 def parse_status(raw: Raw) -> ClusterStatus:
     """Parse the status, with zero values for fields that were never written."""
     status = section(raw, "status")
-    return ClusterStatus(
-        phase=str(status.get("status", "")),
-        epoch=int(status.get("epoch", 0)),
-        writer=str(status.get("writer", "")),
-        raw=status,
-    )
+    return parse_part(ClusterStatus, {**status, "raw": status})
 
 
 def parse_spec(spec: Raw, status: ClusterStatus, catalogue: Catalogue, *, created: float = 0.0) -> ClusterSpec:
     """Parse the spec with its defaults; ConfigInvalid names the first field that is wrong."""
-    running, autoscaling = str(status.raw.get("engineVersion", "")), subsection(spec, "readerAutoscaling")
+    running, autoscaling = status.engine_version, subsection(spec, "readerAutoscaling")
     engine = parse_engine(spec, running)
     asked = parse_asked_version(spec, engine)
     if not status.is_secondary:  # a secondary takes the version of its primary, whatever its own spec says

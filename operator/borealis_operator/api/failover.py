@@ -1,11 +1,11 @@
-"""Parse `spec.failover`, which asks for a switchover, and `status.lastFailover`, which records the last one."""
+"""Parse `spec.failover`, which asks for a switchover, and name the codes of `status.lastFailover`."""
 
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
 from borealis_operator.api.errors import ConfigInvalid
-from borealis_operator.api.fields import Raw, number, section, subsection, text, timestamp
+from borealis_operator.api.fields import Raw, number, subsection, text
 
 REQUEST: Final = "spec.failover"
 MAX_EPOCH: Final = 2**63 - 1
@@ -30,19 +30,6 @@ class FailoverRequest:
     to: str  # name of a DBInstance; empty: the operator chooses
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LastFailover:
-    """The parts of the record on which later passes build; zero values where it has none."""
-
-    reason: str
-    status: str
-    started: float  # seconds since 1970
-    old_writer: str
-    old_epoch: int
-    candidate: str
-    new_epoch: int
-
-
 def parse_failover(spec: Raw) -> FailoverRequest | None:
     """Return the request of a spec, or None if it has none."""
     given = subsection(spec, "failover")
@@ -53,18 +40,4 @@ def parse_failover(spec: Raw) -> FailoverRequest | None:
     return FailoverRequest(
         epoch=number(given, "epoch", f"{REQUEST}.epoch", default=0, low=1, high=MAX_EPOCH),
         to=text(given, "to", f"{REQUEST}.to", remedy="use the name of a DBInstance"),
-    )
-
-
-def read_last_failover(status: Raw) -> LastFailover:
-    """Read the record from the status of a DBCluster."""
-    raw = section(status, "lastFailover")
-    return LastFailover(
-        reason=str(raw.get("reason", "")),
-        status=str(raw.get("status", "")),
-        started=timestamp(raw.get("startTime")),
-        old_writer=str(raw.get("oldWriter", "")),
-        old_epoch=int(raw.get("oldEpoch", 0)),
-        candidate=str(raw.get("candidate", "")),
-        new_epoch=int(raw.get("newEpoch", 0)),
     )

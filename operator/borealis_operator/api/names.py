@@ -29,7 +29,6 @@ LABEL_HOSTNAME: Final = "kubernetes.io/hostname"
 LABEL_ARCHITECTURE: Final = "kubernetes.io/arch"
 
 ANNOTATION_EPOCH: Final = f"{GROUP}/epoch"
-ANNOTATION_ZONE: Final = f"{GROUP}/zone"
 ANNOTATION_MEMBER: Final = f"{GROUP}/member"  # on a claim: the identity that its disk may be formatted as
 ANNOTATION_NODE: Final = "volume.kubernetes.io/selected-node"  # on a claim, by the scheduler
 ANNOTATION_PAGES: Final = f"{GROUP}/page-node"  # on a claim: its disk is for pages alone, in the zone of that name
@@ -47,15 +46,6 @@ PROXY: Final = "proxy"
 GATEWAY: Final = "gateway"
 WRITER: Final = "writer"
 READER: Final = "reader"
-
-CREATING: Final = "creating"
-DELETING: Final = "deleting"
-STOPPING: Final = "stopping"
-STOPPED: Final = "stopped"
-STARTING: Final = "starting"
-PAUSES: Final = (STOPPING, STOPPED, STARTING)  # the phases of a DBCluster from `spec.stopped` until it serves again
-PAUSING, PAUSED, RESUMING = "pausing", "paused", "resuming"
-AUTO_PAUSE: Final = (PAUSING, PAUSED, RESUMING)  # the phases of a serverless DBCluster whose writer has paused
 
 TLS_ROLES: Final = ("storage", "instance", "operator")
 SERVER: Final = "server"  # no role: the certificate that the database shows to clients

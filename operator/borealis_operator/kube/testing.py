@@ -5,6 +5,7 @@ after each action converges.
 """
 
 import itertools
+import json
 import marshal
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -93,7 +94,8 @@ class FakeKube:
         """Merge `body` into an object or its status."""
         self._write("status" if status else "patch", (kind, namespace, name))
         live = self._live(kind, namespace, name)
-        return self.put(merge(live, {"status": body.get("status", {})} if status else body))
+        sent = json.loads(json.dumps(body))  # as in a request, an enum becomes its text
+        return self.put(merge(live, {"status": sent.get("status", {})} if status else sent))
 
     async def resize(self, namespace: str, pod: str, container: str, requests: Mapping[str, str]) -> None:
         """Change the requests of a container."""

@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
+from borealis_engine.contract.dbcluster.phases import SHUTDOWN_PHASES
+
 from borealis_operator.api.autoscaling import FIELD as AUTOSCALING
 from borealis_operator.api.backup import read_backup
 from borealis_operator.api.claim import CLAIM, read_claim
@@ -18,16 +20,7 @@ from borealis_operator.api.instance import Instance
 from borealis_operator.api.live import read_secret
 from borealis_operator.api.log_export import FIELDS as LOG_FIELDS
 from borealis_operator.api.log_export import read_log_export
-from borealis_operator.api.names import (
-    INSTANCE,
-    MATERIALIZER,
-    PROXY,
-    STOPPED,
-    STOPPING,
-    STORAGE,
-    master_name,
-    proxy_settings_name,
-)
+from borealis_operator.api.names import INSTANCE, MATERIALIZER, PROXY, STORAGE, master_name, proxy_settings_name
 from borealis_operator.api.pods.placement import read_placement
 from borealis_operator.api.pods.proxy import FIELD as PROXY_FIELD
 from borealis_operator.api.pods.proxy import read_proxy
@@ -77,7 +70,7 @@ def _spec_values(cluster: Cluster, objects: Objects, instances: Sequence[Instanc
     generated = sum(1 for i in instances if i.generated and not i.deleting)
     for field in ("spec.readers", AUTOSCALING):
         yield field, "readers", generated - 1 if generated else None
-    yield "spec.stopped", "stopped", cluster.status.phase in (STOPPING, STOPPED)
+    yield "spec.stopped", "stopped", cluster.status.phase in SHUTDOWN_PHASES
     yield CUSTOM, "custom_endpoints", read_custom_endpoints(cluster.status.raw.get("customEndpoints") or ())
     master = objects.get(("Secret", master_name(cluster.name)))
     if master:

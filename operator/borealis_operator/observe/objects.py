@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_ZONE
 from borealis_engine.contract.names import ENV_MEMBER_ID, ROLE_GUEST, ROLE_INSTANCE
 from borealis_engine.contract.volume import VolumeConfig
 
@@ -13,7 +14,6 @@ from borealis_operator.api.fields import Object, section, timestamp
 from borealis_operator.api.forgiving import Faults, forgive
 from borealis_operator.api.instance import Instance, parse_instance
 from borealis_operator.api.names import (
-    ANNOTATION_ZONE,
     GATEWAY,
     LABEL_COMPONENT,
     LABEL_HOSTNAME,

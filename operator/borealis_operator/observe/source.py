@@ -3,6 +3,7 @@
 import contextlib
 from dataclasses import replace
 
+from borealis_engine.contract.dbcluster.upgrade import CHANGE
 from borealis_engine.contract.names import IMAGE_POINT, ROLE_GUEST
 from borealis_engine.contract.volume import OriginVolume
 
@@ -18,7 +19,6 @@ from borealis_operator.api.fields import Object, Raw, section, timestamp
 from borealis_operator.api.names import tls_name, volume_name
 from borealis_operator.api.snapshot import Snapshot, parse_snapshot
 from borealis_operator.api.source import Origin, Source, choose_source_key
-from borealis_operator.api.upgrade import CHANGE
 from borealis_operator.kube.port import Kube
 from borealis_operator.observe.objects import read_volume
 from borealis_operator.plan.facts import Volume
@@ -48,7 +48,7 @@ async def with_origin(kube: Kube, cluster: Cluster, catalogue: Catalogue) -> Clu
     if not section(live, "status").get("epoch") or not version:
         raise SourceMissing(f"spec.source: DBCluster {name!r} has no database yet; this one begins once it has")
     # Storage nodes that have restarted may not know of the last commits until an election
-    if is_paused(live) and not cluster.status.raw.get("engineVersion"):
+    if is_paused(live) and not cluster.status.engine_version:
         raise SourceMissing(
             f"spec.source: DBCluster {name!r} is stopped; this one begins after `borealis start {name}`"
         )
@@ -118,7 +118,7 @@ async def _with_stored(
 
 def _with_version(cluster: Cluster, origin: Origin, version: str, catalogue: Catalogue) -> Cluster:
     """Return the cluster with its source's version, unless the status has one: an instance may have corrected it."""
-    version = str(cluster.status.raw.get("engineVersion") or version)
+    version = cluster.status.engine_version or version
     image = catalogue.image(cluster.spec.engine, version, cluster.spec.image_variant)
     return replace(cluster, spec=replace(cluster.spec, origin=origin, engine_version=version, image=image))
 
@@ -183,7 +183,7 @@ async def _reads_volume(kube: Kube, cluster: Cluster, snapshot: Snapshot) -> boo
         own = read_volume(await kube.get("ConfigMap", cluster.key.namespace, volume_name(cluster.name)))
         if own and own.config.borrows:
             return bool(own.config.origins)
-    waits = snapshot.backup is None or "cluster" in section(cluster.status.raw, "source")  # a deletion, for either
+    waits = snapshot.backup is None or bool(cluster.status.source.cluster)  # a deletion, for either
     return waits or not (live["metadata"].get("deletionTimestamp") or is_paused(live))
 
 

@@ -308,7 +308,7 @@ class Facts:
     def has_stopped_replay(self) -> bool:
         """Whether a replica reports that replay has stopped, or one did and none has caught up since."""
         replicas, written = self.replicas.values(), self.cluster.status.condition("ReplayRunning")
-        is_unrefuted = written.get("reason") == "ReplayStopped" and not any(each.ready for each in replicas)
+        is_unrefuted = written.reason == "ReplayStopped" and not any(each.ready for each in replicas)
         return is_unrefuted or any(each.replay_error for each in replicas)
 
     @property

@@ -3,8 +3,9 @@
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
+
 from borealis_operator.api.fields import Raw
-from borealis_operator.api.names import STOPPED
 from borealis_operator.plan.actions import Delete
 from borealis_operator.plan.conditions import Condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Pod
@@ -28,7 +29,9 @@ def replace_conditions(facts: Facts, status: Raw, fresh: Sequence[Condition], ke
     The others rest on pods that have ended, and must not stay True on old evidence.
     """
     cluster = facts.cluster
-    stamped = stamp_conditions(fresh, cluster.status.conditions, generation=cluster.generation, now=rfc3339(facts.now))
+    stamped = stamp_conditions(
+        fresh, cluster.status.raw_conditions, generation=cluster.generation, now=rfc3339(facts.now)
+    )
     return {**status, "conditions": [*stamped, *(each for each in status["conditions"] if each["type"] in kept)]}
 
 
@@ -37,8 +40,9 @@ def render_ended_nodes(a: StorageAssessment, status: Raw) -> dict[str, Any]:
     nodes = (*a.members, *a.page_nodes)
     lost = {each.member.name: each.problem for each in nodes if each.fate is Fate.LOST}
     return {
-        "members": [{**entry, "state": STOPPED} for entry in status["members"]],
+        "members": [{**entry, "state": Phase.STOPPED} for entry in status["members"]],
         "storageNodes": [
-            {**entry, "state": STOPPED, "message": lost.get(entry["name"], "")} for entry in status["storageNodes"]
+            {**entry, "state": Phase.STOPPED, "message": lost.get(entry["name"], "")}
+            for entry in status["storageNodes"]
         ],
     }

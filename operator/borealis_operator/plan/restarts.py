@@ -6,11 +6,12 @@ Only rollouts ask this module. Repairs and failovers never wait for a window.
 from collections.abc import Iterable
 from typing import Final
 
+from borealis_engine.contract.dbcluster.upgrade import UPGRADE, UpgradeStep
 from borealis_engine.contract.versions import Level
 
 from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.maintenance import read_image
-from borealis_operator.api.upgrade import UPGRADE, UpgradeStep, read_upgrade_state
+from borealis_operator.api.upgrade import read_upgrade_state
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.render.objects import rfc3339
 
@@ -40,7 +41,7 @@ def is_upgrade_wanted(facts: Facts) -> bool:
 
     A major upgrade asks for that while its writer is of a release that cannot make way for it.
     """
-    cluster, major = facts.cluster, read_upgrade_state(facts.cluster.status.raw, UPGRADE)
+    cluster, major = facts.cluster, read_upgrade_state(facts.cluster.status, UPGRADE)
     writer = facts.writer.instance_status if facts.writer else None
     is_needed = (
         major is not None

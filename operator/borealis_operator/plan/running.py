@@ -50,8 +50,8 @@ def pods_condition(facts: Facts) -> Condition:
     if ailments:
         return _report_worst(ailments)
     before = facts.cluster.status.condition("PodsRunning")
-    if before.get("status") == "False" and any(_may_relapse(p, facts.now) for p in pods):
-        return condition("PodsRunning", False, before["reason"], before["message"])
+    if before.is_false and any(_may_relapse(p, facts.now) for p in pods):
+        return condition("PodsRunning", False, before.reason, before.message)
     return condition("PodsRunning", True, "AllRunning", "no pod of the cluster is blocked from starting")
 
 

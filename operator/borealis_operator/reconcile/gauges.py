@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES, STOP_PHASES, Phase
 from borealis_engine.contract.volume import MEMBERS
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -15,13 +16,10 @@ from prometheus_client.registry import Collector
 from borealis_operator.api.cluster import ClusterKey
 from borealis_operator.api.failover import FailoverReason
 from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import AUTO_PAUSE, CREATING, DELETING, PAUSES
 from borealis_operator.plan.cluster.measures import Measures
-from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES
 
 PREFIX: Final = "borealis_operator_cluster_"
 LABELS: Final = ("dbcluster_namespace", "dbcluster")
-PHASES: Final = (CREATING, AVAILABLE, *OUTAGES, *PAUSES, *AUTO_PAUSE, DELETING)
 GAUGES: Final[Mapping[str, str]] = {
     "epoch": "Epoch of the last writer known.",
     "readers_ready": "Readers in service.",
@@ -104,8 +102,8 @@ class ClusterGauges(Collector):
         was_secondary = seen.secondary
         seen.note(_measure_regions(status))
         changed = bool(before) and epoch > before and not (was_secondary or seen.secondary)  # a relay has epochs too
-        seen.failovers += 1 if changed and seen.phase not in (*PAUSES, *AUTO_PAUSE) else 0
-        seen.phase = str(status.get("status") or CREATING)
+        seen.failovers += 1 if changed and seen.phase not in (*STOP_PHASES, *PAUSE_PHASES) else 0
+        seen.phase = str(status.get("status") or Phase.CREATING)
         seen.conditions = {
             str(c["type"]): (str(c.get("reason", "")), c["status"] == "True") for c in status.get("conditions") or ()
         }
@@ -162,7 +160,7 @@ class ClusterGauges(Collector):
         text = "1 if the condition is True, else 0, labelled with its current reason."
         conditions = GaugeMetricFamily(f"{PREFIX}condition", text, labels=[*LABELS, "condition", "reason"])
         for key, seen in self._seen.items():
-            for phase in PHASES:
+            for phase in Phase:
                 phases.add_metric([*_of(key), phase], float(phase == seen.phase))
             for kind, (reason, holds) in seen.conditions.items():
                 conditions.add_metric([*_of(key), kind, reason], float(holds))
@@ -176,7 +174,7 @@ class ClusterGauges(Collector):
         False), nor a stop, nor the time as a secondary.
         """
         _, writes = seen.conditions.get("WriterAvailable", ("", False))
-        if seen.phase in (*PAUSES, *AUTO_PAUSE) or seen.secondary:
+        if seen.phase in (*STOP_PHASES, *PAUSE_PHASES) or seen.secondary:
             seen.down_since = None
         elif not writes:
             seen.down_since = self._clock() if began and seen.down_since is None else seen.down_since

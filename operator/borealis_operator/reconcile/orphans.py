@@ -9,6 +9,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.service.backoff import Backoff
 
 from borealis_operator.api.backtrack import parse_backtrack
@@ -69,7 +70,7 @@ async def report_orphaned_snapshot(executor: Executor, raw: Raw, *, now: float) 
             await _execute(executor, key, [*restorable_steps(snapshot, now=now)], now)
         return
     try:
-        removed = service_ended(section(await executor.kube.get("DBCluster", key.namespace, key.name), "status"))
+        removed = service_ended(read_status(await executor.kube.get("DBCluster", key.namespace, key.name)))
     except NotFound:
         await _execute(executor, key, [*orphan_steps(snapshot, removed=False, now=now)], now)
         return

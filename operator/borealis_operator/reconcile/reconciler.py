@@ -158,7 +158,7 @@ class Reconciler:
 
     async def _pass(self, key: ClusterKey, raw: Object) -> float:
         cluster, faults = self._parse(raw)
-        if cluster.deleting and removal_begun(cluster.status.raw):
+        if cluster.deleting and removal_begun(cluster.status):
             return INVALID_S
         cluster, missing_source = await self._find_origin(cluster)
         a = assess(await self._observe(cluster, faults))
@@ -174,7 +174,7 @@ class Reconciler:
         try:
             return await with_origin(self.kube, cluster, self.catalogue), None
         except SourceMissing as error:
-            if not cluster.status.raw.get("engineVersion"):
+            if not cluster.status.engine_version:
                 raise
             return cluster, error
 

@@ -5,6 +5,8 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from borealis_engine.contract.dbcluster.status import read_status
+
 from borealis_operator.api.adoption import read_volume_id
 from borealis_operator.api.claim import CLAIM, read_claim
 from borealis_operator.api.cluster import ClusterKey, read_reference
@@ -48,10 +50,10 @@ class Remover:
         if awaits_last_commits(live) and _has_disks(objects):
             return True
         clones = await find_clones(self.kube, key.namespace, await self.kube.list("DBCluster", key.namespace))
-        if holding_clones(clones, key.name, section(live, "status")):
+        if holding_clones(clones, key.name, read_status(live)):
             return True
         snapshots = await self._list_snapshots(key, live)
-        return bool(holding_snapshots(snapshots, section(live, "status")))
+        return bool(holding_snapshots(snapshots, read_status(live)))
 
     async def once(self, key: ClusterKey) -> bool:
         """Delete what is due; return whether no pod, claim or DBInstance is left. KubeError passes through."""

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Final, TypeAlias
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.status import InstanceStatus, Role
 
 from borealis_operator.observe.port import Agents
@@ -16,7 +17,7 @@ from borealis_operator.plan.actions import Action, AskPromotion
 from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.budgets import budget_steps
 from borealis_operator.plan.cluster.last_failover import last_failover_steps
-from borealis_operator.plan.cluster.phase import AVAILABLE, FAILING_OVER, begin_failover, name_outage
+from borealis_operator.plan.cluster.phase import begin_failover, name_outage
 from borealis_operator.plan.facts import Agent, Pod
 from borealis_operator.plan.instances.failover import Promote
 
@@ -28,7 +29,7 @@ async def replace_stopped_writer(a: Assessment, agents: Agents, execute: Execute
     """Begin the failover of a writer whose server has just ended. Return False if there is no such failover."""
     facts, succession = a.facts, a.instances.succession
     old = next((p for p in facts.instance_pods if p.name == facts.cluster.status.writer), None)
-    begins = facts.cluster.status.phase == AVAILABLE and name_outage(facts) == FAILING_OVER
+    begins = facts.cluster.status.phase == Phase.AVAILABLE and name_outage(facts) == Phase.FAILING_OVER
     if not (begins and isinstance(succession, Promote) and old and _refuses_connections(old)):
         return False
     await execute([AskPromotion(pod=succession.pod), *last_failover_steps(a), *begin_failover(a), *budget_steps(a)])

@@ -9,6 +9,7 @@ from typing import Final
 
 from borealis_engine.contract import names, proxy
 from borealis_engine.contract.backup import BackupPlace
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_ZONE
 from borealis_engine.contract.engines import DEFAULT_ENGINE
 from borealis_engine.contract.serverless import ENV_SERVERLESS, CapacityRange
 from borealis_engine.contract.volume import Member, VolumeConfig
@@ -22,7 +23,6 @@ from borealis_operator.api.names import (
     ANNOTATION_INHERITS,
     ANNOTATION_MEMBER,
     ANNOTATION_PAGES,
-    ANNOTATION_ZONE,
     GATEWAY,
     INSTANCE,
     LABEL_COMPONENT,

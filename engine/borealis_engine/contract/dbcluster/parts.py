@@ -1,6 +1,8 @@
 """The smaller objects in a DBCluster's status. The CRD describes each field."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+from borealis_engine.contract.dbcluster.parsing import KEY
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,6 +119,23 @@ class VolumeContent:
     size: str = ""
     earliest_restorable_time: str = ""
     latest_restorable_time: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerificationState:
+    """The last restore by `spec.backup.verifySchedule`."""
+
+    time: str = ""
+    fault: str = ""  # empty if it passed
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupState:
+    """The backup in the object store."""
+
+    size: int = field(default=0, metadata={KEY: "bytes"})
+    last_scheduled_snapshot_time: str = ""
+    last_verification: VerificationState = field(default_factory=VerificationState)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -27,6 +27,8 @@ class DBClusterStatus:
     expiration_time: str = ""
 
     engine_version: str = ""  # empty until the cluster has a database
+    engine_image: str = ""  # the last one that all pods ran
+    architecture: str = ""
     upgrade: UpgradeState | None = None
     upgrade_check: UpgradeState | None = None
     last_version_change: VersionChange = field(default_factory=VersionChange)
@@ -58,6 +60,7 @@ class DBClusterStatus:
     adoption: parts.AdoptionState = field(default_factory=parts.AdoptionState)
     source: parts.SourceState = field(default_factory=parts.SourceState)
     clones: tuple[str, ...] = ()
+    backup: parts.BackupState = field(default_factory=parts.BackupState)
     earliest_restorable_time: str = ""  # from the backup
     latest_restorable_time: str = ""
 

@@ -1,14 +1,15 @@
 """The parts of a DBCluster's status that describe a major upgrade (decision 114)."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from enum import StrEnum
-from typing import Final, Self
+from typing import Any, Final, Self
 
-from borealis_engine.contract.dbcluster.parsing import KEY
+from borealis_engine.contract.dbcluster.parsing import KEY, name_key
 
 UPGRADE: Final = "upgrade"  # fields of the status
 CHECK: Final = "upgradeCheck"
 CHANGE: Final = "lastVersionChange"
+INPUTS: Final = "inputDigest"  # in the first two of them
 
 
 class UpgradeStep(StrEnum):
@@ -64,11 +65,23 @@ class UpgradeState:
     expected_s: int = field(default=0, metadata={KEY: "expectedDowntimeSeconds"})  # by the last rehearsal
     attempts: int = 0  # cut-overs that were begun
     generation: int = field(default=0, metadata={KEY: "observedGeneration"})  # of the spec for which it has failed
+    inputs: str = field(default="", metadata={KEY: INPUTS})  # a digest of the fields whose change repeats it
 
     @property
     def to(self) -> str:
         """The major version that is asked for."""
         return self.request.partition("/")[0]
+
+    def render(self) -> dict[str, Any]:
+        """Return the object in the status. It has every key, so that a merge patch leaves nothing of another one."""
+        return {
+            **{name_key(each): getattr(self, each.name) for each in fields(self)},
+            "to": self.to,
+            "step": self.step.value,
+            "message": self.message[:2000],
+            "obstacles": list(self.obstacles),
+            "notes": list(self.notes),
+        }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

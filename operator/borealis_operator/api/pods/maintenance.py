@@ -10,7 +10,6 @@ from borealis_operator.api.names import GROUP
 from borealis_operator.api.pods.containers import own_container
 
 FIELD: Final = "spec.preferredMaintenanceWindow"
-ANNOTATION_APPLY: Final = f"{GROUP}/apply-maintenance"  # on a DBCluster: a user sets `true`, the operator removes it
 ANNOTATION_IMAGE: Final = f"{GROUP}/image"  # on a pod: the engine image that was asked for, before any admission
 DAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 MOMENT: Final = rf"({'|'.join(DAYS)}):([01][0-9]|2[0-3]):([0-5][0-9])"

@@ -79,7 +79,7 @@ def _describe_pending(tls: TlsAssessment) -> str:
             f"the Service and EndpointSlice of {', '.join(missing)} are being created; if that lasts, see "
             "condition Reconciled"
         )
-    if cluster.status.condition(CUSTOM_READY).get("reason") != CUSTOM_PENDING:
+    if cluster.status.condition(CUSTOM_READY).reason != CUSTOM_PENDING:
         return ""
     late = any(SERVER in holder.lacks and holder.pod.answers and not holder.is_older for holder in tls.holders)
     if late or tls.is_misnamed:

@@ -27,7 +27,7 @@ def decide_fingerprint(facts: Facts, password: str) -> str:
     if facts.follows:
         arrives = facts.gateway_status and facts.gateway_status.state in (RelayState.SEEDING, RelayState.FOLLOWING)
         return present if arrives or not kept else kept
-    lost = live is None and facts.cluster.status.condition(SECRET_READY).get("reason") == DIFFERS
+    lost = live is None and facts.cluster.status.condition(SECRET_READY).reason == DIFFERS
     return present if kept == present or lost else ""
 
 

@@ -35,10 +35,10 @@ def find_lagging(facts: Facts) -> tuple[LaggingReader, ...]:
     if not (bound := facts.cluster.spec.max_lag_s):
         return ()
     before = {
-        entry["pod"]: LaggingReader(
-            pod=entry["pod"], since=timestamp(entry["since"]), calm_since=timestamp(entry.get("caughtUpSince"))
+        entry.pod: LaggingReader(
+            pod=entry.pod, since=timestamp(entry.since), calm_since=timestamp(entry.caught_up_since)
         )
-        for entry in facts.cluster.status.raw.get("laggingReaders") or ()
+        for entry in facts.cluster.status.lagging_readers
     }
     readers = sorted((p for p in facts.instance_pods if not p.terminating and p != facts.writer), key=lambda p: p.name)
     return tuple(filter(None, (_judge_lag(pod, before.get(pod.name), bound, facts.now) for pod in readers)))

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.volume import VolumeConfig
 
 from borealis_operator.api.adoption import (
@@ -30,7 +31,7 @@ from borealis_operator.api.cluster import Cluster, parse_cluster, read_reference
 from borealis_operator.api.errors import AdoptionPending
 from borealis_operator.api.fields import Manifest, Object, Raw, section, timestamp
 from borealis_operator.api.labels import has_owner, is_owned
-from borealis_operator.api.names import LABEL_CLUSTER, LABEL_MANAGED, MANAGER, STARTING, record_name, volume_name
+from borealis_operator.api.names import LABEL_CLUSTER, LABEL_MANAGED, MANAGER, record_name, volume_name
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
 from borealis_operator.plan.adoption.record import describe_spec
@@ -74,7 +75,7 @@ def plan_adoption(live: Raw, found: Leftovers, catalogue: Catalogue, *, now: flo
     _require_free(live, found, config, record)
     is_restored = _is_restored(record, found)
     status = {**record.status, ADOPTION: _render_adoption(live, record, restored=is_restored, now=now)}
-    status |= {"status": STARTING} if status.get("epoch") else {}
+    status |= {"status": Phase.STARTING} if status.get("epoch") else {}
     _require_fit(parse_cluster({**live, "status": _without_nulls(status)}, catalogue), config, record)
     if is_restored:
         _require_restorable(live, found, config, record)

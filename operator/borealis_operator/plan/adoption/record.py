@@ -3,14 +3,15 @@
 from collections.abc import Iterator
 from typing import Final
 
+from borealis_engine.contract.dbcluster.upgrade import CHANGE, CHECK, UPGRADE
+
 from borealis_operator.api.adoption import ADOPTION, ANNOTATION_VOLUME_ID, ANNOTATION_VOLUME_OF, RECORD_KEY, Record
 from borealis_operator.api.claim import CLAIM
 from borealis_operator.api.cluster import ClusterSpec
-from borealis_operator.api.fields import Object, section
+from borealis_operator.api.fields import Object
 from borealis_operator.api.names import record_name
 from borealis_operator.api.retention import RETENTION_KEY, dump_in_force
 from borealis_operator.api.snapshot import Snapshot
-from borealis_operator.api.upgrade import CHANGE, CHECK, UPGRADE
 from borealis_operator.plan.actions import Action, InOrder, Patch
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
@@ -26,7 +27,7 @@ KEPT: Final = ("engineVersion", "engineImage", "architecture", "epoch", "source"
 def record_steps(facts: Facts) -> Iterator[Action]:
     """Write the record, and then the annotations, which promise that there is one."""
     cluster = facts.cluster
-    if facts.volume is None or not cluster.status.raw.get("engineVersion"):
+    if facts.volume is None or not cluster.status.engine_version:
         return
     metadata = render_metadata(cluster, record_name(cluster.name))
     in_force = dump_in_force(facts.retention.in_force, cluster_uid=cluster.uid)
@@ -49,10 +50,10 @@ def describe_spec(spec: ClusterSpec) -> dict[str, str]:
 def _make_record(facts: Facts) -> Record:
     cluster = facts.cluster
     status = {key: cluster.status.raw[key] for key in KEPT if key in cluster.status.raw}
-    if role := section(cluster.status.raw, "global").get("role"):
+    if role := cluster.status.regions.role:
         status["global"] = {"role": role}
-    if (replay := cluster.status.condition(REPLAY_RUNNING)).get("reason") == "ReplayStopped":
-        status["conditions"] = [replay]
+    if cluster.status.condition(REPLAY_RUNNING).reason == "ReplayStopped":
+        status["conditions"] = [each for each in cluster.status.raw_conditions if each["type"] == REPLAY_RUNNING]
     return Record(
         namespace=cluster.key.namespace,
         created=cluster.volume_created,

@@ -23,8 +23,9 @@ from borealis_operator.api.backtrack import APPLYING, COMPLETED, FAILED, PENDING
 from borealis_operator.api.cluster import WINDOW
 from borealis_operator.api.engine import is_later
 from borealis_operator.api.errors import ConfigInvalid
+from borealis_operator.api.fields import timestamp
 from borealis_operator.api.source import parse_lsn_field, parse_time_field
-from borealis_operator.api.upgrade import read_version_change
+from borealis_operator.api.upgrade import read_left_lsn
 from borealis_operator.plan.actions import Action, Announce, AskBacktrack, Create, Patch
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.conditions import condition, stamp_conditions
@@ -76,7 +77,7 @@ def _begin(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
     writer = facts.writer.instance_status if facts.writer else None
     if "undoUpgrade" in backtrack.target:
         old, epoch = (
-            read_version_change(facts.cluster.status.raw).old,
+            facts.cluster.status.last_version_change.old,
             writer.epoch if writer else facts.cluster.status.epoch,
         )
         yield from _write(
@@ -151,17 +152,18 @@ def _find_point(backtrack: Backtrack, facts: Facts) -> str:
 
 def _find_upgrade(facts: Facts) -> str:
     change, pins = (
-        read_version_change(facts.cluster.status.raw),
+        facts.cluster.status.last_version_change,
         (facts.volume.config.pins if facts.volume else None) or (),
     )
     if not is_later(change.new, change.old):
         raise ConfigInvalid(
             "spec.undoUpgrade", "the cluster's last version change was not an upgrade", "name a time instead"
         )
-    if change.left_lsn is None or not any(pin.name == LEFT_VERSION for pin in pins):
-        remedy = f"restore the backup at a time before {rfc3339(change.at)}"
+    left = read_left_lsn(change)
+    if left is None or not any(pin.name == LEFT_VERSION for pin in pins):
+        remedy = f"restore the backup at a time before {rfc3339(timestamp(change.time))}"
         raise ConfigInvalid("spec.undoUpgrade", f"the volume no longer keeps the data of {change.old}", remedy)
-    return format_lsn(change.left_lsn)
+    return format_lsn(left)
 
 
 def _find_snapshot(name: str, facts: Facts) -> str:

@@ -106,10 +106,10 @@ def _key_condition(facts: Facts, config: VolumeConfig) -> Condition:
     if config.key_ring and any(key.unwrapped for key in list_key_statuses(facts.pods).values()):
         return _available_condition(facts, config, config.key_ring)
     before = facts.cluster.status.condition(KEY_AVAILABLE)
-    if before.get("status") == "False" and before["reason"] != KEY_PENDING:
-        return condition(KEY_AVAILABLE, False, before["reason"], before["message"])
+    if before.is_false and before.reason != KEY_PENDING:
+        return condition(KEY_AVAILABLE, False, before.reason, before.message)
     message = "no instance has unwrapped the key ring yet"
-    if facts.cluster.status.condition("PodsRunning").get("reason") == "CrashLooping":
+    if facts.cluster.status.condition("PodsRunning").reason == "CrashLooping":
         message += "; pods of an engine image without encryption exit immediately: upgrade engine.images of the chart"
     return condition(KEY_AVAILABLE, False, KEY_PENDING, message)
 

@@ -8,21 +8,15 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.parts import FailoverState
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.status import InstanceStatus
 
-from borealis_operator.api.failover import (
-    CANCELLED,
-    COMPLETED,
-    IN_PROGRESS,
-    READERS,
-    FailoverReason,
-    LastFailover,
-    read_last_failover,
-)
-from borealis_operator.api.names import DELETING
+from borealis_operator.api.failover import CANCELLED, COMPLETED, IN_PROGRESS, READERS, FailoverReason
+from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.assessment import Assessment
-from borealis_operator.plan.cluster.phase import AVAILABLE, FAILING_OVER, name_outage
+from borealis_operator.plan.cluster.phase import name_outage
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.failover import Hold, Promote
 from borealis_operator.plan.instances.switchover import Switchover
@@ -37,16 +31,19 @@ def begin_switchover(facts: Facts, switchover: Switchover) -> Iterator[Action]:
     occasion, successor = switchover.occasion, switchover.successor.name
     record = _render_start(facts, occasion.reason, occasion.message)
     record |= {"oldEpoch": switchover.epoch, "candidate": successor, "choice": switchover.choice}
-    yield _write(facts, record, status=FAILING_OVER)
+    yield _write(facts, record, status=Phase.FAILING_OVER)
     yield Announce(reason="SwitchoverStarted", message=f"{occasion.message}; {successor} takes over")
 
 
 def last_failover_steps(a: Assessment) -> Iterator[Patch]:
     """Bring the record up to date. These steps must come before the rest of the status is written."""
     facts, before, writer = a.facts, a.facts.cluster.status, a.facts.writer
-    last = read_last_failover(before.raw)
+    last = before.last_failover
     # The first writer, a backtrack and a refused key are no failovers
-    may_begin = before.phase in (AVAILABLE, FAILING_OVER, DELETING) and name_outage(facts) == FAILING_OVER
+    may_begin = (
+        before.phase in (Phase.AVAILABLE, Phase.FAILING_OVER, Phase.DELETING)
+        and name_outage(facts) == Phase.FAILING_OVER
+    )
     if last.status != IN_PROGRESS and not (may_begin and before.epoch):
         return
     if facts.is_secondary:
@@ -59,14 +56,17 @@ def last_failover_steps(a: Assessment) -> Iterator[Patch]:
         yield _write(facts, record)
 
 
-def _render_vacancy(facts: Facts, last: LastFailover, succession: Promote | Hold) -> dict[str, Any]:
+def _render_vacancy(facts: Facts, last: FailoverState, succession: Promote | Hold) -> dict[str, Any]:
     """Return what is new while there is no writer: the loss, or another candidate."""
     if isinstance(succession, Hold) and not succession.lost:
         return {}
     begun = last.status == IN_PROGRESS
     record = {} if begun else _render_loss(facts)
     if isinstance(succession, Promote) and not (begun and succession.pod.name == last.candidate):
-        seconds = {**record.get("seconds", {}), "choice": round(facts.now - last.started, 3) if begun else 0}
+        seconds = {
+            **record.get("seconds", {}),
+            "choice": round(facts.now - timestamp(last.start_time), 3) if begun else 0,
+        }
         record |= {"candidate": succession.pod.name, "choice": succession.reason, "seconds": seconds}
     return record
 
@@ -92,7 +92,7 @@ def _describe_loss(pod: Pod | None) -> str:
     return "refuses the operator's connections" if pod.agent.refused else "does not answer"
 
 
-def _render_end(facts: Facts, last: LastFailover, writer: Pod) -> dict[str, Any]:
+def _render_end(facts: Facts, last: FailoverState, writer: Pod) -> dict[str, Any]:
     """Return what a writer ends: a failover in progress, or one that the operator has missed."""
     status, begun = writer.instance_status, last.status == IN_PROGRESS
     if status is None or not status.ready:
@@ -101,7 +101,7 @@ def _render_end(facts: Facts, last: LastFailover, writer: Pod) -> dict[str, Any]
     if begun and status.epoch <= last.old_epoch:
         return {} if writer.terminating else {**ended, "status": CANCELLED}
     ended |= {"status": COMPLETED, "newWriter": writer.name}
-    seconds = {**_render_steps(status), "total": round(facts.now - last.started, 3)}
+    seconds = {**_render_steps(status), "total": round(facts.now - timestamp(last.start_time), 3)}
     if begun:
         return {**ended, "newEpoch": status.epoch, "seconds": seconds, **_render_self_election(status)}
     if status.epoch <= max(facts.cluster.status.epoch, last.new_epoch) or (status.promoted and status.promoted.resumed):

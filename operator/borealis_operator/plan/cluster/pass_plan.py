@@ -4,15 +4,14 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import OUTAGE_PHASES, Phase
 from borealis_engine.contract.operations import WaitReason
 
-from borealis_operator.api.names import DELETING, PAUSED, STOPPED
 from borealis_operator.plan.access.steps import database_steps
 from borealis_operator.plan.actions import Action
 from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.cluster.host_labels import with_host_labels
 from borealis_operator.plan.cluster.modes import ComparingDisks, Paused, Serving, ShuttingDown
-from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES
 from borealis_operator.plan.cluster.step import Pass, Step
 from borealis_operator.plan.cluster.steps import REPORT, WORK
 from borealis_operator.plan.instances.switchover import Postponement
@@ -61,15 +60,15 @@ def _decide_delay(p: Pass, *, acted: bool) -> float:
         case Paused(pause=pause) if pause.step is PauseStep.RESUMING:
             return URGENT_S
         case Paused(pause=pause):
-            return SETTLED_S if pause.step.phase == PAUSED and not acted else BUSY_S
+            return SETTLED_S if pause.step.phase == Phase.PAUSED and not acted else BUSY_S
         case ShuttingDown(operation=operation):
-            return SETTLED_S if operation.step == STOPPED and not acted else BUSY_S
+            return SETTLED_S if operation.step == Phase.STOPPED and not acted else BUSY_S
 
 
 def _decide_serving_delay(a: Assessment, *, acted: bool) -> float:
     facts = a.facts
     regions = a.storage.configuration.regions
-    if facts.leader is None and facts.cluster.status.phase in (AVAILABLE, *OUTAGES, DELETING):
+    if facts.leader is None and facts.cluster.status.phase in (Phase.AVAILABLE, *OUTAGE_PHASES, Phase.DELETING):
         return URGENT_S
     if regions.waits_for or regions.rebuild or facts.awaits_seed or facts.open_backtracks or list_upgraders(facts):
         return BUSY_S

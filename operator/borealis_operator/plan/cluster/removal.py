@@ -9,12 +9,14 @@ Invariant: a pod or claim is deleted only if the DBCluster owns it. Its labels m
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
+from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.volume import MEMBERS
 
 from borealis_operator.api.fields import Manifest, section, timestamp
 from borealis_operator.api.labels import find_foreign_disks
-from borealis_operator.api.names import DELETING, GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY, UPGRADER
+from borealis_operator.api.names import GATEWAY, INSTANCE, LABEL_COMPONENT, MATERIALIZER, PROXY, UPGRADER
 from borealis_operator.plan.actions import Action, Announce, Delete, Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.lifecycle.deletion import REMOVING, removal_begun
@@ -44,10 +46,12 @@ def render_removal_status(live: Manifest, *, now: float) -> dict[str, object]:
     conditions = [*stamp_conditions(ended, before, generation=generation, now=rfc3339(now)), *kept]
     since = live["metadata"]["deletionTimestamp"]
     operation = {"kind": Operation.DELETE.value, "step": REMOVING, "since": since, "waiting": []}
-    first = {} if removal_begun(status) else {"operation": operation}  # written once, since an older CRD drops it
+    first = (
+        {} if removal_begun(read_status(live)) else {"operation": operation}
+    )  # written once, since an older CRD drops it
     return {
         **first,
-        "status": DELETING,
+        "status": Phase.DELETING,
         "clones": None,
         "snapshots": None,
         "writer": "",

@@ -3,22 +3,15 @@
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.phases import OUTAGE_PHASES, PAUSE_PHASES, STOP_PHASES, Phase
+from borealis_engine.contract.dbcluster.upgrade import CHECK, INPUTS, UPGRADE
 from borealis_engine.contract.status import Role
 from borealis_engine.contract.volume import format_lsn
 
 from borealis_operator.api.errors import NameTaken, OperatorError, StateBroken
 from borealis_operator.api.fields import timestamp
-from borealis_operator.api.names import (
-    AUTO_PAUSE,
-    DELETING,
-    PAUSES,
-    master_name,
-    reader_service,
-    readers_selector,
-    writer_service,
-)
+from borealis_operator.api.names import master_name, reader_service, readers_selector, writer_service
 from borealis_operator.api.parameters import ACCEPTED
-from borealis_operator.api.upgrade import CHECK, INPUTS, UPGRADE
 from borealis_operator.plan.access.custom_endpoints import CUSTOM_READY, render_custom_endpoints
 from borealis_operator.plan.access.instance_endpoints import render_instance_endpoints
 from borealis_operator.plan.access.proxy.report import PROXY_READY
@@ -37,7 +30,7 @@ from borealis_operator.plan.cluster.encryption import (
 )
 from borealis_operator.plan.cluster.evidence import require_evidence
 from borealis_operator.plan.cluster.expiry import render_expiry
-from borealis_operator.plan.cluster.phase import AVAILABLE, OUTAGES, decide_phase, decide_secondary_phase, name_outage
+from borealis_operator.plan.cluster.phase import decide_phase, decide_secondary_phase, name_outage
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING, tasks_condition
 from borealis_operator.plan.compatibility import COMPATIBLE, compatibility_condition
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
@@ -149,7 +142,7 @@ def render_status(a: Assessment, *, trouble: OperatorError | None, activity: Act
     conditions = sorted(confirmed, key=lambda c: ORDER.index(c["type"]))
     used, now = a.storage.space.used, rfc3339(facts.now)
     return {
-        "status": DELETING if cluster.deleting else phase,
+        "status": Phase.DELETING if cluster.deleting else phase,
         "observedGeneration": cluster.generation,
         "engineVersion": cluster.spec.engine_version,
         "engineImage": find_proven_image(facts) or None,
@@ -178,10 +171,10 @@ def render_status(a: Assessment, *, trouble: OperatorError | None, activity: Act
         "encryption": render_encryption_status(facts),
         "source": render_source_status(facts),
         "clones": [clone.name for clone in facts.own_clones] or None,
-        "snapshots": list(holding_snapshots(facts.snapshots, cluster.status.raw)) or None,
+        "snapshots": list(holding_snapshots(facts.snapshots, cluster.status)) or None,
         "members": _render_members(a),
         "storageNodes": render_storage_nodes(a.storage),
-        "conditions": stamp_conditions(conditions, before.conditions, generation=cluster.generation, now=now),
+        "conditions": stamp_conditions(conditions, before.raw_conditions, generation=cluster.generation, now=now),
     }
 
 
@@ -247,7 +240,13 @@ def _ready_condition(a: Assessment, writer: Condition) -> Condition:
         return condition("Ready", False, "NoReader", f"no instance of this secondary serves yet; see {where}")
     if writer["status"] == "False":
         return condition("Ready", False, writer["reason"], writer["message"])
-    was_up = a.facts.cluster.status.phase in (AVAILABLE, *OUTAGES, *PAUSES, *AUTO_PAUSE, DELETING)
+    was_up = a.facts.cluster.status.phase in (
+        Phase.AVAILABLE,
+        *OUTAGE_PHASES,
+        *STOP_PHASES,
+        *PAUSE_PHASES,
+        Phase.DELETING,
+    )
     if not a.access.database_set and not was_up:
         status = a.facts.writer.instance_status if a.facts.writer else None
         fault = f": {status.access}" if status and status.access else ""
@@ -273,7 +272,7 @@ def status_steps(facts: Facts, status: Mapping[str, Any], *, refresh: bool) -> I
     """Announce the conditions that have changed, and write the status with its operation."""
     before = facts.cluster.status
     status = with_notice(facts, status)
-    yield from condition_events(before.conditions, status["conditions"])
+    yield from condition_events(before.raw_conditions, status["conditions"])
     patch = dict(status_patch(before.raw, status, now=facts.now, refresh=refresh))
     # Added last: under an older CRD, which drops the field, the write then changes nothing and causes no further pass
     if (operation := render_operation(facts, status)) != before.raw.get("operation"):
@@ -312,4 +311,4 @@ def _list_states(status: Mapping[str, Any]) -> list[tuple[str, str]]:
 def _render_durable(facts: Facts) -> str:
     """Return the highest durable LSN that any pod reports, or the last known one if none is reachable."""
     known = [s.durable_lsn for p in facts.pods if (s := p.instance_status or p.storage_status)]
-    return format_lsn(max(known)) if known else str(facts.cluster.status.raw.get("durableLsn", format_lsn(0)))
+    return format_lsn(max(known)) if known else facts.cluster.status.durable_lsn or format_lsn(0)

@@ -179,7 +179,7 @@ REPORT: Final = (  # planned once the work has been executed; its refusal goes i
 def list_due_work(a: Assessment) -> Iterator[str]:
     """Yield descriptions of the work for which a serverless cluster must run: its spec, operations, and due steps."""
     cluster = a.facts.cluster
-    if a.facts.volume is None or a.trouble or cluster.generation != cluster.status.raw.get("observedGeneration"):
+    if a.facts.volume is None or a.trouble or cluster.generation != cluster.status.observed_generation:
         yield "the spec is being applied; see condition Reconciled"
         return
     yield from (f"it waits for {each.title}" for each in a.storage.agenda.requests)

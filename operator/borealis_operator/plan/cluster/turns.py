@@ -6,11 +6,12 @@ without a writer on purpose.
 
 from collections.abc import Iterator, Mapping
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.status import Role, Turn
 
 from borealis_operator.plan.actions import SetTurns
 from borealis_operator.plan.assessment import Assessment
-from borealis_operator.plan.cluster.phase import FAILING_OVER, name_outage
+from borealis_operator.plan.cluster.phase import name_outage
 from borealis_operator.plan.cluster.resync import find_resync
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.readers import is_sound_reader
@@ -19,7 +20,7 @@ from borealis_operator.plan.lifecycle.readers import is_sound_reader
 def turn_steps(a: Assessment) -> Iterator[SetTurns]:
     """Bring the turns up to date. They stay as they are during a failover. These steps come before a new branch."""
     facts = a.facts
-    if name_outage(facts) != FAILING_OVER or facts.open_backtracks or facts.is_secondary or find_resync(facts):
+    if name_outage(facts) != Phase.FAILING_OVER or facts.open_backtracks or facts.is_secondary or find_resync(facts):
         yield from revoke_turns(facts)
     elif facts.writer is not None and facts.writer.serves(Role.WRITER):
         yield from _send(facts, _order(a))

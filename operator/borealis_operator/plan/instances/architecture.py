@@ -55,7 +55,7 @@ def find_architecture(facts: Facts, pod: Pod | None) -> str:
 
 
 def _recorded(facts: Facts) -> str:
-    return str(facts.cluster.status.raw.get("architecture") or "")
+    return facts.cluster.status.architecture
 
 
 def _choose_first(facts: Facts) -> str:

@@ -42,14 +42,16 @@ def judge_backup(facts: Facts) -> BackupStatus | None:
     reached = max(told, key=lambda each: each.latest, default=BackupStatus())
     if any(backup and not _is_at(backup, asked) for backup, _ in made):
         return reached  # what the status says is of another place
-    before = facts.cluster.status.raw
-    known, verified = section(before, "backup"), section(before, "backup", "lastVerification")
-    reached = replace(reached, size=reached.size or known.get("bytes", 0))
+    before = facts.cluster.status
+    verified = before.backup.last_verification
+    reached = replace(reached, size=reached.size or before.backup.size)
     if not reached.verified_at:
-        reached = replace(reached, verified_at=timestamp(verified.get("time")), fault=verified.get("fault", ""))
+        reached = replace(reached, verified_at=timestamp(verified.time), fault=verified.fault)
     if reached.latest:
         return reached
-    return replace(reached, earliest=timestamp(before.get(EARLIEST)), latest=timestamp(before.get(LATEST)))
+    return replace(
+        reached, earliest=timestamp(before.earliest_restorable_time), latest=timestamp(before.latest_restorable_time)
+    )
 
 
 def _is_at(backup: Backup | None, asked: Backup) -> bool:
@@ -66,7 +68,7 @@ def render_restorable_times(reached: BackupStatus | None) -> Mapping[str, str | 
 
 def last_scheduled(facts: Facts) -> float:
     """Return when the schedule last made a Snapshot that reached the store, which may be deleted by now; or 0."""
-    told = timestamp(section(facts.cluster.status.raw, "backup").get("lastScheduledSnapshotTime"))
+    told = timestamp(facts.cluster.status.backup.last_scheduled_snapshot_time)
     times = [told, *(snapshot.scheduled for snapshot in facts.snapshots if snapshot.backup)]
     return max((time for time in times if has_passed(facts, time)), default=0.0)
 
@@ -129,10 +131,8 @@ def _is_stalled(facts: Facts, reached: BackupStatus) -> bool:
 
 def _find_since(facts: Facts, kind: str, status: str = "") -> float:
     """Return since when a written condition has had `status`, or any one; now if it has another, or is not there."""
-    found = (
-        each for each in facts.cluster.status.conditions if each["type"] == kind and status in ("", each["status"])
-    )
-    return next((timestamp(each.get("lastTransitionTime")) for each in found), facts.now)
+    written = facts.cluster.status.condition(kind)
+    return timestamp(written.last_transition_time) if written and status in ("", written.status) else facts.now
 
 
 def backup_conditions(facts: Facts, reached: BackupStatus | None, pages: KeptPages) -> Iterator[Condition]:

@@ -8,11 +8,13 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.mandates import find_highest_mandate
 from borealis_engine.contract.status import BacktrackStage, Role
 
 from borealis_operator.api.backtrack import APPLYING
-from borealis_operator.api.failover import IN_PROGRESS, read_last_failover
+from borealis_operator.api.failover import IN_PROGRESS
+from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.facts import Asked, Facts, Pod
 from borealis_operator.plan.instances.next_attempt import choose_next_attempt
 from borealis_operator.plan.lifecycle.readers import describe_missing_key, has_diverged
@@ -90,8 +92,12 @@ def _doubt_fitness(facts: Facts, successor: Pod, instances: Collection[str]) -> 
     if not successor.cannot_write or unfit.issuperset(instances):
         return ""
     status = facts.cluster.status
-    last = read_last_failover(status.raw)
-    is_recent = facts.now - last.started < UNFIT_S if last.status == IN_PROGRESS else status.phase == "available"
+    last = status.last_failover
+    is_recent = (
+        facts.now - timestamp(last.start_time) < UNFIT_S
+        if last.status == IN_PROGRESS
+        else status.phase == Phase.AVAILABLE
+    )
     return f"{successor.name} would fail as the writer; waiting for another instance to start" if is_recent else ""
 
 

@@ -3,8 +3,9 @@
 These steps are normal, so they come without a remedy. Condition PodsRunning reports one that fails or takes too long.
 """
 
+from borealis_engine.contract.dbcluster.phases import Phase
+
 from borealis_operator.api.fields import section
-from borealis_operator.api.names import CREATING
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.readers import describe_missing_key
 
@@ -12,7 +13,7 @@ from borealis_operator.plan.lifecycle.readers import describe_missing_key
 def describe_creation(facts: Facts) -> str:
     """Return the earliest step that is not complete. It is empty after the creation, and while a key is missing."""
     status = facts.cluster.status
-    if status.epoch or status.phase not in ("", CREATING) or any(map(describe_missing_key, facts.instance_pods)):
+    if status.epoch or status.phase not in ("", Phase.CREATING) or any(map(describe_missing_key, facts.instance_pods)):
         return ""
     claims = [facts.live("PersistentVolumeClaim", name) or {} for name in facts.claims]
     storage, instances = facts.storage_pods, facts.instance_pods

@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from borealis_operator.api.failover import read_last_failover
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.lifecycle.failing_writers import (
     REPEATED,
@@ -62,7 +61,7 @@ def _choose_failed_writer(facts: Facts, readers: Sequence[Pod]) -> NextAttempt |
 
 def _choose_other(facts: Facts, failing: FailingWriters, others: Sequence[Pod], *, age: float) -> NextAttempt:
     """Choose the reader whose attempt shows whether the fault is that of one instance."""
-    former = read_last_failover(facts.cluster.status.raw).old_writer
+    former = facts.cluster.status.last_failover.old_writer
     used = {former, *(pod.name for pod, _ in list_failures(facts))}
     if again := next((pod for pod in others if pod.name in used), None):
         return NextAttempt(pod=again, reason=SPARING)

@@ -12,7 +12,7 @@ from typing import Final
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.status import Role
 
-from borealis_operator.api.failover import COMPLETED, REQUEST, FailoverReason, read_last_failover
+from borealis_operator.api.failover import COMPLETED, REQUEST, FailoverReason
 from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
@@ -112,7 +112,7 @@ def is_restarted_by_switchover(facts: Facts) -> bool:
 
     It does not if it is alone, or if it has handed over already and was elected again: each attempt stops commits.
     """
-    last = read_last_failover(facts.cluster.status.raw)
+    last = facts.cluster.status.last_failover
     tried = (last.reason, last.status) == (FailoverReason.ROLLOUT, COMPLETED)
     return len(facts.instance_pods) > 1 and not (tried and facts.writer and facts.writer.name == last.old_writer)
 
@@ -197,7 +197,7 @@ def _describe_lack(facts: Facts, occasion: Occasion) -> str:
 def _select_fit(facts: Facts, readers: Sequence[Pod]) -> list[Pod]:
     """Return the readers that are warm and have caught up, or after a long wait those that are not far behind."""
     warm = [p for p in readers if not _is_warming(p)]
-    since = timestamp(facts.cluster.status.condition(SWITCHOVER_READY).get("lastTransitionTime")) or facts.now
+    since = timestamp(facts.cluster.status.condition(SWITCHOVER_READY).last_transition_time) or facts.now
     near = [p for p in warm if _read_lag(p) <= NEAR_S]
     return near or [p for p in warm if _read_lag(p) <= FAR_S and facts.now - since >= PATIENCE_S]
 

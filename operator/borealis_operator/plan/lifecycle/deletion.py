@@ -12,9 +12,13 @@ available (decision 053).
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
+from borealis_engine.contract.dbcluster.regions import RegionRole
+from borealis_engine.contract.dbcluster.status import DBClusterStatus, read_status
+
 from borealis_operator.api.clone import Clone
 from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import DELETING, SKIP_BACKUP
+from borealis_operator.api.names import SKIP_BACKUP
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Announce, Delete
 from borealis_operator.plan.conditions import Condition, condition
@@ -32,14 +36,14 @@ REMOVING: Final = "removing"  # the last step
 SHOWN: Final = 10  # names in a message
 
 
-def removal_begun(status: Raw) -> bool:
+def removal_begun(status: DBClusterStatus) -> bool:
     """Whether the deletion waits for nothing any more, so that any part of the cluster may be gone."""
-    return status.get("status") == DELETING and not _holds(status, *HOLDS)
+    return status.phase == Phase.DELETING and not _holds(status, *HOLDS)
 
 
-def service_ended(status: Raw) -> bool:
+def service_ended(status: DBClusterStatus) -> bool:
     """Whether the cluster will never have a writer again."""
-    return removal_begun(status) or any(c["type"] in (INCOMPLETE, UNREPLICATED) for c in status.get("conditions") or ())
+    return removal_begun(status) or any(map(status.condition, (INCOMPLETE, UNREPLICATED)))
 
 
 def lacks_final_backup(live: Raw) -> bool:
@@ -47,18 +51,18 @@ def lacks_final_backup(live: Raw) -> bool:
 
     This reads the raw object: a `spec.backup` that cannot be parsed must not release the disks.
     """
-    status = section(live, "status")
-    return bool(section(live, "spec").get("backup") and status.get("epoch")) and not removal_begun(status)
+    status = read_status(live)
+    return bool(section(live, "spec").get("backup") and status.epoch) and not removal_begun(status)
 
 
 def lacks_replication(live: Raw) -> bool:
     """Whether other regions may still need the gateway of a deleted DBCluster."""
-    status = section(live, "status")
-    can_announce = section(status, "global").get("role") != "primary" and _holds(status, "Reconciled")
-    if not status.get("epoch") and not can_announce:  # it has no commit, and may never get a working gateway
+    status = read_status(live)
+    can_announce = status.regions.role != RegionRole.PRIMARY and _holds(status, "Reconciled")
+    if not status.epoch and not can_announce:  # it has no commit, and may never get a working gateway
         return False
-    done = any((c["type"], c["status"]) == (UNREPLICATED, "False") for c in status.get("conditions") or ())
-    has_peers = bool(section(status, "global").get("peers")) or _holds(status, UNREPLICATED)
+    done = status.condition(UNREPLICATED).is_false
+    has_peers = bool(status.regions.peers) or _holds(status, UNREPLICATED)
     return has_peers and not done and not removal_begun(status)
 
 
@@ -68,7 +72,7 @@ def awaits_last_commits(live: Raw) -> bool:
     return lacks and section(live, "metadata", "annotations").get(SKIP_BACKUP) != "true"
 
 
-def holding_snapshots(snapshots: Sequence[Snapshot], status: Raw) -> tuple[str, ...]:
+def holding_snapshots(snapshots: Sequence[Snapshot], status: DBClusterStatus) -> tuple[str, ...]:
     """Return the names of the Snapshots for which the deletion of their cluster waits; none once its service has ended.
 
     A Snapshot that is not taken yet holds a cluster only if the cluster ever had a writer: else there is nothing to
@@ -76,22 +80,22 @@ def holding_snapshots(snapshots: Sequence[Snapshot], status: Raw) -> tuple[str, 
     """
     if service_ended(status):
         return ()
-    written = bool(status.get("epoch"))
+    written = bool(status.epoch)
     needy = (s for s in snapshots if s.retained and s.backup is None and (s.is_due or s.restorable))
     held = (s for s in needy if not s.deleting and (written or s.restorable))
     return tuple(sorted(s.name for s in held))
 
 
-def holding_clones(clones: Sequence[Clone], cluster: str, status: Raw) -> tuple[str, ...]:
+def holding_clones(clones: Sequence[Clone], cluster: str, status: DBClusterStatus) -> tuple[str, ...]:
     """Return the names of the clones for which the deletion of `cluster` waits; none once its removal has begun."""
-    needy = (clone for clone in clones if clone.source == cluster and (status.get("epoch") or clone.images))
+    needy = (clone for clone in clones if clone.source == cluster and (status.epoch or clone.images))
     return () if removal_begun(status) else tuple(clone.name for clone in needy)
 
 
 def clone_conditions(facts: Facts) -> Iterator[Condition]:
     """Say for which clones the deletion waits; nothing unless one does."""
     cluster = facts.cluster
-    if cluster.deleting and (names := holding_clones(facts.clones, cluster.name, cluster.status.raw)):
+    if cluster.deleting and (names := holding_clones(facts.clones, cluster.name, cluster.status)):
         message = (
             f"the deletion waits for clones that read its pages: {', '.join(names[:SHOWN])}; it continues once "
             "they have copied them (spec.source.mode: copy), or are deleted"
@@ -104,7 +108,7 @@ def deletion_conditions(facts: Facts) -> Iterator[Condition]:
     yield from _snapshot_conditions(facts)
     cluster = facts.cluster
     is_outlived = wants_backup(facts) or bool(facts.regions and facts.regions.peers)
-    waits = cluster.deleting and is_outlived and not (cluster.gives_up_commits or service_ended(cluster.status.raw))
+    waits = cluster.deleting and is_outlived and not (cluster.gives_up_commits or service_ended(cluster.status))
     if waits and (only_copy := check_deletion(facts)):
         message = (
             f"the deletion waits until the backup and other regions can get every commit, because {only_copy.message}; "
@@ -115,7 +119,7 @@ def deletion_conditions(facts: Facts) -> Iterator[Condition]:
 
 def _snapshot_conditions(facts: Facts) -> Iterator[Condition]:
     cluster = facts.cluster
-    names = holding_snapshots(facts.snapshots, cluster.status.raw) if cluster.deleting else ()
+    names = holding_snapshots(facts.snapshots, cluster.status) if cluster.deleting else ()
     if not names:
         return
     shown, more = " ".join(names[:SHOWN]), len(names) - SHOWN
@@ -135,15 +139,15 @@ def delete_snapshots(snapshots: Sequence[Snapshot]) -> Iterator[Delete]:
 
 def warn_of_incomplete_backup(live: Raw) -> Iterator[Announce]:
     """Say that a removal begins although a secondary or the backup may lack commits, if that is so."""
-    if lacks_replication(live) and section(live, "status", "global").get("role") == "primary":
+    status = read_status(live)
+    if lacks_replication(live) and status.regions.role == RegionRole.PRIMARY:
         message = "the cluster is removed, and its secondaries may lack the last commits"
         yield Announce(reason="FinalReplicationSkipped", message=message, warning=True)
-    for each in section(live, "status").get("conditions") or ():
-        if (each["type"], each["reason"]) == (UNREPLICATED, NOT_CAUGHT_UP):
-            yield Announce(reason="FinalReplicationSkipped", message=each["message"], warning=True)
+    if (replication := status.condition(UNREPLICATED)).reason == NOT_CAUGHT_UP:
+        yield Announce(reason="FinalReplicationSkipped", message=replication.message, warning=True)
     if lacks_final_backup(live):
         cause = "its disks are deleted already" if awaits_last_commits(live) else f"{SKIP_BACKUP} is true"
-    elif _holds(section(live, "status"), INCOMPLETE):
+    elif _holds(status, INCOMPLETE):
         cause = "spec.backup was removed"
     else:
         return
@@ -151,9 +155,9 @@ def warn_of_incomplete_backup(live: Raw) -> Iterator[Announce]:
     yield Announce(reason="FinalBackupSkipped", message=message, warning=True)
 
 
-def _holds(status: Raw, *kinds: str) -> bool:
+def _holds(status: DBClusterStatus, *kinds: str) -> bool:
     """Whether one of these conditions is True."""
-    return any(c["type"] in kinds and c["status"] == "True" for c in status.get("conditions") or ())
+    return any(status.condition(kind).is_true for kind in kinds)
 
 
 def describe_skip(facts: Facts) -> str:

@@ -3,8 +3,11 @@
 from dataclasses import replace
 from typing import Any
 
-from borealis_operator.api.fields import Raw, section
-from borealis_operator.api.names import STOPPED
+from borealis_engine.contract.dbcluster.parts import OperationState
+from borealis_engine.contract.dbcluster.phases import Phase
+
+from borealis_operator.api.cluster import parse_status
+from borealis_operator.api.fields import Raw
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import admit
 from borealis_operator.plan.lifecycle.requests import list_requests
@@ -14,15 +17,15 @@ from borealis_operator.render.objects import rfc3339
 def render_operation(facts: Facts, status: Raw) -> dict[str, Any] | None:
     """Return the field as it agrees with `status`, which this pass writes. None means that the cluster is at rest."""
     before = facts.cluster.status
-    after = replace(before, phase=status["status"], epoch=status["epoch"], raw={**before.raw, **status})
+    after = parse_status({"status": {**before.raw, **status}})
     agenda = admit(list_requests(replace(facts, cluster=replace(facts.cluster, status=after))))
-    current, waits, written = agenda.current, agenda.waits, section(before.raw, "operation")
-    if current is None or (current.step == STOPPED and not waits):
+    current, waits, written = agenda.current, agenda.waits, before.operation or OperationState()
+    if current is None or (current.step == Phase.STOPPED and not waits):
         return None
     return {
         "kind": current.kind.value,
         "step": current.step or "waiting",
-        "since": (written.get("kind") == current.kind and written.get("since")) or rfc3339(facts.now),
+        "since": (written.kind == current.kind and written.since) or rfc3339(facts.now),
         "waiting": [
             {"kind": kind.value, "reason": it.reason.value, "message": it.message} for kind, it in waits.items()
         ],

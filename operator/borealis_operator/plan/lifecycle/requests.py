@@ -7,14 +7,15 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.mandates import find_obstacle
 from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.regions import GatewayStatus, GlobalConfig, RelayState, UnfitReason, read_unfit_reason
 from borealis_engine.contract.status import InstanceStatus, Role
 
 from borealis_operator.api.backtrack import APPLYING
-from borealis_operator.api.failover import IN_PROGRESS, REQUEST, FailoverReason, read_last_failover
-from borealis_operator.api.names import CREATING, STOPPED
+from borealis_operator.api.failover import IN_PROGRESS, REQUEST, FailoverReason
+from borealis_operator.api.fields import timestamp
 from borealis_operator.api.pods.gateway import FIELD, GlobalSpec
 from borealis_operator.plan.adoption.request import find_adoption_request
 from borealis_operator.plan.facts import Facts
@@ -88,12 +89,12 @@ def is_unread(facts: Facts) -> bool:
 def _cite(facts: Facts, kind: str, reason: WaitReason = WaitReason.NOT_READY) -> Wait | None:
     """Return a wait with the message of a condition; None if the cluster does not have that condition."""
     written = facts.cluster.status.condition(kind)
-    return Wait(reason, str(written.get("message", ""))) if written else None
+    return Wait(reason, written.message) if written else None
 
 
 def _find_creation(facts: Facts) -> OperationRequest | None:
     status = facts.cluster.status
-    if (status.epoch and status.phase != CREATING) or (facts.regions and facts.regions.rebuilds):
+    if (status.epoch and status.phase != Phase.CREATING) or (facts.regions and facts.regions.rebuilds):
         return None
     request = partial(OperationRequest, kind=Operation.CREATE, title="the creation of the cluster")
     if facts.sealed and facts.awaits_seed:  # the primary may never be reachable
@@ -148,10 +149,10 @@ def _find_rebuild(facts: Facts) -> OperationRequest | None:
 
 def _find_switchover(facts: Facts) -> OperationRequest | None:
     request = partial(OperationRequest, kind=Operation.SWITCHOVER, title="the switchover")
-    asked, last, writer = facts.cluster.spec.failover, read_last_failover(facts.cluster.status.raw), facts.writer
+    asked, last, writer = facts.cluster.spec.failover, facts.cluster.status.last_failover, facts.writer
     if writer is None or writer.instance_status is None:
         begun = (last.reason, last.status) == (FailoverReason.REQUESTED, IN_PROGRESS)
-        return request(step="promoting") if begun and facts.now - last.started < SWITCHOVER_S else None
+        return request(step="promoting") if begun and facts.now - timestamp(last.start_time) < SWITCHOVER_S else None
     valid = not any(field.startswith(REQUEST) for field in facts.cluster.wrong_fields)  # `to` may be left out
     if asked and valid and _is_writer_of(writer.instance_status, asked.epoch) and asked.to != writer.instance:
         return request(blocker=_cite(facts, "SwitchoverReady"), removes=Removed.WRITER)
@@ -167,10 +168,10 @@ def _is_writer_of(writer: InstanceStatus, epoch: int) -> bool:
 def _find_rollout(facts: Facts, kind: Operation, up_to_date: str) -> OperationRequest | None:
     """A rollout that waits for the maintenance window is not requested yet."""
     written = facts.cluster.status.condition(up_to_date)
-    if written.get("status") != "False" or written["reason"] == SCHEDULED:
+    if not written.is_false or written.reason == SCHEDULED:
         return None
     request = partial(OperationRequest, kind=kind, title="the rolling restart", step="restarting")
-    if written["reason"] != "Waiting":
+    if written.reason != "Waiting":
         return request()
     removes = find_removed_by_restart(facts) if kind is Operation.INSTANCE_ROLLOUT else None
     return request(awaits=_cite(facts, up_to_date), removes=removes)
@@ -190,7 +191,7 @@ def _find_stop(facts: Facts) -> OperationRequest | None:
         return None
     request = partial(OperationRequest, kind=Operation.STOP, title="the stop of the cluster")
     if is_backed_up(facts):
-        return request(step=STOPPED if facts.cluster.status.condition(STOP)["status"] == "True" else TERMINATING)
+        return request(step=Phase.STOPPED if facts.cluster.status.condition(STOP).is_true else TERMINATING)
     if has_stop_begun(facts):
         return request(step=BACKING_UP, awaits=_cite(facts, STOP, WaitReason.BACKUP_INCOMPLETE))
     can_take = facts.leader is not None and facts.leader.serves(Role.WRITER, Role.GATEWAY) and not facts.awaits_seed
@@ -206,10 +207,10 @@ def _find_deletion(facts: Facts) -> OperationRequest | None:
     request = partial(OperationRequest, kind=Operation.DELETE, title="the deletion of the cluster")
     needs = (*deletion_conditions(facts), *clone_conditions(facts))
     needed = next((Wait(WaitReason(each["type"]), each["message"]) for each in needs), None)
-    if not service_ended(facts.cluster.status.raw):
+    if not service_ended(facts.cluster.status):
         return request(blocker=needed)
-    if facts.cluster.status.condition(UNREPLICATED).get("status") == "True":
+    if facts.cluster.status.condition(UNREPLICATED).is_true:
         return request(step=REPLICATING, awaits=_cite(facts, UNREPLICATED, WaitReason.SECONDARY_BEHIND))
-    if facts.cluster.status.condition(INCOMPLETE).get("status") == "True":
+    if facts.cluster.status.condition(INCOMPLETE).is_true:
         return request(step=BACKING_UP, awaits=_cite(facts, INCOMPLETE, WaitReason.BACKUP_INCOMPLETE))
     return request(step=REMOVING, awaits=needed)

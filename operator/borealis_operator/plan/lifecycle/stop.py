@@ -11,9 +11,9 @@ Invariant: a start removes the condition before it makes a pod, so the next stop
 from collections.abc import Iterator
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.operations import Operation
 
-from borealis_operator.api.names import STARTING
 from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
@@ -24,12 +24,12 @@ STOP: Final = "Stopped"
 
 def has_stop_begun(facts: Facts) -> bool:
     """Return whether pods may have been ended for a stop."""
-    return facts.cluster.status.condition(STOP).get("reason") not in (None, "Waiting")
+    return facts.cluster.status.condition(STOP).reason not in ("", "Waiting")
 
 
 def is_backed_up(facts: Facts) -> bool:
     """Return whether the stop needs the materializer no more."""
-    return facts.cluster.status.condition(STOP).get("reason") in ("EndingPods", STOP)
+    return facts.cluster.status.condition(STOP).reason in ("EndingPods", STOP)
 
 
 def delay_conditions(agenda: Agenda) -> Iterator[Condition]:
@@ -42,7 +42,10 @@ def start_steps(facts: Facts) -> Iterator[Action]:
     """Write that a stopped cluster starts. These steps must come before a pass makes any pod."""
     cluster = facts.cluster
     if has_stop_begun(facts):
-        conditions = [each for each in cluster.status.conditions if each["type"] != STOP]
-        status: dict[str, object] = {"conditions": conditions, **({} if cluster.deleting else {"status": STARTING})}
+        conditions = [each for each in cluster.status.raw_conditions if each["type"] != STOP]
+        status: dict[str, object] = {
+            "conditions": conditions,
+            **({} if cluster.deleting else {"status": Phase.STARTING}),
+        }
         yield Patch(kind="DBCluster", name=cluster.name, body={"status": status}, status=True)
         yield Announce(reason="ClusterStarting", message="spec.stopped is no longer true, so the pods are recreated")

@@ -12,11 +12,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.status import Role
 from borealis_engine.contract.upgrade import UpgraderStage, UpgraderStatus
 
-from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep, read_upgrade_state
+from borealis_operator.api.upgrade import read_upgrade_state
 from borealis_operator.plan.actions import Announce
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
@@ -176,7 +177,7 @@ def _finish(facts: Facts, state: UpgradeState) -> UpgradeState:
 
 def upgrade_events(facts: Facts, agenda: Agenda) -> Iterator[Announce]:
     """Announce the steps of an upgrade that clients notice, and its end."""
-    before, state = read_upgrade_state(facts.cluster.status.raw, UPGRADE), decide_state(facts, agenda, UPGRADE)
+    before, state = read_upgrade_state(facts.cluster.status, UPGRADE), decide_state(facts, agenda, UPGRADE)
     if state is None or (before and before.step is state.step):
         return
     about = f"the upgrade to {state.to}"

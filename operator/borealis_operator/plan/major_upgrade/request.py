@@ -8,6 +8,8 @@ import json
 from dataclasses import dataclass, replace
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
+from borealis_engine.contract.dbcluster.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep
 from borealis_engine.contract.names import ENV_UPGRADER_TASK
 from borealis_engine.contract.operations import Operation, WaitReason
 from borealis_engine.contract.settings import Settings
@@ -17,9 +19,9 @@ from borealis_engine.contract.upgrade import DepartureStatus, UpgraderStage, Upg
 from borealis_operator.api.backtrack import APPLYING
 from borealis_operator.api.catalogue import name_image
 from borealis_operator.api.engine import is_later
-from borealis_operator.api.names import CREATING, UPGRADER
+from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.containers import read_variable
-from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeState, UpgradeStep, read_upgrade_state
+from borealis_operator.api.upgrade import read_upgrade_state
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.parameter_values import choose_values
@@ -55,7 +57,7 @@ class Assignment:
 
 def find_state(facts: Facts, field: str) -> UpgradeState | None:
     """Return the request for an upgrade or a check as the status has it, a new one, or None without a request."""
-    cluster, known = facts.cluster, read_upgrade_state(facts.cluster.status.raw, field)
+    cluster, known = facts.cluster, read_upgrade_state(facts.cluster.status, field)
     asked = cluster.upgrade_check if field == CHECK else f"{cluster.spec.asked_version}/{cluster.upgrade_retry}"
     if not is_later(asked.partition("/")[0], cluster.spec.engine_version):
         is_done = known is not None and known.step.has_changed_version and known.to == cluster.spec.engine_version
@@ -132,7 +134,12 @@ def find_assignment(facts: Facts) -> Assignment | None:
 def _choose_task(facts: Facts) -> Assignment | None:
     """A Backtrack comes first, then a cut-over that has begun, then a check, whose user waits for the answer."""
     cluster, running = facts.cluster, facts.cluster.spec.engine_version
-    if not cluster.status.epoch or cluster.status.phase == CREATING or facts.is_secondary or not cluster.spec.image:
+    if (
+        not cluster.status.epoch
+        or cluster.status.phase == Phase.CREATING
+        or facts.is_secondary
+        or not cluster.spec.image
+    ):
         return None
     for backtrack in facts.open_backtracks[:1]:
         if backtrack.phase == APPLYING and backtrack.major not in ("", running):

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
+from borealis_engine.contract.dbcluster.upgrade import CHECK, UPGRADE, UpgradeStep
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.quantities import parse_quantity
 from borealis_engine.contract.status import Role
@@ -12,7 +13,6 @@ from borealis_engine.contract.volume import VolumeConfig
 from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.memory import NEEDS
 from borealis_operator.api.pods.pod_request import PodRequest
-from borealis_operator.api.upgrade import CHECK, UPGRADE, UpgradeStep
 from borealis_operator.plan.actions import Action, AskCutover, AskDeparture, Create, Delete
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment

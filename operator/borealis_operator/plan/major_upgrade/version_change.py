@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
+from borealis_engine.contract.dbcluster.upgrade import CHANGE, UPGRADE, UpgradeState, UpgradeStep
 from borealis_engine.contract.names import ENV_ENGINE_VERSION
 from borealis_engine.contract.upgrade import DataVersion
 from borealis_engine.contract.volume import format_lsn
@@ -15,14 +16,7 @@ from borealis_engine.contract.volume import format_lsn
 from borealis_operator.api.engine import is_later
 from borealis_operator.api.names import GATEWAY, INSTANCE, MATERIALIZER
 from borealis_operator.api.pods.containers import read_variable
-from borealis_operator.api.upgrade import (
-    CHANGE,
-    UPGRADE,
-    UpgradeState,
-    UpgradeStep,
-    read_upgrade_state,
-    read_version_change,
-)
+from borealis_operator.api.upgrade import read_upgrade_state
 from borealis_operator.plan.actions import Action, Announce, Delete, InOrder, Patch
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.render.objects import rfc3339
@@ -50,14 +44,12 @@ def _find_news(facts: Facts) -> DataVersion | None:
     """Return the report of another version than the running one, unless a later report or change has overtaken it."""
     status, running = facts.cluster.status, facts.cluster.spec.engine_version
     told = [(it, pod) for pod in facts.pods if pod.instance_status and (it := pod.instance_status.data_version)]
-    if not told or not status.raw.get("engineVersion"):
+    if not told or not status.engine_version:
         return None
     found, pod = max(told, key=lambda each: (each[0].epoch, each[0].major != running))
     is_of_source = not found.epoch and not status.epoch and _read_major(facts, pod) == running
     return (
-        found
-        if found.major != running and (is_of_source or found.epoch > read_version_change(status.raw).epoch)
-        else None
+        found if found.major != running and (is_of_source or found.epoch > status.last_version_change.epoch) else None
     )
 
 
@@ -74,7 +66,7 @@ def _render_change(facts: Facts, found: DataVersion) -> dict[str, Any]:
         "leftLsn": format_lsn(found.left_lsn) if has_left else None,
         "time": rfc3339(found.left_at or facts.now),
     }
-    known = read_upgrade_state(cluster.status.raw, UPGRADE)
+    known = read_upgrade_state(cluster.status, UPGRADE)
     if known is not None and known.to == found.major and is_later(found.major, running) and not facts.is_secondary:
         status[UPGRADE] = replace(
             known, step=UpgradeStep.STARTING, message="the instances restart", obstacles=()

@@ -13,7 +13,7 @@ from typing import Final
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.regions import GlobalConfig, RegionReport, RelayState, UnfitReason, read_unfit_reason
 
-from borealis_operator.api.fields import section, timestamp
+from borealis_operator.api.fields import timestamp
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Agenda, Removed
@@ -57,16 +57,16 @@ def _find_deleted_primary(facts: Facts, known: GlobalConfig) -> RegionReport | N
 
 def _measure_wait(facts: Facts) -> float:
     """Return the seconds since the deletion stopped the instances; 0 before that."""
-    since = timestamp(facts.cluster.status.condition(UNREPLICATED).get("lastTransitionTime"))
+    since = timestamp(facts.cluster.status.condition(UNREPLICATED).last_transition_time)
     return facts.now - (since or facts.now)
 
 
 def departure_conditions(facts: Facts, agenda: Agenda) -> Iterator[Condition]:
     """Report `ReplicationIncomplete` for a cluster with peers. Once it is False the gateway ends, so it stays False."""
     before = facts.cluster.status.condition(UNREPLICATED)
-    if not before and not section(facts.cluster.status.raw, "global").get("peers"):
+    if not before and not facts.cluster.status.regions.peers:
         return
-    if wait := None if before.get("status") == "False" else _judge(facts, agenda):
+    if wait := None if before.is_false else _judge(facts, agenda):
         yield wait
     elif facts.regions and read_unfit_reason(facts.regions) == UnfitReason.FINAL_BACKUP:
         message = (

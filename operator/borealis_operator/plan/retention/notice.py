@@ -98,5 +98,5 @@ def _is_spec_in_force(facts: Facts) -> bool:
     cluster = facts.cluster
     if not cluster.status.epoch and cluster.adoption is None:
         return True
-    is_observed = cluster.status.raw.get("observedGeneration") == cluster.generation
+    is_observed = cluster.status.observed_generation == cluster.generation
     return is_observed and not cluster.status.condition(DELETION_SCHEDULED)

@@ -36,7 +36,9 @@ def with_notice(facts: Facts, status: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return a status with the notice. Every written status has it, also that of a paused or stopped cluster."""
     cluster = facts.cluster
     fresh = list(_notice_conditions(facts))
-    notices = stamp_conditions(fresh, cluster.status.conditions, generation=cluster.generation, now=rfc3339(facts.now))
+    notices = stamp_conditions(
+        fresh, cluster.status.raw_conditions, generation=cluster.generation, now=rfc3339(facts.now)
+    )
     return {**status, "conditions": [*status["conditions"], *notices]}
 
 
@@ -59,7 +61,7 @@ def _notice_conditions(facts: Facts) -> Iterator[Condition]:
 
 def find_published_time(cluster: Cluster, field: str, value: Value) -> float:
     """Return the time that the written condition gives for a new value of a field; 0 if it gives none."""
-    message = str(cluster.status.condition(DELETION_SCHEDULED).get("message", ""))
+    message = cluster.status.condition(DELETION_SCHEDULED).message
     found = re.search(f"{re.escape(_describe_value(field, value))} takes effect at ({TIME})", message)
     return timestamp(found[1]) if found else 0.0
 

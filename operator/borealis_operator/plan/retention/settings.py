@@ -11,7 +11,7 @@ from borealis_engine.contract.schedule import last_due
 
 from borealis_operator.api.backup import read_backup
 from borealis_operator.api.cluster import MAX_WINDOW, WINDOW, Cluster, ClusterSpec
-from borealis_operator.api.fields import section, timestamp
+from borealis_operator.api.fields import timestamp
 from borealis_operator.api.log_export import FIELDS as LOG_FIELDS
 from borealis_operator.api.log_export import read_log_export
 from borealis_operator.api.pods.gateway import FIELD as GLOBAL
@@ -48,7 +48,7 @@ def _observe_window(facts: Facts) -> int:
     pins = facts.volume.config.pins if facts.volume else None
     if not any(pin.name == WINDOW for pin in pins or ()):
         return 0
-    earliest = timestamp(section(facts.cluster.status.raw, "volume").get("earliestRestorableTime"))
+    earliest = timestamp(facts.cluster.status.volume.earliest_restorable_time)
     return min(MAX_WINDOW, max(1, int(facts.now - earliest) // HOUR_S))
 
 

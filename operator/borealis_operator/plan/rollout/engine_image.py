@@ -26,7 +26,7 @@ NEW_S: Final = 3600.0  # what ails an older pod is not blamed on its image
 
 def find_proven_image(facts: Facts) -> str:
     """Return the engine image with which all storage nodes and instances served last; empty before the first writer."""
-    recorded = str(facts.cluster.status.raw.get("engineImage") or "")
+    recorded = facts.cluster.status.engine_image
     readers = (pod for pod in facts.instance_pods if facts.is_secondary and pod.serves(Role.READER))
     witness = facts.writer or next(readers, None)
     if witness is None or not witness.serves(Role.WRITER, Role.READER):

@@ -8,12 +8,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.names import ENV_SETTINGS
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role
 
-from borealis_operator.api.failover import IN_PROGRESS, FailoverReason, read_last_failover
+from borealis_operator.api.failover import IN_PROGRESS, FailoverReason
 from borealis_operator.api.log_export import read_log_export
 from borealis_operator.api.pods.containers import own_container, read_variable
 from borealis_operator.api.pods.pod_request import read_digest
@@ -81,7 +82,7 @@ def plan_rollout(
     places = {e.instance.name: e for e in entitlements}
     due = tuple(filter(None, (_find_change(facts, p, wanted, places[p.instance]) for p in own)))
     before = facts.cluster.status.condition(UP_TO_DATE)
-    begun = before.get("status") == "False" and before.get("reason") != SCHEDULED
+    begun = before.is_false and before.reason != SCHEDULED
     wait = agenda.find_wait(Operation.INSTANCE_ROLLOUT)
     obstacle = wait.message if wait and due else _find_obstacle(facts, entitlements, heard) if due or begun else ""
     relieved = None if wait else _find_relieved(facts)
@@ -154,13 +155,13 @@ def rollout_steps(facts: Facts, rollout: Rollout) -> Iterator[Action]:
     if is_restarted_by_switchover(facts):
         return
     heir = "a reader takes over" if len(facts.instances) > 1 else "a new instance takes over"
-    yield Patch(kind="DBCluster", name=facts.cluster.name, body={"status": {"status": "failing-over"}}, status=True)
+    yield Patch(kind="DBCluster", name=facts.cluster.name, body={"status": {"status": Phase.FAILING_OVER}}, status=True)
     yield from _restart(following, "SwitchoverStarted", f"{pod.name} is restarted and {heir}")
 
 
 def _find_relieved(facts: Facts) -> Pod | None:
     """Return the former writer that has just handed over to be restarted, unless it has come to serve as a reader."""
-    last, writer = read_last_failover(facts.cluster.status.raw), facts.writer
+    last, writer = facts.cluster.status.last_failover, facts.writer
     if (last.reason, last.status) != (FailoverReason.ROLLOUT, IN_PROGRESS) or writer is None or find_freeze(facts):
         return None
     old = (p for p in facts.instance_pods if p.name == last.old_writer != writer.name)

@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 from typing import Any
 
-from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY
-from borealis_operator.api.upgrade import UPGRADE, UpgradeStep
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY
+from borealis_engine.contract.dbcluster.upgrade import UPGRADE, UpgradeStep
+
 from borealis_operator.plan.access.proxy.roster import PROXY_CHANGED, find_changed_proxies, list_lasting
 from borealis_operator.plan.actions import Announce, InOrder, Patch
 from borealis_operator.plan.facts import Facts

@@ -40,7 +40,7 @@ def plan_storage_rollout(a: StorageAssessment) -> StorageRollout:
     facts, changed, hold = a.facts, find_changed(a), describe_hold(a.facts)
     due = tuple(pod for pod in _list_lasting(a) if pod in changed or describe_upgrade(facts, pod))
     if not due:
-        begun = facts.cluster.status.condition(STORAGE_UP_TO_DATE).get("status") == "False"
+        begun = facts.cluster.status.condition(STORAGE_UP_TO_DATE).is_false
         return StorageRollout(obstacle=_find_unrest(a) if begun else "")
     if freeze := find_freeze(facts):
         return StorageRollout(due=due, obstacle=freeze)

@@ -7,10 +7,10 @@ operation and no step has to know of pauses.
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.serverless import PausedWriter, PauseOrder, PauseState, ServerlessStatus
 from borealis_engine.contract.status import InstanceStatus, Role
 
-from borealis_operator.api.names import PAUSED, PAUSING
 from borealis_operator.api.pods.serverless import FIELD, Serverless
 from borealis_operator.plan.actions import AskPause
 from borealis_operator.plan.assessment import Assessment
@@ -67,7 +67,7 @@ def _read_writer(pod: Pod) -> PausedWriter | None:
 def is_pause_unconfirmed(facts: Facts) -> bool:
     """Return whether the status says that the cluster is paused, and an operator that has just started cannot tell."""
     is_unheard = any(pod.ip and pod.runs_unheard for pod in facts.instance_pods)
-    return facts.cluster.status.phase in (PAUSING, PAUSED) and facts.writer is None and is_unheard
+    return facts.cluster.status.phase in (Phase.PAUSING, Phase.PAUSED) and facts.writer is None and is_unheard
 
 
 def find_activity(a: Assessment, due_work: Iterable[str]) -> Activity | None:

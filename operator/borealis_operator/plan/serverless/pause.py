@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.serverless import PausedWriter, PauseOrder, PauseState
 
 from borealis_operator.api.fields import timestamp
-from borealis_operator.api.names import PAUSED, PAUSING, RESUMING
 from borealis_operator.plan.actions import AskPause
 from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.facts import Facts
@@ -31,7 +31,7 @@ class PauseStep(StrEnum):
     @property
     def phase(self) -> str:
         """The value of `status.status`."""
-        return {PauseStep.PAUSING: PAUSING, PauseStep.RESUMING: RESUMING}.get(self, PAUSED)
+        return {PauseStep.PAUSING: Phase.PAUSING, PauseStep.RESUMING: Phase.RESUMING}.get(self, Phase.PAUSED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,21 +55,21 @@ def judge_pause(a: Assessment, activity: Activity | None) -> Pause:
     facts = a.facts
     written = facts.cluster.status.condition(PAUSE)
     states = [told.state for pod in facts.instance_pods if (told := read_serverless(pod))]
-    if written.get("reason") == PauseStep.RESUMING and PauseState.RESUMING in states:
-        return Pause(PauseStep.RESUMING, written["message"])
+    if written.reason == PauseStep.RESUMING and PauseState.RESUMING in states:
+        return Pause(PauseStep.RESUMING, written.message)
     if activity is not None:
         cause = "a client has connected" if activity.reason == "Sessions" else activity.message
         return Pause(PauseStep.RESUMING, f"the cluster resumes: {cause}")
     spec = facts.cluster.spec.serverless
     assert spec is not None  # its absence is an activity
     is_read = any(clone.reading for clone in facts.own_clones)
-    if written.get("status") != "True":
+    if not written.is_true:
         if not all(state.holds_clients for state in states):
             return Pause(PauseStep.PAUSING, "the readers are pausing")
         if (backup := a.instances.backup) and backup.end_lsn < _require_writer(facts).lsn:
             return Pause(PauseStep.PAUSING, f"the backup lacks the last commits; see condition {READY}")
     elif PauseState.DEEP in states or (
-        facts.now - timestamp(written.get("lastTransitionTime")) >= spec.deep_after_s
+        facts.now - timestamp(written.last_transition_time) >= spec.deep_after_s
         and not is_read
         and a.access.tls.authorities.successor is None  # its rollover needs an answer from every pod
     ):

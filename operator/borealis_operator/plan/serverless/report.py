@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
+
 from borealis_operator.api.fields import Raw
-from borealis_operator.api.names import PAUSED
 from borealis_operator.plan.access.tls.report import CERTIFICATES_READY
 from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.assessment import Assessment
@@ -50,15 +51,15 @@ def render_paused_status(a: Assessment, pause: Pause, full: Raw) -> dict[str, An
     if facts.member_count - count_lost(a) < facts.write_quorum:
         kept.update(OF_THE_VOLUME)
         ready = condition("Ready", False, "NoWriter", "the cluster cannot resume; see condition StorageHealthy")
-    paused = condition(PAUSE, pause.step.phase == PAUSED, pause.step.value, pause.message)
+    paused = condition(PAUSE, pause.step.phase == Phase.PAUSED, pause.step.value, pause.message)
     status = replace_conditions(facts, status, [ready, paused], kept)
-    status["conditions"] += [each for each in facts.cluster.status.conditions if each["type"] in OF_CERTIFICATES]
+    status["conditions"] += [each for each in facts.cluster.status.raw_conditions if each["type"] in OF_CERTIFICATES]
     return status
 
 
 def pause_report_steps(facts: Facts, pause: Pause) -> Iterator[Action]:
     """Announce a new step, and write the phase into each DBInstance."""
-    if pause.step in EVENTS and pause.step != facts.cluster.status.condition(PAUSE).get("reason"):
+    if pause.step in EVENTS and pause.step != facts.cluster.status.condition(PAUSE).reason:
         yield Announce(reason=EVENTS[pause.step], message=pause.message)
     for instance in facts.instances:
         if instance.status.get("status") != pause.step.phase:

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.operations import Operation
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.fields import Raw
-from borealis_operator.api.names import DELETING, STOPPED, STOPPING, STORAGE
+from borealis_operator.api.names import STORAGE
 from borealis_operator.plan.access.tls.report import CERTIFICATES_READY
 from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.assessment import Assessment
@@ -46,7 +47,7 @@ def shutdown_report_steps(a: Assessment, operation: OperationRequest) -> Iterato
         yield from _report_ended_instances(facts, condition("Ready", False, "Deleting", DELETED), phase=WAITING)
         return
     yield from _announce(facts, _judge(a))
-    yield from _report_ended_instances(facts, _stopped_condition(facts), phase=STOPPED)
+    yield from _report_ended_instances(facts, _stopped_condition(facts), phase=Phase.STOPPED)
     yield from postponed_snapshot_steps(facts)
 
 
@@ -80,8 +81,8 @@ def _render_stop(a: Assessment, full: Raw) -> dict[str, Any]:
 
 def _name_phase(facts: Facts, stop: Condition) -> str:
     if facts.cluster.deleting:
-        return DELETING
-    return STOPPED if stop["status"] == "True" else STOPPING
+        return Phase.DELETING
+    return Phase.STOPPED if stop["status"] == "True" else Phase.STOPPING
 
 
 def _stopped_condition(facts: Facts) -> Condition:
@@ -133,5 +134,5 @@ def _describe_lack(a: Assessment) -> str:
 def _announce(facts: Facts, stop: Condition) -> Iterator[Announce]:
     if not has_stop_begun(facts):
         yield Announce(reason="ClusterStopping", message="spec.stopped is true, so the pods are shutting down")
-    if stop["status"] == "True" and facts.cluster.status.condition(STOP).get("status") != "True":
+    if stop["status"] == "True" and not facts.cluster.status.condition(STOP).is_true:
         yield Announce(reason="ClusterStopped", message=stop["message"])

@@ -18,8 +18,9 @@ from borealis_engine.contract.encryption import SECRET_SCHEME
 from borealis_engine.contract.status import InstanceStatus, Role, StorageStatus
 from borealis_engine.contract.volume import Pin, VolumeConfig, format_lsn
 
+from borealis_operator.api.fields import timestamp
 from borealis_operator.api.snapshot import Snapshot, pinned_position
-from borealis_operator.api.upgrade import read_version_change
+from borealis_operator.api.upgrade import read_left_lsn
 from borealis_operator.plan.actions import Patch
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Volume
@@ -116,9 +117,9 @@ def snapshot_steps(facts: Facts, writer: InstanceStatus | None, storage: Sequenc
 def _choose_position(
     snapshot: Snapshot, facts: Facts, writer: InstanceStatus | None, storage: Sequence[StorageStatus]
 ) -> Position | Unpinned:
-    change = read_version_change(facts.cluster.status.raw)
-    if change.left_lsn and snapshot.left_behind == format_lsn(change.left_lsn):
-        return Position(lsn=change.left_lsn, epoch=change.epoch, major=change.old, at=change.at)
+    change = facts.cluster.status.last_version_change
+    if (left := read_left_lsn(change)) and snapshot.left_behind == format_lsn(left):
+        return Position(lsn=left, epoch=change.epoch, major=change.old, at=timestamp(change.time))
     if snapshot.last_replayed and find_stranded_instance(facts) and (lsn := find_stranded_position(facts)):
         return Position(lsn=lsn, epoch=facts.cluster.status.epoch)
     return decide_position(writer, storage, facts.member_count - facts.write_quorum + 1)

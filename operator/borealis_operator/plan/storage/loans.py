@@ -26,7 +26,7 @@ def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
     loans = {loan for loan in config.loans if loan.clone in needy}
     loans |= {LentImage(clone=each.uid, image=each.image) for each in facts.snapshots if each.image}
     # Only the written status protects a clone from a deletion in the foreground (decision 053).
-    protected = [clone for clone in facts.own_clones if clone.name in (facts.cluster.status.raw.get("clones") or ())]
+    protected = [clone for clone in facts.own_clones if clone.name in facts.cluster.status.clones]
     if not find_older(facts.storage_pods, Level.TIME_TRAVEL):
         loans |= {LentImage(clone=clone.uid, image=image) for clone in protected for image in clone.images}
     return tuple(sorted(loans))

@@ -46,7 +46,7 @@ def render_volume_status(facts: Facts, pages: KeptPages) -> dict[str, Any]:
 def _describe_past(facts: Facts, pages: KeptPages) -> dict[str, str]:
     """Say how far back the volume reaches, and what it shares with other clusters; empty where there is nothing."""
     earliest = find_earliest(facts) if facts.cluster.spec.window_s else None
-    written = (facts.cluster.status.raw.get("volume") or {}).get("latestRestorableTime", "")
+    written = facts.cluster.status.volume.latest_restorable_time
     latest = written if facts.has_stopped_replay else rfc3339(facts.now)
     return {
         "earliestRestorableTime": rfc3339(earliest) if earliest else "",
@@ -94,7 +94,7 @@ def _describe_failure(facts: Facts) -> str:
             )
     if not facts.materializer_pods or any(status.ready for _, status in told):
         return ""
-    return next((str(each["message"]) for each in facts.cluster.status.conditions if each.get("reason") == FAILING), "")
+    return next((each.message for each in facts.cluster.status.conditions if each.reason == FAILING), "")
 
 
 def _is_late(facts: Facts, newest: ImageStatus | None) -> bool:

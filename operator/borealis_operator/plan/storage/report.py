@@ -44,7 +44,7 @@ def storage_conditions(a: StorageAssessment) -> Iterator[Condition]:
 def storage_events(a: StorageAssessment) -> Iterator[Announce]:
     """Announce that the volume is no longer whole, or whole again."""
     now, status = _health_condition(a), a.facts.cluster.status
-    before = status.condition(HEALTHY).get("status", now["status"])
+    before = status.condition(HEALTHY).status or now["status"]
     if status.epoch and (before == "False") != (now["status"] == "False"):
         whole = now["status"] == "True"
         reason = "StorageWhole" if whole else "StorageDegraded"
@@ -140,7 +140,8 @@ def _is_synchronizing(a: StorageAssessment) -> bool:
 
     Each member reports `catching-up` in every election, until it has stored the start of the new epoch.
     """
-    if a.facts.cluster.status.condition(HEALTHY).get("status", "False") == "False":
+    written = a.facts.cluster.status.condition(HEALTHY)
+    if not written or written.is_false:
         return False
     return all(
         health.fate is Fate.OPEN

@@ -65,7 +65,7 @@ def judge_space(facts: Facts) -> Space:
     Once the volume is full, it stays so until members are well below the limit again. An operator that hears too few
     members to know, or that has only begun to listen, leaves things as they are.
     """
-    before = str(facts.cluster.status.condition(SPACE).get("reason", ""))
+    before = facts.cluster.status.condition(SPACE).reason
     limit = FULL_BACK if before == "Full" else FULL
     members = tuple(_measure(facts, facts.member_pods))
     names = {node.name for node in facts.volume.config.page_nodes} if facts.volume else set()

@@ -16,7 +16,7 @@ from borealis_operator.api.backtrack import FAILED
 from borealis_operator.api.cluster import WINDOW
 from borealis_operator.api.fields import timestamp
 from borealis_operator.api.source import LSN
-from borealis_operator.api.upgrade import read_version_change
+from borealis_operator.api.upgrade import read_left_lsn
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.space import Space
 
@@ -64,10 +64,11 @@ def version_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin,
     It is made before the first writer of the other version could drop anything, and never again once it has gone.
     """
     status = facts.cluster.status
-    if (change := read_version_change(status.raw)).left_lsn is None:
+    change = status.last_version_change
+    if (left := read_left_lsn(change)) is None:
         return ()
-    pin = Pin(name=LEFT_VERSION, lsn=change.left_lsn)
-    is_wanted = facts.now - change.at < max(UNDO_S, facts.cluster.spec.window_s) and not is_short(space)
+    pin = Pin(name=LEFT_VERSION, lsn=left)
+    is_wanted = facts.now - timestamp(change.time) < max(UNDO_S, facts.cluster.spec.window_s) and not is_short(space)
     is_used = facts.open_backtracks or any(each.is_due and each.left_behind for each in facts.snapshots)
     return (pin,) if status.epoch <= change.epoch or (pin in (config.pins or ()) and (is_wanted or is_used)) else ()
 

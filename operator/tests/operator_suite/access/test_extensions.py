@@ -97,7 +97,7 @@ async def test_all_pods_that_run_postgresql_have_the_variant_and_an_unknown_one_
     ],
 )
 def test_a_copy_runs_no_jobs_unless_asked(spec: dict[str, Any], runs_jobs: bool) -> None:
-    status = ClusterStatus(phase="", epoch=0, writer="", raw={})
+    status = ClusterStatus()
     parsed = parse_spec(spec, status, Catalogue(images={"17": "engine:17"}), created=False)
     assert parsed.runs_jobs is runs_jobs
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_CHECK
 from borealis_engine.contract.regions import GlobalConfig, RelayState
 from borealis_engine.contract.serverless import PauseState, ServerlessStatus
 from borealis_engine.contract.status import (
@@ -18,7 +19,6 @@ from borealis_engine.contract.status import (
 )
 from borealis_engine.contract.volume import format_lsn
 from borealis_operator.api.snapshot import parse_snapshot
-from borealis_operator.api.upgrade import ANNOTATION_CHECK
 from borealis_operator.kube.testing import Crash
 from borealis_operator.observe.testing import PROMOTION
 from borealis_operator.observe.testing_gateways import LOG_BEGINS

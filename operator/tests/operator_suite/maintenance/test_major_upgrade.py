@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 from borealis_engine.contract.consumers import Consumers, SlotStatus
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_CHECK, ANNOTATION_RETRY
 from borealis_engine.contract.status import BacktrackStage
 from borealis_engine.contract.versions import Level
-from borealis_operator.api.upgrade import ANNOTATION_CHECK, ANNOTATION_RETRY
 from borealis_operator.kube.testing import Crash
 from borealis_operator.plan.storage.window import LEFT_VERSION, UNDO_S
 

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY
 from borealis_operator.api.pods.containers import own_container
-from borealis_operator.api.pods.maintenance import ANNOTATION_APPLY
 
 from ..cluster.test_final_backup import metadata
 from ..pods.placed import pods
