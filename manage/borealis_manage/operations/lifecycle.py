@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from borealis_engine.contract.dbcluster.parts import OperationState
 from borealis_engine.contract.dbcluster.status import read_status
 from borealis_engine.contract.operations import Operation, WaitReason
 
@@ -13,6 +14,15 @@ from borealis_manage.phrases import Reference
 
 NOT_BEGUN: Final = "waiting"  # the step of an operation that has had no effect yet
 REFUSALS: Final = (WaitReason.REFUSED, WaitReason.PEER_STOPPING, WaitReason.PEER_DELETING)
+UNRELATED: Final = (Operation.UPGRADE_CHECK, Operation.RESYNC)  # no change of the spec causes them, or waits for them
+
+
+def find_change(cluster: Mapping[str, Any]) -> OperationState | None:
+    """Return `status.operation` unless all that runs or waits is UNRELATED. Such a kind never hides another one."""
+    if (operation := read_status(cluster).operation) is None:
+        return None
+    kinds = (operation.kind, *(each.kind for each in operation.waiting))
+    return None if all(kind in UNRELATED for kind in kinds) else operation
 
 
 def find_wait(cluster: Mapping[str, Any], *kinds: Operation, cancel: Reference | None = None) -> Pending | None:

@@ -102,6 +102,24 @@ def test_a_refused_parameter_is_not_called_done(browser, home, shop):
     assert "Failed no such parameter" in read_text(browser.open(f"{shop}/actions/modify/progress"))
 
 
+@pytest.mark.parametrize(
+    ("kind", "waiting", "is_done"),
+    [
+        ("upgrade-check", (), True),
+        ("upgrade-check", ("upgrade-check",), True),
+        ("resync", (), True),
+        ("resync", ("instance-rollout",), False),
+        ("adoption", (), False),
+        ("instance-rollout", (), False),
+    ],
+)
+def test_a_change_of_settings_waits_for_no_check_and_no_resynchronization(browser, home, shop, kind, waiting, is_done):
+    waits = [{"kind": each, "reason": "NotReady", "message": "because"} for each in waiting]
+    home.report("DBCluster", "shop", operation={"kind": kind, "step": "halfway", "waiting": waits})
+    said = read_text(browser.open(f"{shop}/actions/modify/progress"))
+    assert ("Done" in said, f"{kind}: halfway" in said) == (is_done, not is_done), said
+
+
 def test_a_confirmation_switches_over_once(browser, home, shop):
     for number in (1, 2):
         home.put("DBInstance", f"shop-instance-{number}", clusterName="shop")

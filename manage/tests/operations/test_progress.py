@@ -3,11 +3,12 @@
 from functools import partial
 
 import pytest
-from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY
+from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY, ANNOTATION_CHECK
+from borealis_engine.contract.dbcluster.upgrade import CHECK
 from borealis_manage.cli.output import word
 from borealis_manage.errors import Refused
 from borealis_manage.operations import creation, deletion, failovers
-from borealis_manage.operations.maintenance import restarts, stopping
+from borealis_manage.operations.maintenance import restarts, stopping, upgrades
 from borealis_manage.operations.regions import switchovers
 from borealis_manage.operations.regions.members import Member
 from borealis_manage.operations.waiting import Pending
@@ -18,14 +19,16 @@ JUDGES = {
     "switchover": partial(failovers.failover_progress, request={"epoch": 1}),
     "instance-rollout": restarts.maintenance_progress,
     "storage-rollout": restarts.maintenance_progress,
+    "upgrade-check": partial(upgrades.upgrade_progress, CHECK, "18/a"),
     "region-switchover": lambda cluster: switchovers.handover_progress(Member(None, cluster), to="us"),
 }
 
 
 def waiting(kind, reason, *, generation=1):
     """Return a cluster that is asked for an operation, which waits."""
+    annotations = {ANNOTATION_APPLY: "true", ANNOTATION_CHECK: "18/a"}
     return {
-        "metadata": {"name": "shop", "uid": "1", "generation": generation, "annotations": {ANNOTATION_APPLY: "true"}},
+        "metadata": {"name": "shop", "uid": "1", "generation": generation, "annotations": annotations},
         "spec": {
             "stopped": kind == "stop",
             "failover": {"epoch": 1},
@@ -34,6 +37,7 @@ def waiting(kind, reason, *, generation=1):
         "status": {
             "observedGeneration": 1,
             "global": {"role": "primary", "primary": "eu", "term": 1},
+            "upgradeCheck": {"request": "18/a", "step": "rehearsing"},
             "operation": {"kind": "backtrack", "waiting": [{"kind": kind, "reason": reason, "message": "because"}]},
         },
     }

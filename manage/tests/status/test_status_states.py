@@ -41,6 +41,15 @@ def test_a_deleted_cluster_has_commits_and_backtracks_only_while_it_has_a_writer
     assert ("commits need" in said, "to now" in said) == (serves, serves)
 
 
+@pytest.mark.parametrize(
+    ("kind", "step"), [("adoption", "electing"), ("upgrade-check", "rehearsing"), ("resync", "copying")]
+)
+def test_work_in_the_background_is_shown_and_is_no_warning(run, shop, kind, step):
+    shop.status["operation"] = {"kind": kind, "step": step}
+    assert f"Operation {kind} ({step})" in view(run)
+    assert json.loads(run("status", "shop", "-o", "json").stdout)["health"] == "ok"
+
+
 def test_the_operation_is_shown_with_all_that_waits(run, shop):
     assert "Operation" not in view(run)
     waiting = [

@@ -27,7 +27,7 @@ from borealis_manage.console.forms.time_travel import judge_backtrack, plan_goin
 from borealis_manage.console.visit import Visit
 from borealis_manage.errors import InvalidState, NotFound, Refused, Superseded
 from borealis_manage.kube.client import Object
-from borealis_manage.operations import clusters, creation, deletion, failovers, scaling
+from borealis_manage.operations import clusters, creation, deletion, failovers, lifecycle, scaling
 from borealis_manage.operations.maintenance import restarts, stopping, upgrades
 from borealis_manage.operations.waiting import DONE, FOR_THE_OPERATOR, Pending, Verdict
 from borealis_manage.phrases import Argument
@@ -120,7 +120,7 @@ def _judge_settings(visit: Visit, _: Ticket) -> Verdict:
     for each in status.conditions:
         if each.reason in REFUSALS:
             raise Refused(each.message, remedy="modify the cluster again")
-    if operation := status.operation:
+    if operation := lifecycle.find_change(cluster):
         return Pending(f"{operation.kind}: {operation.step}")
     if clusters.is_stopped(cluster):
         return DONE

@@ -108,8 +108,13 @@ def upgrade_progress(field: str, request: str, cluster: Object) -> Verdict:
         raise OperationFailed(f"{name} cannot be upgraded to {to}, and is unchanged:{found}", reason="UpgradeFailed")
     if state.step in ENDS and not (state.step == UpgradeStep.SCHEDULED and ANNOTATION_APPLY in annotations):
         return DONE
-    wait = lifecycle.find_wait(cluster, Operation.MAJOR_UPGRADE) if state.step == UpgradeStep.WAITING else None
-    return wait or Pending(f"{state.step}: {state.message}")
+    return _find_wait(cluster, field, state) or Pending(f"{state.step}: {state.message}")
+
+
+def _find_wait(cluster: Object, field: str, state: UpgradeState) -> Pending | None:
+    if field == CHECK:
+        return lifecycle.find_wait(cluster, Operation.UPGRADE_CHECK)
+    return lifecycle.find_wait(cluster, Operation.MAJOR_UPGRADE) if state.step == UpgradeStep.WAITING else None
 
 
 def withdraw_upgrade(client: ApiClient, name: str) -> None:
