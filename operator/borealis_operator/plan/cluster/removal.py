@@ -46,9 +46,8 @@ def render_removal_status(live: Manifest, *, now: float) -> dict[str, object]:
     conditions = [*stamp_conditions(ended, before, generation=generation, now=rfc3339(now)), *kept]
     since = live["metadata"]["deletionTimestamp"]
     operation = {"kind": Operation.DELETE.value, "step": REMOVING, "since": since, "waiting": []}
-    first = (
-        {} if removal_begun(read_status(live)) else {"operation": operation}
-    )  # written once, since an older CRD drops it
+    # The operation is written once, since an older CRD drops it
+    first = {} if removal_begun(read_status(live)) else {"operation": operation}
     return {
         **first,
         "status": Phase.DELETING,

@@ -93,11 +93,10 @@ def _doubt_fitness(facts: Facts, successor: Pod, instances: Collection[str]) -> 
         return ""
     status = facts.cluster.status
     last = status.last_failover
-    is_recent = (
-        facts.now - timestamp(last.start_time) < UNFIT_S
-        if last.status == IN_PROGRESS
-        else status.phase == Phase.AVAILABLE
-    )
+    if last.status == IN_PROGRESS:
+        is_recent = facts.now - timestamp(last.start_time) < UNFIT_S
+    else:
+        is_recent = status.phase == Phase.AVAILABLE
     return f"{successor.name} would fail as the writer; waiting for another instance to start" if is_recent else ""
 
 
