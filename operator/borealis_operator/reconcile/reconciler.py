@@ -13,6 +13,7 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 from borealis_engine.contract.status import Role
+from borealis_engine.service.backoff import Backoff
 
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.cluster import Cluster, ClusterKey, parse_cluster, read_reference
@@ -87,6 +88,7 @@ class Reconciler:
     surroundings: SurroundingsCache = field(default_factory=SurroundingsCache)
     writers: WriterWatch = field(default_factory=WriterWatch)
     _crashes: dict[ClusterKey, int] = field(default_factory=dict)  # in a row; a pass that does not crash clears them
+    _conflicts: dict[ClusterKey, Backoff] = field(default_factory=dict)  # until a pass goes through
     _locks: WeakValueDictionary[ClusterKey, asyncio.Lock] = field(default_factory=WeakValueDictionary)
 
     @property
@@ -121,6 +123,7 @@ class Reconciler:
             raw = await self.kube.get("DBCluster", key.namespace, key.name)
         except NotFound:
             metrics.CLUSTERS.forget(key)
+            self._conflicts.pop(key, None)
             self._memories.forget_waits(key)
             self.writers.forget_writer(key)
             return INVALID_S
@@ -134,11 +137,12 @@ class Reconciler:
                 has_adopted = await adopt_volume(self.executor, raw, self.catalogue, now=self.wall())
                 delay = 0.0 if has_adopted else await self._pass(key, raw)
             metrics.PASSES.labels("done").inc()
+            self._conflicts.pop(key, None)
             return delay
         except Conflict as error:
             metrics.PASSES.labels("conflict").inc()
             log.info("%s: %s; looking again", key, error)
-            return CONFLICT_S
+            return self._conflicts.setdefault(key, Backoff(CONFLICT_S, FAILED_S, clock=self.clock)).next_pause()
         except OperatorError as error:
             metrics.PASSES.labels("failed").inc()
             log.warning("pass of %s failed: %s", key, error, extra={"cluster": str(key)})

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 from borealis_engine.contract.status import StorageState
-from borealis_operator.api.errors import KubeError
+from borealis_operator.api.errors import Conflict, KubeError
 from borealis_operator.api.fields import Manifest, Object
 from borealis_operator.kube.testing import FakeKube
 from borealis_operator.observe.testing import FakeWorld
@@ -112,6 +112,23 @@ async def test_a_lost_membership_is_told_once_and_endpoints_still_follow(running
     await running.settle()
     assert told(running)["Reconciled"]["reason"] == "StateBroken"
     assert address not in running.addresses("orders-ro")
+
+
+async def test_passes_that_keep_conflicting_back_off(running: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    def conflict(_: object) -> None:
+        raise Conflict("written by somebody else")
+
+    async def fail_once() -> float:
+        with monkeypatch.context() as patch:
+            patch.setattr(reconciler, "plan_pass", conflict)
+            delay = await running.reconciler.once(KEY)
+        running.now += delay
+        return delay
+
+    delays = [await fail_once() for _ in range(22)]
+    assert (delays[0], delays[-1]) == (reconciler.CONFLICT_S, reconciler.FAILED_S)
+    await running.reconciler.once(KEY)
+    assert await fail_once() == reconciler.CONFLICT_S
 
 
 async def test_a_fault_of_the_operators_own_is_told_and_retried(
