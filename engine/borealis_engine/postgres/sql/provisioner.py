@@ -11,7 +11,7 @@ from borealis_engine.postgres.sql.collations import watch_collations
 from borealis_engine.postgres.sql.database import apply_spec, keep_master
 from borealis_engine.postgres.sql.declared.catalog import keep_declared
 from borealis_engine.postgres.sql.declared.grantors import repair_earlier_upgrade
-from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
+from borealis_engine.postgres.sql.session import OWN_AGAIN, SqlAddress, session, sql_errors
 
 log = logging.getLogger(__name__)
 
@@ -46,6 +46,7 @@ class PostgresProvisioner:
         with sql_errors():
             await self._builtins.ensure(spec.master_username)
             async with session(self._sql_address) as connection:  # also in a cluster without declarations
+                await connection.execute(OWN_AGAIN)
                 await repair_earlier_upgrade(connection, spec.master_username)
             return await ensure_extensions(self._sql_address, spec, self._installation)
 

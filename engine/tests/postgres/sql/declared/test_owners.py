@@ -139,6 +139,16 @@ async def test_a_former_owner_is_not_ready_while_it_owns_a_table(server):
     assert await server.is_denied("web", "shop", "drop table t")
 
 
+async def test_a_former_owner_is_not_ready_while_it_has_a_table_that_the_group_cannot_own(server):
+    assert await server.declare(SHOP, role("web", shop="owner")) == {}
+    await server.ask(SUPERUSER, "shop", "create schema tools", "grant all on schema tools to web")
+    await server.ask("web", "shop", "create table tools.t ()")
+    for _ in range(2):
+        assert "still owns table tools.t" in (await server.declare(SHOP, role("web", shop="read")))["web"]
+    await server.ask(MASTER, "shop", "drop table tools.t")
+    assert await server.declare(SHOP, role("web", shop="read")) == {}
+
+
 @pytest.mark.parametrize("was_declared", [True, False])
 async def test_the_owner_from_before_the_adoption_can_lose_the_access(server, was_declared):
     await server.ask(
