@@ -10,18 +10,31 @@ from borealis_operator.api.claim import CLAIM
 from borealis_operator.api.cluster import ClusterSpec
 from borealis_operator.api.fields import Object
 from borealis_operator.api.names import record_name
+from borealis_operator.api.parameters import ACCEPTED
 from borealis_operator.api.retention import RETENTION_KEY, dump_in_force
 from borealis_operator.api.snapshot import Snapshot
 from borealis_operator.plan.actions import Action, InOrder, Patch
 from borealis_operator.plan.ensure import ensure_object
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.copies import REPLAY_RUNNING
+from borealis_operator.plan.instances.slots import render_recorded_slots
 from borealis_operator.plan.retention.report import applied_steps
 from borealis_operator.plan.snapshots.stored import STORED
 from borealis_operator.render.metadata import render_metadata
 
 # The fields of the status that later passes build on, and that no pod reports
-KEPT: Final = ("engineVersion", "engineImage", "architecture", "epoch", "source", UPGRADE, CHECK, CHANGE, ADOPTION)
+KEPT: Final = (
+    "engineVersion",
+    "engineImage",
+    "architecture",
+    "epoch",
+    "source",
+    UPGRADE,
+    CHECK,
+    CHANGE,
+    ADOPTION,
+    ACCEPTED,
+)
 
 
 def record_steps(facts: Facts) -> Iterator[Action]:
@@ -50,6 +63,8 @@ def describe_spec(spec: ClusterSpec) -> dict[str, str]:
 def _make_record(facts: Facts) -> Record:
     cluster = facts.cluster
     status = {key: cluster.status.raw[key] for key in KEPT if key in cluster.status.raw}
+    if slots := render_recorded_slots(facts):
+        status["replicationSlots"] = slots
     if role := cluster.status.regions.role:
         status["global"] = {"role": role}
     if cluster.status.condition(REPLAY_RUNNING).reason == "ReplayStopped":

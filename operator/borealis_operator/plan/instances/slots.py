@@ -48,6 +48,15 @@ def render_slots(facts: Facts) -> list[dict[str, Any]] | None:
     return _list_slots(facts)[:MOST] or None
 
 
+def render_recorded_slots(facts: Facts) -> list[dict[str, Any]]:
+    """Return the valid logical slots for the volume's record, from which an adopting DBCluster learns of them.
+
+    The record must not change with each commit. So each slot counts as retaining its limit until a writer reports it.
+    """
+    valid = (slot for slot in _list_slots(facts)[:MOST] if slot["database"] and slot["state"] not in _LOSSES)
+    return [{**slot, "state": "inactive", "lagBytes": 0, "retainedBytes": slot["limitBytes"]} for slot in valid]
+
+
 def list_logical_slots(facts: Facts) -> list[SlotStatus]:
     """Return the logical slots with which a consumer can continue. Replicas know them where there is no writer."""
     writer = facts.writer.instance_status if facts.writer else None

@@ -9,6 +9,7 @@ from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.upgrade import UpgraderTask
 from borealis_operator.api.pods.containers import read_variable
 
+from ..reconcile.test_adoption import orphan, recreate
 from ..schemas import admit
 from ..stage import KEY, change, told, volume_of
 
@@ -107,6 +108,17 @@ async def test_an_edit_of_a_stopped_cluster_waits_too(running):
     await running.settle()
     await ask(running, {})
     change(running, stopped=False)
+    await running.settle()
+    assert Settings.from_json(read_variable(running.writer_pod(), ENV_SETTINGS)).parameters == GOOD
+
+
+async def test_a_cluster_that_adopts_the_volume_with_other_parameters_keeps_the_slots(running):
+    await ask(running, GOOD)
+    report(running, running.status["writer"], slots=SLOTS)
+    await running.settle()
+    change(running, stopped=True)
+    await running.settle()
+    recreate(running, orphan(running), parameters={}, stopped=False)
     await running.settle()
     assert Settings.from_json(read_variable(running.writer_pod(), ENV_SETTINGS)).parameters == GOOD
 
