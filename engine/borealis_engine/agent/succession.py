@@ -85,7 +85,9 @@ class Succession:
                 await sleep_on_grid(self._elector.interval)
                 if seen != self._attachment.where:
                     seen = self._attachment.where
-                    self._note_leader()
+                    epoch, _ = seen
+                    if epoch == self._find_followed():  # a later one without log says nothing of that leader
+                        self._note_leader()
                 if self._is_eligible():
                     wanted = self._elector.look(self._members.config, self._attachment.where, time.monotonic())
                     self._ask(wanted, WATCH if len(wanted) == 1 else NOBODY)  # only a witness is asked alone
