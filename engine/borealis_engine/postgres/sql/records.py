@@ -18,6 +18,7 @@ class Subject(StrEnum):
     UPGRADE = "pg_stats"  # `upgrade.statistics`
     ROLE = "pg_roles"  # `declared.records`
     OWNING = "pg_auth_members"  # `declared.records`
+    FORMER_OWNER = "pg_shdepend"  # `declared.records`
     FILLER = "pg_locks"  # `wraparound`
 
 

@@ -90,3 +90,4 @@ async def _take_over(home: MasterSession, database: str, owner: str, group: str)
             await records.note_owning(home.connection, owner, group)
         else:
             await memberships.grant_inherited(home, owner, group, "spec.adopt")
+            await records.note_former_owner(home.connection, owner, group)

@@ -23,7 +23,7 @@ async def list_undeclared(home: MasterSession, role: DeclaredRole) -> list[str]:
     given = await records.read_granted(home.connection, role.name) or set()
     given |= await records.read_owning(home.connection, role.name)
     for database, access in role.grants.items():
-        if access is not Access.OWNER and await owners.list_assuming(home, role.name, _name_owning(database)):
+        if access is not Access.OWNER and await _was_made_owner(home, role.name, _name_owning(database)):
             given.add(_name_owning(database))
     wanted = {*role.member_of, *(name_group(database, access) for database, access in role.grants.items())}
     return sorted(given - wanted)
@@ -37,8 +37,8 @@ async def leave(home: MasterSession, name: str, group: str) -> None:
     async with home.blaming(field):
         if not is_owning:
             await memberships.revoke(home, name, group, field)
-        elif group in granted or await owners.list_assuming(home, name, group):
-            await owners.dismiss(home, name, group)  # 0.3.0 has not recorded the grant of a database's former owner
+        elif group in granted or await _was_made_owner(home, name, group):
+            await owners.dismiss(home, name, group)
         if group in granted:
             await records.note_granted(home.connection, name, granted - {group})
         if is_owning and not await memberships.list_grantors(home, name, group):
@@ -58,6 +58,12 @@ async def refuse_excess(home: MasterSession, name: str, database: str, access: A
             f"spec.grants: role {name} has the access {higher} to database {database} by a membership that was not "
             f'declared; declare that access, or run REVOKE "{group}" FROM "{name}"'
         )
+
+
+async def _was_made_owner(home: MasterSession, name: str, group: str) -> bool:
+    """Return whether an adoption has made a role a member of an owning group. 0.3.0 left only its setting `role`."""
+    is_recorded = await records.is_former_owner(home.connection, name, group)
+    return is_recorded or bool(await owners.list_assuming(home, name, group))
 
 
 def _name_owning(database: str) -> str:

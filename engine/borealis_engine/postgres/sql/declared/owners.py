@@ -80,6 +80,7 @@ async def dismiss(home: MasterSession, name: str, group: str) -> None:
         await records.note_owning(home.connection, name, group)
         await _reset_role(home, name, group)
         await memberships.revoke(home, name, group, FIELD)
+        await records.forget_former_owner(home.connection, name, group)
     await home.connection.execute(_END_SESSIONS, (name, await _list_databases(home, group)))
 
 

@@ -1,9 +1,10 @@
 """Records in the database cluster what declarations have done, so that the record follows backtracks and restores.
 
-There are two kinds of `sql.records`:
+There are three kinds of `sql.records`:
 
 - A managed role has a record that lists the memberships that declarations have granted. 0.3.0 reads and writes it too.
 - A record for a role and an owning group says that the role may own objects on behalf of that group. 0.3.0 ignores it.
+- Another such record says that the role is a member only because it owned the database before its adoption.
 """
 
 import json
@@ -43,6 +44,21 @@ async def note_owning(connection: Session, name: str, group: str) -> None:
 async def forget_owning(connection: Session, name: str, group: str) -> None:
     """Record that a role has transferred its objects to a group."""
     await delete_records(connection, Subject.OWNING, group, role=await _require_oid(connection, name))
+
+
+async def is_former_owner(connection: Session, name: str, group: str) -> bool:
+    """Return whether the adoption of its database has made a role a member of the owning group."""
+    return any(record.key == group for record in await _read(connection, Subject.FORMER_OWNER, name))
+
+
+async def note_former_owner(connection: Session, name: str, group: str) -> None:
+    """Record that an adoption has made a role a member of the owning group."""
+    await put_record(connection, CatalogRecord(Subject.FORMER_OWNER, group, "", await _require_oid(connection, name)))
+
+
+async def forget_former_owner(connection: Session, name: str, group: str) -> None:
+    """Record that the membership from the adoption has been revoked."""
+    await delete_records(connection, Subject.FORMER_OWNER, group, role=await _require_oid(connection, name))
 
 
 async def _read(connection: Session, kind: Subject, name: str) -> list[CatalogRecord]:

@@ -6,6 +6,7 @@ import psycopg
 import pytest
 from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.settings import Settings
+from borealis_engine.postgres.binaries import find_binaries
 from borealis_engine.postgres.extensions.creation import ensure_extensions
 from borealis_engine.postgres.extensions.descriptions import find_installation
 from borealis_engine.postgres.extensions.parameters import add_parameters
@@ -65,7 +66,8 @@ async def test_an_owner_has_the_privileges_of_its_other_memberships(server):
     assert await server.ask("web", "shop", "show data_directory", WHO) == ["web"]
 
 
-async def test_pg_cron_runs_an_owners_job(binaries):
+async def test_pg_cron_runs_an_owners_job():
+    binaries = find_binaries({})  # the machine's, since the PostgreSQL of the long suites has no pg_cron
     installation = find_installation(binaries)
     if not installation.has_library("pg_cron"):
         pytest.skip("pg_cron is not installed: run tools/prepare postgres")
@@ -149,17 +151,25 @@ async def test_a_former_owner_is_not_ready_while_it_has_a_table_that_the_group_c
     assert await server.declare(SHOP, role("web", shop="read")) == {}
 
 
+async def test_a_membership_that_a_user_has_granted_is_not_revoked_unasked(server):
+    assert await server.declare(SHOP, role("web", shop="read")) == {}
+    await server.ask(MASTER, "app", "grant borealis_owner_shop to web", "grant web to app")
+    await server.ask("web", "shop", "create table t ()")
+    problems = await server.declare(SHOP, role("web", shop="read"))
+    await server.ask(MASTER, "app", problems["web"].partition(" run ")[2])
+    assert await server.declare(SHOP, role("web", shop="read")) == {}
+    assert await server.is_denied("web", "shop", "drop table t")
+
+
 @pytest.mark.parametrize("was_declared", [True, False])
 async def test_the_owner_from_before_the_adoption_can_lose_the_access(server, was_declared):
+    """After a backtrack to before the adoption, the database has never seen the role's former declaration."""
     await server.ask(
         MASTER, "app", f"create role web login password '{PASSWORD}' role app", "create database shop owner web"
     )
     await server.ask("web", "shop", "create table t ()")
     if was_declared:
         assert await server.declare(SHOP, role("web", shop="owner")) == {}
-    else:
-        problems = await server.declare(SHOP, role("web", shop="read"))
-        await server.ask(MASTER, "app", problems["web"].partition(" run ")[2])
     assert await server.declare(SHOP, role("web", shop="read")) == {}
     assert await server.is_denied("web", "shop", "drop table t")
 
