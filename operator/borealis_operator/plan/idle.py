@@ -10,11 +10,13 @@ from borealis_operator.plan.actions import Delete
 from borealis_operator.plan.conditions import Condition, stamp_conditions
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.backup import EARLIEST, LATEST
+from borealis_operator.plan.instances.settings import APPLIED
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.member_health import Fate
 from borealis_operator.render.objects import rfc3339
 
 OF_THE_VOLUME: Final = ("StorageHealthy", "PodsRunning")  # conditions that stay while storage nodes run
+REFUSED: Final = ("ParameterRefused", "ParameterReserved", "ParameterHeld")  # reasons of condition `APPLIED`
 LAST_KNOWN: Final = ("durableLsn", "storageUsed", "volume", "backup", EARLIEST, LATEST)  # fields that only pods report
 
 
@@ -33,6 +35,13 @@ def replace_conditions(facts: Facts, status: Raw, fresh: Sequence[Condition], ke
         fresh, cluster.status.raw_conditions, generation=cluster.generation, now=rfc3339(facts.now)
     )
     return {**status, "conditions": [*stamped, *(each for each in status["conditions"] if each["type"] in kept)]}
+
+
+def list_refusals(facts: Facts) -> list[Raw]:
+    """Return the written condition about a parameter that is not in effect. It holds until the spec changes."""
+    cluster = facts.cluster
+    written = (each for each in cluster.status.raw_conditions if each["type"] == APPLIED and each["reason"] in REFUSED)
+    return [each for each in written if each.get("observedGeneration") == cluster.generation]
 
 
 def render_ended_nodes(a: StorageAssessment, status: Raw) -> dict[str, Any]:

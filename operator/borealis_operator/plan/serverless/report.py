@@ -11,7 +11,7 @@ from borealis_operator.plan.actions import Action, Announce, Patch
 from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.conditions import condition
 from borealis_operator.plan.facts import Facts
-from borealis_operator.plan.idle import LAST_KNOWN, OF_THE_VOLUME, render_ended_nodes, replace_conditions
+from borealis_operator.plan.idle import LAST_KNOWN, OF_THE_VOLUME, list_refusals, render_ended_nodes, replace_conditions
 from borealis_operator.plan.instances.backup import READY
 from borealis_operator.plan.serverless.activity import PAUSE, count_lost
 from borealis_operator.plan.serverless.pause import Pause, PauseStep
@@ -54,6 +54,7 @@ def render_paused_status(a: Assessment, pause: Pause, full: Raw) -> dict[str, An
     paused = condition(PAUSE, pause.step.phase == Phase.PAUSED, pause.step.value, pause.message)
     status = replace_conditions(facts, status, [ready, paused], kept)
     status["conditions"] += [each for each in facts.cluster.status.raw_conditions if each["type"] in OF_CERTIFICATES]
+    status["conditions"] += list_refusals(facts)
     return status
 
 

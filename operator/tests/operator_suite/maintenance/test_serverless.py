@@ -183,6 +183,14 @@ async def test_the_status_says_what_keeps_it_active(active: Stage, said, reason:
     assert words in told(active)["Paused"]["message"]
 
 
+async def test_a_refused_parameter_is_still_reported_during_a_pause(active: Stage) -> None:
+    active.world.unknown = {"work_mem": "invalid value"}
+    change_spec(active)
+    await active.settle()
+    await pause(active)
+    assert (active.status["status"], told(active)["ParametersApplied"]["reason"]) == ("paused", "ParameterRefused")
+
+
 async def test_it_never_pauses_with_a_minimum_above_zero(active: Stage) -> None:
     before = active.named("Pod")
     change(active, serverless={**SPEC["serverless"], "minCapacity": 0.5})
