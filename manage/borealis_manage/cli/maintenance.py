@@ -75,7 +75,7 @@ def apply(
             live = restarts.await_maintenance(client, name, progress, timeout)
     if form:
         output.show(live, form)
-    elif wait and restarts.list_pending(live):
+    elif wait and any(each.pods for each in restarts.list_pending(live)):  # a reduction may still be listed
         output.say(f"some pods of {name} were not restarted: see `{target.spell(f'status {name}')}`")
     else:
         output.say(f"{name} is {'up to date' if wait else 'being brought up to date'}")
