@@ -8,6 +8,7 @@ VolumeError
 │   └── RestoreFailed  because its source cannot be read, and a retry is unlikely to help
 ├── BlobUnavailable    no storage node gives a blob now
 │   └── BlobAbsent     because all of them say that they do not have it
+├── SpillRefused       the storage nodes take no spilled pages: they are short of space, or of an older release
 ├── ImageVoid          an image cannot be published any more: its maker has to begin anew from the newest one
 │   └── BlobsLost      because the storage nodes have lost blobs of older images: only the maker has those pages now
 └── LeadershipEnded    fenced, lease lost or resigned: this instance is the writer no longer
@@ -65,6 +66,10 @@ class BlobUnavailable(VolumeError):
 
 class BlobAbsent(BlobUnavailable):
     """All storage nodes say that they do not have a blob."""
+
+
+class SpillRefused(VolumeError):
+    """The storage nodes take no spilled pages: they are short of space, or of an older release."""
 
 
 class ImageVoid(VolumeError):
