@@ -207,6 +207,22 @@ class PasswordCheck(JsonValue):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CacheStatus(JsonValue):
+    """The disk of an instance, as a cache of pages. Sizes are in bytes; counts begin at zero with each server."""
+
+    size: int = 0  # what pages may take of the disk
+    used: int = 0  # of pages on the disk
+    spilled: int = 0  # of changed pages and temporary files on the storage nodes, for one copy
+    spill_limit: int = 0  # the value of `spilled` above which statements that enlarge files fail; 0: not known
+    reads: int = 0  # calls in which the server has read a file
+    misses: int = 0  # those of `reads` that waited for a storage node
+    evicted_pages: int = 0
+    spilled_pages: int = 0
+    waited_s: float = 0.0  # for how long writes have waited for free space, all together
+    refusal: str = ""  # why statements cannot enlarge files now; empty if they can
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class InstanceStatus(JsonValue):
     """State of one instance. LSNs are byte positions; 0 means unknown."""
 
@@ -239,6 +255,7 @@ class InstanceStatus(JsonValue):
     full: str = ""  # why this writer is read-only: the storage nodes have too little room; empty if it is not
     attached_lsn: int = 0  # where the log begins that its PostgreSQL had to replay: at the image it was made from
     missing_pages: int = 0  # of its image, which are not on its disk yet
+    cache: CacheStatus | None = None  # None: it has no data directory, or its release does not report one
     warming: bool = False  # it has not fetched the writer's hot pages yet
     promoted: PromotionTimes | None = None  # of a writer
     failure: WriterFailure | None = None  # None: it has not failed as the writer since a writer last ran well
