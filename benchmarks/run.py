@@ -17,8 +17,9 @@ from benchmarks.rounds import Say, Turn, compare
 from benchmarks.settling import have_readers
 
 T = TypeVar("T")
-# On a disk that it shares with its Kubernetes node, an instance would leave 16 % free and evict pages
-OWN_DISKS: Final = {"instance": {"scratch": {"size": "100Gi"}}}
+# On a disk that it shares with its Kubernetes node, an instance would leave 16 % free and evict pages.
+# The size exceeds the machine's free space, so local mode gives it a plain directory, as the stock servers have
+OWN_DISKS: Final = {"instance": {"scratch": {"size": "100Ti"}}}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from borealis_engine.contract.dbcluster.annotations import ANNOTATION_RETENTION
+from borealis_engine.contract.names import ENV_DATA_DIR
 from borealis_engine.testing.waiting import eventually_sync
 from borealis_manage.kube.client import ApiClient
 from borealis_manage.operations.access import find_login
@@ -107,6 +108,13 @@ class LocalCluster:
         """SIGKILL the database server of an instance pod."""
         body = {"postgres": {"namespace": "default", "name": pod}}
         assert self.client().request("POST", "/local/kill", body)["killed"]
+
+    def data_volume(self, pod: str) -> Path:
+        """Return the volume with the data directory of a running pod. It may be mounted for that pod alone."""
+        body = {"namespace": "default", "name": pod}
+        process = Path("/proc", str(self.client().request("POST", "/local/processes", body)["processes"][0]))
+        variables = dict(each.split("=", 1) for each in (process / "environ").read_text().split("\0") if each)
+        return process / "root" / variables[ENV_DATA_DIR].lstrip("/")
 
     def names(self, kind: str) -> list[str]:
         """Return the names of all objects of a kind. Waits call this, so it starts no command."""

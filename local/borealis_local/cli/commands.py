@@ -4,12 +4,14 @@ import os
 import re
 import shlex
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, EngineProfile
+from borealis_engine.contract.quantities import parse_bytes
 from borealis_manage.cli import output
 from borealis_manage.cli.options import StateOption, TimeoutOption, UnaskedYesOption
 from borealis_manage.errors import CommandError, RequestFailed
@@ -22,6 +24,8 @@ from borealis_local.cli import assets, background
 from borealis_local.cli.manifests import Manifest, read_manifests
 from borealis_local.connection import connect_to, state_of
 from borealis_local.engines import choose_engine, explain_unbuilt, require_engine
+from borealis_local.machinery.resources import value_at
+from borealis_local.node.disks import choose_file_system, explain_unenforced
 from borealis_local.state import State, default_directory, read_identity
 
 READY_S, POLL_S = 180.0, 0.3
@@ -115,6 +119,15 @@ def _find_original(state: State) -> Path | None:
     return find_original(state)
 
 
+def _warn_of_unenforced_disk(obj: Mapping[str, Any]) -> None:
+    size = value_at(obj, "spec.instance.scratch.size")
+    if obj["kind"] != "DBCluster" or not isinstance(size, str):
+        return
+    with suppress(ValueError):  # the operator reports a size that is no quantity
+        if choose_file_system(parse_bytes(size.replace(" ", "").removesuffix("B"))) is None:
+            output.note(explain_unenforced(f"spec.instance.scratch.size of {obj['metadata']['name']}"))
+
+
 def apply_crds(client: ApiClient) -> None:
     """Apply the CRDs and admission policies that ship with Borealis."""
     for name in ("crds", "policies"):
@@ -134,6 +147,7 @@ def apply_manifest(client: ApiClient, manifest: Manifest) -> str:
     except RequestFailed as error:
         remedy = "; put the value in quotes" if NO_TEXT.search(str(error)) else ""
         raise manifest.blame(f"{error}{remedy}", *error.path) from error
+    _warn_of_unenforced_disk(obj)
     return f"{kind.kind.lower()}/{metadata['name']}"
 
 

@@ -27,6 +27,7 @@ from typing import Final
 from borealis_engine.service.startup import program_imports
 
 from borealis_local.node import shim
+from borealis_local.node.disks import Disk, mount_disks
 
 NO_MODULES: Final = "-"
 REQUEST_BYTES: Final = 1024
@@ -78,13 +79,14 @@ def serve(requests: socket.socket) -> tuple[list[int], bool] | None:
 
 
 def enter_container(log: int, stream: int) -> list[str]:
-    """Take on the session, output, directory and environment of a container; return its command line."""
+    """Take on the session, output, disks, directory and environment of a container; return its command line."""
     os.setsid()
     for source, target in ((stream, 0), (log, 1), (log, 2)):
         os.dup2(source, target)
     os.close(log)
     with open(stream, "rb") as lines:  # no order is buffered here: the kubelet sends none before it has the process id
         command = json.loads(lines.readline())
+    mount_disks([Disk(**disk) for disk in command["disks"]])
     os.chdir(command["directory"])
     os.environ.clear()
     os.environ.update(command["env"])

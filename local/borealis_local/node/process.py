@@ -8,9 +8,9 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +19,7 @@ from borealis_engine.contract.engines import DEFAULT_ENGINE, MYSQL, POSTGRESQL
 from borealis_engine.contract.proxy import ENV_PGBOUNCER_BIN
 
 from borealis_local.node import fork_server, shim
+from borealis_local.node.disks import Disk
 from borealis_local.node.environment import Command
 from borealis_local.node.logs import LogPosition, open_log
 
@@ -82,7 +83,9 @@ class ContainerRuntime:
         self.base_env = base_env  # the variables that every container gets
         self._server: tuple[subprocess.Popen[bytes], socket.socket] | None = None
 
-    async def start(self, command: Command, *, directory: Path, log: Path) -> RunningContainer:
+    async def start(
+        self, command: Command, *, directory: Path, log: Path, disks: Sequence[Disk] = ()
+    ) -> RunningContainer:
         """Start a container's command; its output is appended to `log`. OSError if no shim can run in `directory`."""
         program = find_forked_program(command, self.base_env)
         argv = [str(program), *command.argv[1:]] if program else command.argv
@@ -93,7 +96,12 @@ class ContainerRuntime:
         try:
             with theirs:
                 position = self._request(modules, log, theirs)
-            described = {"argv": argv, "env": dict(command.env), "directory": str(directory)}
+            described = {
+                "argv": argv,
+                "env": dict(command.env),
+                "directory": str(directory),
+                "disks": [asdict(disk) for disk in disks],
+            }
             orders.write(json.dumps(described).encode() + b"\n")
             if not (pid := await answers.readline()):
                 raise OSError(f"the container did not start in {directory}: see {log}")

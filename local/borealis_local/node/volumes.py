@@ -2,6 +2,7 @@
 
 Files of a Secret are readable by their owner only; PostgreSQL's account may enter an emptyDir. Directory names are
 short because unix sockets are made in them. An emptyDir exists as long as its pod, also when containers restart.
+`disks` enforces the size of an ephemeral volume.
 """
 
 import base64

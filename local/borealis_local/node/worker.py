@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from borealis_local.errors import PodError
+from borealis_local.machinery.claims import claim_name, size_of
 from borealis_local.machinery.resources import Group
-from borealis_local.node import probes, status, volumes
+from borealis_local.node import disks, probes, status, volumes
 from borealis_local.node.environment import Command, Lookup, container_command, expand, probe_command, require_programs
 from borealis_local.node.logs import LogPosition
 from borealis_local.node.paths import MountPathRewriter
@@ -58,6 +59,7 @@ class PodWorker:
         self._directory = volumes.pod_directory(context.state.pods, pod)
         self._volumes: dict[str, Path] = {}
         self._sources: dict[Key, Object | None] = {}  # what the last complete `refresh` has read, the pod included
+        self._formatting = asyncio.Lock()  # the containers of a pod start at the same time
         self._initialized = False
         self._containers = self._states("containers", "containerStatuses")
         self._inits = self._states("initContainers", "initContainerStatuses")
@@ -171,6 +173,24 @@ class PodWorker:
         self._volumes = volumes.prepare_volumes(self.pod, self._directory, find=find, claim_path=self._claim_path)
         self._sources = {key: store.get(key) for key in keys}
 
+    async def _prepare_disks(self) -> list[disks.Disk]:
+        """Return the file systems that give the pod's ephemeral volumes the present capacity of their claims."""
+        prepared = []
+        async with self._formatting:
+            for volume in self.pod["spec"].get("volumes", ()):
+                name = claim_name(self.pod, volume)
+                claim = self._context.api.store.get(Key(CLAIMS, self.pod["metadata"]["namespace"], name))
+                if "ephemeral" not in volume or claim is None:
+                    continue
+                size = int(size_of(claim["status"].get("capacity")))
+                if not size:
+                    continue
+                if await asyncio.to_thread(disks.choose_file_system, size) is None:
+                    log.warning("%s", disks.explain_unenforced(f"the size of persistentvolumeclaim {name}"))
+                elif disk := await asyncio.to_thread(disks.prepare_disk, self._volumes[volume["name"]], size):
+                    prepared.append(disk)
+        return prepared
+
     # --- one container --------------------------------------------------------------------------------------------
 
     async def _run_with_restarts(self, spec: Object, state: ContainerState, *, policy: str) -> int:
@@ -205,7 +225,10 @@ class PodWorker:
             self.publish()
             return None
         directory = Path(expand(paths.text(spec["workingDir"]), {})) if spec.get("workingDir") else self._directory
-        run = await self._context.runtime.start(todo, directory=directory, log=self.log_path(spec["name"]))
+        mounted = await self._prepare_disks()
+        run = await self._context.runtime.start(
+            todo, directory=directory, log=self.log_path(spec["name"]), disks=mounted
+        )
         return await self._watch_until_end(spec, state, run, todo, paths)
 
     async def _watch_until_end(

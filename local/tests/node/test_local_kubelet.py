@@ -7,7 +7,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +21,7 @@ from borealis_local.control.provisioner import PROVISIONER, Provisioner
 from borealis_local.control.scheduler import GROUPS as SCHEDULER_GROUPS
 from borealis_local.control.scheduler import Scheduler
 from borealis_local.errors import ApiError
-from borealis_local.node import kubelet, process, shim
+from borealis_local.node import disks, kubelet, process, shim
 from borealis_local.node.kubelet import Kubelet
 from borealis_local.node.power import NodePower
 from borealis_local.node.worker import WorkerContext, log_path
@@ -379,6 +379,68 @@ async def test_an_ephemeral_volume_lives_as_long_as_its_pod(machine: Machine) ->
     await machine.until(lambda: machine.api.find("Pod", "p") is None)
     await GarbageCollector(machine.api).sync()
     await machine.until(lambda: not list(machine.state.volumes.iterdir()))
+
+
+FILL = """
+import errno, os, sys, time
+disk = os.statvfs(sys.argv[1])
+found = os.path.exists(sys.argv[1] + "/filler")
+try:
+    with open(sys.argv[1] + "/filler", "wb") as file:
+        file.write(bytes(100 << 20))
+except OSError as error:
+    print(errno.errorcode[error.errno], disk.f_blocks * disk.f_frsize >> 20, found, flush=True)
+time.sleep(600)
+"""
+
+
+def find_loop_devices(root: Path) -> list[str]:
+    files = []
+    for path in Path("/sys/block").glob("loop*/loop/backing_file"):
+        with suppress(OSError):  # it was detached just now
+            files.append(path.read_text())
+    return [file for file in files if file.startswith(str(root))]
+
+
+async def test_an_ephemeral_volume_has_the_size_of_its_claim(machine: Machine) -> None:
+    if disks.choose_file_system(32 << 20) is not disks.FileSystem.EXT4:
+        pytest.skip("this process may not mount a loop device")
+    modes = {"accessModes": ["ReadWriteOnce"], "storageClassName": "growing"}
+    machine.api.make(
+        "StorageClass", "growing", api="storage.k8s.io/v1", provisioner=PROVISIONER, allowVolumeExpansion=True
+    )
+    template = {"spec": {**modes, "resources": {"requests": {"storage": "32Mi"}}}}
+    volumes = [{"name": "v", "ephemeral": {"volumeClaimTemplate": template}}]
+    machine.pod("p", FILL, "/v", volumeMounts=[{"name": "v", "mountPath": "/v"}], spec={"volumes": volumes})
+    error, mib, _ = (await machine.until(lambda: machine.log("p"))).split()
+    assert error == "ENOSPC"
+    assert 24 <= int(mib) <= 32
+    assert not any(path.is_mount() for path in machine.state.volumes.iterdir())
+    assert len(find_loop_devices(machine.state.root)) == 1
+
+    resize(machine, "p-v", "64Mi")
+    node = machine.api.find("Pod", "p")["spec"]["nodeName"]
+    machine.power.off(node)
+    await machine.until(lambda: not find_loop_devices(machine.state.root), "the mount outlives its killed container")
+    machine.power.on(node)
+    await machine.until(lambda: machine.log("p").count("\n") == 2)
+    error, mib, found = machine.log("p").splitlines()[1].split()
+    assert (error, found) == ("ENOSPC", "True")
+    assert 50 <= int(mib) <= 64
+
+    machine.api.remove("Pod", "p")
+    await machine.until(lambda: machine.api.find("Pod", "p") is None)
+    await GarbageCollector(machine.api).sync()
+    await machine.until(lambda: not list(machine.state.volumes.iterdir()) and not find_loop_devices(machine.state.root))
+
+
+async def test_a_volume_whose_size_cannot_be_enforced_is_a_directory(machine: Machine, monkeypatch, caplog) -> None:
+    monkeypatch.setattr(disks, "_can_mount", lambda _: False)
+    template = {"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "32Mi"}}}}
+    volumes = [{"name": "v", "ephemeral": {"volumeClaimTemplate": template}}]
+    machine.pod("p", FILL, "/v", volumeMounts=[{"name": "v", "mountPath": "/v"}], spec={"volumes": volumes})
+    await machine.until(lambda: [path.stat().st_size for path in machine.state.volumes.glob("*/filler")] == [100 << 20])
+    assert "the size of persistentvolumeclaim p-v is not enforced" in caplog.text
 
 
 async def test_a_node_without_power_runs_nothing(machine: Machine) -> None:

@@ -1,0 +1,169 @@
+"""File systems that enforce the size of ephemeral volumes, such as those of `spec.instance.scratch`.
+
+A container mounts them in a mount namespace of its own, so the kernel unmounts them when its last process exits,
+whatever has ended it. From outside, the files are below `/proc/PID/root`.
+
+With the privilege to mount, a volume is an ext4 file system in a sparse file, which lies in the volume's directory and
+outlives the container. Without it, a small volume is a tmpfs in a user namespace, and is empty at each start. Any other
+volume is a plain directory.
+"""
+
+import ctypes
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+IMAGE: Final = "disk.ext4"
+TMPFS_SHARE: Final = 16  # a tmpfs takes at most this fraction of the machine's memory
+_TRIAL_SIZE: Final = 8 << 20
+_CLONE_NEWNS: Final = 0x20000
+_CLONE_NEWUSER: Final = 0x10000000
+_MS_RECURSIVE_SLAVE: Final = 0x4000 | 0x80000
+_PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+class FileSystem(StrEnum):
+    """What enforces the size of a volume."""
+
+    EXT4 = "ext4"
+    TMPFS = "tmpfs"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disk:
+    """A file system that a container mounts over the directory of a volume."""
+
+    directory: str
+    size: int  # bytes
+    file_system: str  # a FileSystem
+
+
+def choose_file_system(size: int) -> FileSystem | None:
+    """Return what can enforce `size` bytes for this process; None if nothing can. The first call blocks."""
+    if _can_mount(FileSystem.EXT4):
+        return FileSystem.EXT4
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    if size <= memory // TMPFS_SHARE and _can_mount(FileSystem.TMPFS):
+        return FileSystem.TMPFS
+    return None
+
+
+def explain_unenforced(what: str) -> str:
+    """Return the warning for a size that `choose_file_system` cannot enforce."""
+    return (
+        f"{what} is not enforced, and pods use the free space of the state directory: to enforce it, run local mode "
+        "as root on a machine with loop devices and mkfs.ext4"
+    )
+
+
+def prepare_disk(directory: Path, size: int) -> Disk | None:
+    """Create or enlarge the file system of a volume, and return what to mount; None if it is a plain directory.
+
+    A size above the free space of the directory needs no enforcement. A sparse file of that size would also turn a
+    full disk into I/O errors. This blocks, and raises OSError if a program fails.
+    """
+    image = directory / IMAGE
+    if not image.exists() and size >= shutil.disk_usage(directory).free:
+        return None
+    file_system = choose_file_system(size)
+    if file_system is None:
+        return None
+    if file_system is FileSystem.EXT4:
+        if image.exists():
+            _enlarge(image, size)
+        elif any(path != _draft(image) for path in directory.iterdir()):
+            return None  # the volume is in use as a plain directory, and a mount would hide its files
+        else:
+            _format(image, size)
+    return Disk(directory=str(directory), size=size, file_system=file_system)
+
+
+def mount_disks(disks: Sequence[Disk]) -> None:
+    """Move this process, which must have one thread, into a new mount namespace that has `disks`. Raise OSError."""
+    if not disks:
+        return
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.unshare(_CLONE_NEWNS) != 0:
+        _enter_user_namespace(libc)
+    _check(libc.mount(None, b"/", None, _MS_RECURSIVE_SLAVE, None), "mount --make-rslave /")
+    for disk in disks:
+        if disk.file_system == FileSystem.EXT4:
+            # mount reuses the file's loop device if it has one, so two containers never get separate file systems
+            _run("mount", "-t", "ext4", "-o", "loop,discard,noatime", f"{disk.directory}/{IMAGE}", disk.directory)
+        else:
+            options = f"size={disk.size},mode=755".encode()
+            _check(libc.mount(b"tmpfs", os.fsencode(disk.directory), b"tmpfs", 0, options), "mount -t tmpfs")
+
+
+def _enter_user_namespace(libc: ctypes.CDLL) -> None:
+    """Keep the present user and group, and gain the privilege to mount a tmpfs. See user_namespaces(7)."""
+    user = os.geteuid()
+    group = os.getegid()
+    if user == 0:
+        raise PermissionError("root may not mount here, and in a user namespace it could not become the server's user")
+    _check(libc.unshare(_CLONE_NEWUSER | _CLONE_NEWNS), "unshare")
+    Path("/proc/self/setgroups").write_text("deny")
+    Path("/proc/self/uid_map").write_text(f"{user} {user} 1")
+    Path("/proc/self/gid_map").write_text(f"{group} {group} 1")
+
+
+def _draft(image: Path) -> Path:
+    return image.with_suffix(".new")
+
+
+def _format(image: Path, size: int) -> None:
+    """Make a file system as a CSI driver does: with a journal, and without blocks that are reserved for root."""
+    draft = _draft(image)
+    draft.touch(mode=0o600)
+    os.truncate(draft, size)
+    _run("mkfs.ext4", "-q", "-F", "-b", "4096", "-m", "0", "-E", "lazy_journal_init=1", str(draft))
+    draft.replace(image)
+
+
+def _enlarge(image: Path, size: int) -> None:
+    """Grow a file system to the size of its claim, unless it is mounted. A later start of the container then does."""
+    if size <= image.stat().st_size or _run("losetup", "--associated", str(image)):
+        return
+    _run("e2fsck", "-f", "-p", str(image), highest_code=1)  # 1: it has corrected something
+    _run("resize2fs", str(image), f"{size >> 10}K")
+    os.truncate(image, size)
+
+
+@cache
+def _can_mount(file_system: FileSystem) -> bool:
+    """Try a file system in another process. Capabilities, seccomp, AppArmor and missing devices can each forbid it."""
+    with tempfile.TemporaryDirectory(prefix="borealis-disk-") as directory:
+        trial = [sys.executable, "-I", "-S", __file__, file_system, directory]
+        return subprocess.run(trial, capture_output=True, check=False).returncode == 0
+
+
+def _try_mount(file_system: str, directory: str) -> None:
+    if file_system == FileSystem.EXT4:
+        _format(Path(directory, IMAGE), _TRIAL_SIZE)
+    mount_disks([Disk(directory=directory, size=_TRIAL_SIZE, file_system=file_system)])
+
+
+def _run(*words: str, highest_code: int = 0) -> str:
+    done = subprocess.run(
+        words, env={"PATH": _PATH}, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+    )
+    if not 0 <= done.returncode <= highest_code:
+        raise OSError(f"{' '.join(words)} failed: {done.stderr.strip() or done.stdout.strip()}")
+    return done.stdout
+
+
+def _check(result: int, call: str) -> None:
+    if result != 0:
+        raise OSError(ctypes.get_errno(), f"{call}: {os.strerror(ctypes.get_errno())}")
+
+
+if __name__ == "__main__":
+    _try_mount(*sys.argv[1:])
