@@ -40,16 +40,19 @@ async def ask_in_turn(
     failed: Callable[[Member, NetError], None],
     *,
     briefly: bool = False,
+    silence_s: float = 0.0,
 ) -> T | None:
     """Return the first answer, or None if every node failed. `failed` learns of each NetError, and of silence.
 
-    Silent nodes are waited for once no other one is left, unless they are asked `briefly`.
+    Silent nodes are waited for once no other one is left, unless they are asked `briefly`. `silence_s` replaces
+    SILENCE_S if it is longer.
     """
+    silence_s = max(silence_s, SILENCE_S)
     left, asked = iter(members), dict[asyncio.Future[T], Hearing]()
     more = True
     try:
         while True:
-            if more and all(hearing.silent_s >= SILENCE_S for hearing in asked.values()):
+            if more and all(hearing.silent_s >= silence_s for hearing in asked.values()):
                 if (member := next(left, None)) is None:
                     more = False
                 else:
@@ -57,7 +60,7 @@ async def ask_in_turn(
                     asked[asyncio.ensure_future(ask(member, hearing))] = hearing
             if not asked or (briefly and not more):
                 return None
-            patience = SILENCE_S - min(hearing.silent_s for hearing in asked.values()) if more else None
+            patience = silence_s - min(hearing.silent_s for hearing in asked.values()) if more else None
             done, _ = await asyncio.wait(asked, timeout=patience, return_when=asyncio.FIRST_COMPLETED)
             if not done:
                 done, _ = await asyncio.wait(asked, timeout=LISTEN_S, return_when=asyncio.FIRST_COMPLETED)
@@ -70,6 +73,6 @@ async def ask_in_turn(
     finally:
         for question, hearing in asked.items():
             question.cancel()
-            if hearing.silent_s >= SILENCE_S:
-                failed(hearing.member, Disconnected(f"{hearing.member.name} was silent for {SILENCE_S} s"))
+            if hearing.silent_s >= silence_s:
+                failed(hearing.member, Disconnected(f"{hearing.member.name} was silent for {silence_s:.1f} s"))
         await asyncio.gather(*asked, return_exceptions=True)

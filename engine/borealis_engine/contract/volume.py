@@ -39,6 +39,7 @@ MEMBERS = 6
 WRITE_QUORUM = 4  # of six members; see `VolumeConfig.write_quorum`
 PAGE_COPIES = 3
 REPLAY_TARGET_S = 5.0
+SPILL_LIMIT: Final = 256 << 30  # bytes
 # An encrypted volume's JSON has its uid under another key. A release that cannot encrypt ignores fields that it does
 # not know, and would write plain text; without the uid it refuses the configuration.
 _UID: Final = "clusterUid"
@@ -156,6 +157,7 @@ class VolumeConfig:
     binlog_retention: float = 0.0  # seconds for which instances offer the binlog to outside consumers
     consumed_from: Lsn = Lsn(0)  # the volume keeps its log from here on for them, without an image; 0: it keeps none
     backup_owner: str = ""  # uid of the DBCluster that last adopted restored disks: their log needs another backup
+    spill_limit: int = SPILL_LIMIT  # bytes of spilled pages of one instance, above which its files cannot grow
     # Fields of a later release (contract.formats) as JSON text, by the place of their object. So a member or a pin
     # keeps them for as long as it exists, although the operator builds its value anew.
     unknown: str = field(default="", repr=False)

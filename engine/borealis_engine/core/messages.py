@@ -336,8 +336,67 @@ class StandbyFeedback:
     xmin: int = 0  # with its epoch; 0 if there is none
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BeginSpill:
+    """Ask for the space of a private blob of `lease`, which has `size` bytes. `SpillRenewed` grants it.
+
+    A private blob holds pages that one instance has spilled, and no image names it. It is `spare` if another node has
+    it too: a node that is short of space refuses and deletes such copies first.
+    """
+
+    lease: str
+    blob: str
+    size: int
+    spare: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PutSpill:
+    """The next bytes of the connection's last `BeginSpill`. `BlobStored` answers the last ones, without a sync."""
+
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GetSpill:
+    """Ask for parts of a private blob, as `GetRanges` does for a blob of an image."""
+
+    lease: str
+    blob: str
+    ranges: tuple[tuple[int, int], ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RenewSpill:
+    """Ask the node to keep the private blobs of `lease` for another term. `SpillRenewed` answers.
+
+    The node deletes the blobs that are `released`. The others that are named have become `spare`, or have ceased to be.
+    """
+
+    lease: str
+    released: tuple[str, ...] = ()
+    spare: tuple[str, ...] = ()
+    needed: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ListSpill:
+    """Ask for the names of the private blobs of `lease` that sort after `after`. `SpillList` answers."""
+
+    lease: str
+    after: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EndSpill:
+    """Ask the node to delete all private blobs of `lease`. `SpillRenewed` answers."""
+
+    lease: str
+
+
+SpillRequest: TypeAlias = BeginSpill | PutSpill | GetSpill | RenewSpill | ListSpill | EndSpill
 PageRequest: TypeAlias = (  # what concerns pages and no log
-    PutBlob | GetBlob | GetRanges | Publish | ListImages | HotPages | StandbyFeedback
+    PutBlob | GetBlob | GetRanges | Publish | ListImages | HotPages | StandbyFeedback | SpillRequest
 )
 
 
@@ -497,6 +556,27 @@ class ImageList:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class SpillRenewed:
+    """The node has carried out a request about a lease of private blobs.
+
+    `stamp` changes when the node restarts, and when it deletes a private blob that was not released. While it stays the
+    same, the sender need not list its blobs.
+    """
+
+    stamp: int
+
+
+MAX_SPILL_NAMES = 2048  # of one `RenewSpill` or `SpillList`
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SpillList:
+    """Answer to `ListSpill`: names in ascending order. Fewer than MAX_SPILL_NAMES are the last ones."""
+
+    blobs: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Refused:
     """The node did not do what was asked.
 
@@ -528,6 +608,7 @@ Message: TypeAlias = (
     | ListImages
     | HotPages
     | StandbyFeedback
+    | SpillRequest
     | PreVoteReply
     | Promise
     | EpochBegun
@@ -541,6 +622,8 @@ Message: TypeAlias = (
     | BlobData
     | Published
     | ImageList
+    | SpillRenewed
+    | SpillList
     | Refused
 )
 

@@ -18,6 +18,7 @@ from borealis_engine.proto.text import read_text, write_text
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 SALTED: Final = 7  # the version of the protocol that adds salts, timelines and keys to histories
+SPILLING: Final = 8  # the version that adds private blobs
 _COUNT: Final = struct.Struct(">I")
 _RANGE: Final = struct.Struct(">QI")  # offset and size
 _POSITION_HEAD: Final = struct.Struct(">QQQQ?")
@@ -165,6 +166,12 @@ LAYOUTS: Final[dict[int, Layout]] = {
     15: _row(m.HotPages, pages=_TEXT),
     16: _row(m.StandbyFeedback, "Q", "xmin", instance=_TEXT),
     17: _row(m.GetRanges, blob=_TEXT, ranges=_RANGES),
+    18: _row(m.BeginSpill, "Q?", "size", "spare", since=SPILLING, lease=_TEXT, blob=_TEXT),
+    19: _row(m.PutSpill, since=SPILLING, data=True),
+    20: _row(m.GetSpill, since=SPILLING, lease=_TEXT, blob=_TEXT, ranges=_RANGES),
+    21: _row(m.RenewSpill, since=SPILLING, lease=_TEXT, released=_NAMES, spare=_NAMES, needed=_NAMES),
+    22: _row(m.ListSpill, since=SPILLING, lease=_TEXT, after=_TEXT),
+    23: _row(m.EndSpill, since=SPILLING, lease=_TEXT),
     32: _row(m.PreVoteReply, "Q?Q", "epoch", "granted", "promised", reason=_REASON, position=_POSITION),
     33: _row(m.Promise, "Q?Q", "epoch", "granted", "promised", position=_POSITION),
     34: _row(m.EpochBegun, "QQ", "epoch", "flush"),
@@ -179,6 +186,8 @@ LAYOUTS: Final[dict[int, Layout]] = {
     43: _row(m.BlobData, "QQ?", "size", "offset", "last", blob=_TEXT, data=True),
     44: _row(m.Published, "Q", "missing", manifest=_TEXT),
     45: _row(m.ImageList, "QQQ", "revision", "epoch", "floor", images=_IMAGES, retained=_NAMES),
+    46: _row(m.SpillRenewed, "Q", "stamp", since=SPILLING),
+    47: _row(m.SpillList, since=SPILLING, blobs=_NAMES),
 }
 TYPES: Final[dict[type[Any], int]] = {layout.kind: number for number, layout in LAYOUTS.items()}
 

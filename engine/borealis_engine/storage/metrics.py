@@ -14,6 +14,7 @@ from prometheus_client.registry import Collector
 
 from borealis_engine.contract.status import StorageState, StorageStatus
 from borealis_engine.core.messages import Reason
+from borealis_engine.core.spill import Loss
 from borealis_engine.service.accept_limiter import Drop
 
 PREFIX: Final = "borealis_storage_"
@@ -22,9 +23,10 @@ GAUGES: Final = {  # name: field of the status, meaning
     "durable_lsn": ("durable_lsn", "Durable LSN as known here, in bytes."),
     "promised_epoch": ("promised", "Highest epoch promised."),
     "epoch": ("epoch", "Last epoch whose entry is held."),
-    "used_bytes": ("bytes_used", "Disk space used by the transaction log and page images, in bytes."),
+    "used_bytes": ("bytes_used", "Disk space used by the transaction log, page images and spilled pages, in bytes."),
     "free_bytes": ("bytes_free", "Bytes that are free on the disk."),
     "page_bytes": ("page_bytes", "Disk space used by the blobs of page images, in bytes."),
+    "spilled_bytes": ("spilled_bytes", "Disk space used by the pages that instances have spilled, in bytes."),
     "images": ("images", "Page images that the node knows."),
     "pages_missing": ("pages_missing", "Blobs that belong on this node and are not here yet."),
     "pages_leaving": ("pages_leaving", "Blobs that are here and belong on other nodes now."),
@@ -80,6 +82,14 @@ class StorageMetrics(Collector):
         )
         for why in Drop:
             self._dropped.labels(why.value)
+        self._spill_dropped = Counter(
+            "borealis_storage_spill_dropped_bytes",
+            "Bytes of spilled pages that this node deleted although their instance had not released them.",
+            ["reason"],
+            registry=self.registry,
+        )
+        for loss in Loss:
+            self._spill_dropped.labels(loss.value)
         self.registry.register(self)
 
     def synced(self, size: int, seconds: float) -> None:
@@ -110,6 +120,10 @@ class StorageMetrics(Collector):
     def fetched(self, size: int) -> None:
         """Count bytes of a blob that came from another node."""
         self._fetched.inc(size)
+
+    def spill_dropped(self, reason: Loss, size: int) -> None:
+        """Count bytes of private blobs that were deleted without a release."""
+        self._spill_dropped.labels(reason.value).inc(size)
 
     def scrubbed(self, size: int) -> None:
         """Count bytes of the disk that were read and verified."""

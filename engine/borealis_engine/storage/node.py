@@ -225,6 +225,7 @@ class StorageNode:
             repaired=repair.repaired if repair else 0,
             images=self.shell.pages.inventory.describe_images() if self.shell.pages else (),
             page_bytes=store.blobs.bytes_used if store else 0,
+            spilled_bytes=store.spill.bytes_used if store else 0,
             pages_missing=len(pages.missing) if pages else 0,
             pages_leaving=len(pages.leaving) if pages else 0,
             bytes_borrowed=pages.borrowed if pages else 0,

@@ -12,6 +12,7 @@ from borealis_engine.storage.clock import BEAT_S, CALM_BEAT_S, FAST, IDLE_AFTER_
 from borealis_engine.storage.inputs import Inputs, NodeLock
 from borealis_engine.storage.node_lender import NodeLender
 from borealis_engine.storage.space import Space
+from borealis_engine.storage.spill.keeper import SpillKeeper
 
 
 class PulseHost(NodeLock, Inputs, Protocol):
@@ -19,6 +20,7 @@ class PulseHost(NodeLock, Inputs, Protocol):
 
     clock: StallFreeClock
     space: Space
+    spill: SpillKeeper | None
     lender: NodeLender | None
 
     def relieve_readers(self) -> None:
@@ -65,6 +67,8 @@ class Pulse:
         if shell.lender:
             shell.lender.fill_ahead()
         shell.space.measure(idle=self._is_idle)
+        if shell.spill is not None:
+            shell.spill.beat()
         self.on_beat()
         return pause
 

@@ -37,6 +37,7 @@ from borealis_engine.storage.pages.answers import Pages
 from borealis_engine.storage.peer_fetch import PeerFetch
 from borealis_engine.storage.pulse import Pulse
 from borealis_engine.storage.space import Space
+from borealis_engine.storage.spill.keeper import SpillKeeper
 from borealis_engine.store.disk import DIRECT_FROM
 from borealis_engine.store.member import Store
 from borealis_engine.transport.channel import Endpoint
@@ -92,7 +93,11 @@ class Shell:
         self.bulk_reads = BulkReads(self, self.lender.tail if self.lender else None)
         self.peer_fetch = PeerFetch(self)
         self._uploads = ImageUploads(self)
-        self.pages = Pages(self, store) if store is not None else None
+        self.spill: SpillKeeper | None = None
+        self.pages: Pages | None = None
+        if store is not None:
+            self.spill = SpillKeeper(self, store)
+            self.pages = Pages(self, store, self.spill)
         self.port = Port(self)
         self._closing = False
         self.pulse = Pulse(self, idle_s)
@@ -360,6 +365,8 @@ class Shell:
         def stop() -> None:
             self.port.stop()
             self.disk_thread.shutdown()
+            if self.spill is not None:
+                self.spill.stop()
             self._writer.close()
 
         with self.lock:

@@ -1,4 +1,4 @@
-"""The whole disk of one member: its identity, its journal, image 0, and its blobs.
+"""The whole disk of one member: its identity, its journal, image 0, its blobs, and the private blobs of instances.
 
 Formatting writes the identity file last, so a disk with an identity is complete. A lost or damaged identity is written
 again if the configuration on the disk names the cluster and the journal names the member. A disk with neither is empty.
@@ -20,6 +20,7 @@ from borealis_engine.store.images import Images
 from borealis_engine.store.journal import Journal, Sizes
 from borealis_engine.store.notes import read_note, write_note
 from borealis_engine.store.recovery import DEFAULT_SIZES, create_journal, open_journal
+from borealis_engine.store.spill import PrivateBlobs
 
 FORMAT = 2
 UNCHECKED = 1  # format without checksums in the small files; opening such a disk writes them again in FORMAT
@@ -51,13 +52,14 @@ class Store:
     journal: Journal
     images: Images
     blobs: Blobs
+    spill: PrivateBlobs
     disk_id: str  # see `MemberIdentity`
     repaired: str = ""  # why the identity file was written again when the disk was opened; empty if it was sound
 
     @property
     def bytes_used(self) -> int:
         """Return the bytes that this member takes on its disk."""
-        return self.journal.bytes_used + self.images.bytes_used + self.blobs.bytes_used
+        return self.journal.bytes_used + self.images.bytes_used + self.blobs.bytes_used + self.spill.bytes_used
 
     def recall_volume(self) -> str:
         """Return the volume's configuration as last stored, or an empty string if there is none.
@@ -100,7 +102,15 @@ def open_store(disk: Disk, *, member: str, cluster_uid: str, allow_format: bool,
             _sign(disk, member=member, cluster_uid=cluster_uid, disk_id=_known_disk_id(disk, member))
     with disk_errors("reading the identity"):
         disk_id = read_identity(disk).disk_id
-    return Store(disk=disk, journal=journal, images=Images(disk), blobs=Blobs(disk), disk_id=disk_id, repaired=damage)
+    return Store(
+        disk=disk,
+        journal=journal,
+        images=Images(disk),
+        blobs=Blobs(disk),
+        spill=PrivateBlobs(disk),
+        disk_id=disk_id,
+        repaired=damage,
+    )
 
 
 def _admit(disk: Disk, *, member: str, cluster_uid: str, allow_format: bool) -> str:

@@ -85,6 +85,11 @@ class Channel(asyncio.Protocol):
         """Whether what comes next begins a frame."""
         return not self._decoder.pending
 
+    @property
+    def version(self) -> int:
+        """The newest version of the log protocol that both ends are known to speak."""
+        return self._decoder.agreed
+
     def answered(self, envelopes: Sequence[Envelope]) -> None:
         """Pass on acks that the transport has read itself."""
         for envelope in envelopes:

@@ -132,6 +132,11 @@ class Conversation:
         return self._channel is not None and self._channel.open and not self._queue
 
     @property
+    def version(self) -> int:
+        """Return the agreed version of the log protocol. It is the oldest one until the node has answered once."""
+        return self._channel.version if self._channel is not None else 0
+
+    @property
     def idle_transport(self) -> asyncio.Transport | None:
         """Return the transport while the connection stands and nothing waits to be taken."""
         return self._channel.transport if self._channel is not None and self.open else None

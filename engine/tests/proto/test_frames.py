@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from borealis_engine.contract.versions import LOG_VERSIONS
 from borealis_engine.contract.volume import Epoch, Generation, Lsn
 from borealis_engine.core import messages as m
 from borealis_engine.proto.bodies import TYPES
@@ -53,6 +54,14 @@ SAMPLES: list[m.Message] = [
     m.Feed(lsn=Lsn(1), durable=Lsn(2), data=b"", history=None),
     m.ImageStored(image="ff"),
     m.ImageData(image="ff", size=3, offset=0, data=b"abc"),
+    m.BeginSpill(lease="l", blob="ff", size=9, spare=True),
+    m.PutSpill(data=b"abc"),
+    m.GetSpill(lease="l", blob="ff", ranges=((0, 3), (5, 4))),
+    m.RenewSpill(lease="l", released=("aa", "bb"), spare=("cc",), needed=("dd",)),
+    m.ListSpill(lease="l", after="aa"),
+    m.EndSpill(lease="l"),
+    m.SpillRenewed(stamp=2**62),
+    m.SpillList(blobs=("aa", "bb")),
     m.BlobStored(blob="ff"),
     m.BlobData(blob="ff", size=9, offset=2, data=b"abc", last=True),
     m.Published(manifest="ff", missing=3),
@@ -65,7 +74,7 @@ SAMPLES: list[m.Message] = [
 
 
 def wire(message: m.Message) -> bytes:
-    return b"".join(encode(message, 5, "sender", "recipient"))
+    return b"".join(encode(message, 5, "sender", "recipient", agreed=LOG_VERSIONS[-1]))
 
 
 def test_every_message_type_has_a_sample() -> None:

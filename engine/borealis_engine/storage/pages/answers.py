@@ -35,6 +35,8 @@ from borealis_engine.storage.pages.fetch import PageFetch, PagePeers
 from borealis_engine.storage.pages.inventory import ImageOutdated, PageInventory
 from borealis_engine.storage.pages.native_ranges import NativeRanges
 from borealis_engine.storage.space import FOR_LOG
+from borealis_engine.storage.spill.answers import SpillAnswers
+from borealis_engine.storage.spill.keeper import SpillKeeper
 from borealis_engine.storage.standby_feedback import FeedbackBoard
 from borealis_engine.store.blobs import FOLDER, BlobUpload
 from borealis_engine.store.disk import RealDisk
@@ -58,7 +60,7 @@ class PagesHost(NodeLock, PagePeers, Protocol):
 class Pages:
     """The requests for pages of one node, and the uploads under way."""
 
-    def __init__(self, shell: PagesHost, store: Store) -> None:
+    def __init__(self, shell: PagesHost, store: Store, spill: SpillKeeper) -> None:
         self._shell, self._store, self._blobs = shell, store, store.blobs
         self.inventory = PageInventory(store.blobs, shell.node.member, lambda: shell.node.config)
         self.fetch = PageFetch(shell, self.inventory)
@@ -66,6 +68,8 @@ class Pages:
         self._throttle = CatchupThrottle()  # for other storage nodes; instances wait for what they read
         self._hot = threading.Lock()  # of the list of hot pages
         self._feedback = FeedbackBoard()
+        self._spill = spill
+        self._spill_answers = SpillAnswers(store.spill, spill, shell.metrics)
         self._native = NativeRanges(store.disk.root / FOLDER) if isinstance(store.disk, RealDisk) else None
 
     def answer(self, effect: AnswerPages) -> None:
@@ -93,6 +97,7 @@ class Pages:
 
     def closed(self, conn: Conn) -> None:
         """Forget what a connection did not finish."""
+        self._spill_answers.closed(conn)
         for key in [key for key in list(self._uploads) if key[0] == conn]:
             self._abandon(key)
 
@@ -102,7 +107,6 @@ class Pages:
                 return self._put((effect.conn, piece.blob), piece)
             case GetBlob() | GetRanges() as request:
                 self._send(request, stream)
-                return None
             case Publish(manifest=manifest, complete=complete):
                 return Published(manifest=manifest, missing=self.inventory.publish(manifest, complete=complete))
             case ListImages(using=using, reading=reading):
@@ -111,10 +115,11 @@ class Pages:
                 return self._list()
             case HotPages(pages=pages):
                 stream.send_bulk(self._keep_hot_pages(pages))
-                return None
             case StandbyFeedback() as told:
                 stream.send_bulk(self._feedback.note(told))
-                return None
+            case other:
+                self._spill_answers.answer(effect.conn, other, stream)
+        return None
 
     def _list(self) -> ImageList:
         told, dropped = self.inventory.followed, self._shell.node.durable.floor
@@ -166,6 +171,7 @@ class Pages:
             upload.abandon()
 
     def _check_room(self, size: int) -> None:
+        self._spill.yield_space(size)
         if not self._shell.space.takes_pages(size):
             raise DiskFull(FOR_LOG)
 

@@ -1,0 +1,1 @@
+"""The parts of `client.spill.SpillClient`: its requests, its record of copies, and their upkeep."""

@@ -1,0 +1,21 @@
+"""Private blobs without a database behind them, for tests of storage nodes."""
+
+import hashlib
+from pathlib import Path
+
+from crc32c import crc32c
+
+from borealis_engine.proto.manifest import Piece
+from borealis_engine.store.disk import ReadOnlyDisk
+from borealis_engine.store.spill import list_private_blobs
+
+
+def cut_piece(blob: bytes, offset: int = 0, size: int = 8192) -> Piece:
+    """Return the piece that names a part of a blob."""
+    part = blob[offset : offset + size]
+    return Piece(blob=hashlib.sha256(blob).hexdigest(), offset=offset, size=len(part), crc=crc32c(part))
+
+
+def find_private_files(data: Path) -> dict[str, Path]:
+    """Return the files of the private blobs in a storage node's data folder, by the blobs' names."""
+    return {blob.name: data / blob.file for blob in list_private_blobs(ReadOnlyDisk(data))}
