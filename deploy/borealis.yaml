@@ -2345,7 +2345,7 @@ spec:
                     type: object
                     properties:
                       action:
-                        description: upgrade for a new engine image, major-upgrade for spec.engineVersion, reduce-retention for a lower retention, restart for another change of the spec.
+                        description: upgrade for a new engine image, major-upgrade for spec.engineVersion, reduce-retention for a lower retention, renewal to free the spilled pages of MySQL instances, restart for another change of the spec.
                         type: string
                       description:
                         description: A human-readable description of the cause.
@@ -2618,7 +2618,7 @@ spec:
                     kind:
                       description: >-
                         create, adoption, backtrack, major-upgrade, upgrade-check, region-switchover, rebuild, switchover,
-                        instance-rollout, storage-rollout, resync, stop or delete. Later releases may add kinds.
+                        instance-rollout, storage-rollout, renewal, resync, stop or delete. Later releases may add kinds.
                       type: string
                     step:
                       description: The current step of the operation. It is waiting until the operation begins.
@@ -2956,6 +2956,7 @@ spec:
                     DeletionScheduled for an hour after an edit that deletes data;
                     CertificatesReady; CertificateAuthority while the CA is lost;
                     Paused and CapacityFollowsLoad with spec.serverless;
+                    InstancesRenewed while MySQL instances need a restart to free their spilled pages;
                     Stopped with spec.stopped; UpgradeHealthy while a pod does not come up with a new engine image;
                     BackupReady with spec.backup; BackupVerified with spec.backup.verifySchedule; StorageReplacement while a
                     storage node is being replaced; SnapshotsExist, OnlyCopy, ClonesExist, ReplicationIncomplete

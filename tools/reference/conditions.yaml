@@ -291,6 +291,12 @@ conditions:
         RollingOut: The listed pods are being restarted one at a time, with the writer last.
         Scheduled: The listed pods are waiting for the maintenance window.
         Waiting: The rollout is paused. The message says what it is waiting for.
+    InstancesRenewed:
+      means: Present only while MySQL instances need a restart to free their spilled pages and their old page image.
+      false:
+        Renewing: The listed pods are being restarted one at a time, with the writer last.
+        Scheduled: The renewal begins at the time in the message. No action is required.
+        Waiting: The renewal is paused. The message says what it is waiting for.
     StorageUpToDate:
       means: Every storage pod matches `spec.storage`.
       true:
@@ -582,6 +588,9 @@ events:
     FailoverCancelled: The writer that appeared to be lost is still writing.
     SwitchoverStarted: A switchover has started, on request, for a rollout, or because the writer's pod is being deleted.
     RolloutStarted: Instance pods differ from the spec.
+    RenewalScheduled: MySQL instances will be restarted to free their spilled pages and their old page image.
+    RenewalStarted: Those restarts have begun.
+    RenewalCompleted: No instance waits for its renewal any longer.
     RolloutCompleted: All instance pods match the spec.
     InstanceRestarting: A rollout deleted an instance's pod.
     InstanceReplaced: A lost instance pod was deleted, and is being replaced.

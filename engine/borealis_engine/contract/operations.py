@@ -16,6 +16,7 @@ class Operation(StrEnum):
     SWITCHOVER = "switchover"
     INSTANCE_ROLLOUT = "instance-rollout"
     STORAGE_ROLLOUT = "storage-rollout"
+    RENEWAL = "renewal"
     RESYNC = "resync"  # a repair: it is shown, and never waits
     STOP = "stop"
     DELETE = "delete"

@@ -214,6 +214,8 @@ class CacheStatus(JsonValue):
     used: int = 0  # of pages on the disk
     spilled: int = 0  # of changed pages and temporary files on the storage nodes, for one copy
     spill_limit: int = 0  # the value of `spilled` above which statements that enlarge files fail; 0: not known
+    # Of `spilled`, what only a restart frees. None: the instance frees its spilled pages and its image while it runs
+    permanent: int | None = None
     reads: int = 0  # calls in which the server has read a file
     misses: int = 0  # those of `reads` that waited for a storage node
     evicted_pages: int = 0

@@ -16,6 +16,7 @@ from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.render.objects import rfc3339
 
 SCHEDULED: Final = "Scheduled"  # the reason of a rollout's condition while the window holds it back
+RENEWED: Final = "InstancesRenewed"  # a condition that exists only while it is False
 UPGRADE_HEALTHY: Final = "UpgradeHealthy"  # a condition that exists only while it is False
 
 

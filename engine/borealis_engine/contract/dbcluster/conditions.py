@@ -18,6 +18,7 @@ class ConditionType(StrEnum):
     DELETION_SCHEDULED = "DeletionScheduled"
     GLOBAL_REPLICATION = "GlobalReplication"
     GLOBAL_ROLE = "GlobalRole"
+    INSTANCES_RENEWED = "InstancesRenewed"
     INSTANCES_UP_TO_DATE = "InstancesUpToDate"
     NAME_RESERVED = "NameReserved"  # of a DBInstance
     ONLY_COPY = "OnlyCopy"

@@ -19,6 +19,7 @@ SHOWN: Final = (
     ConditionType.STORAGE_UP_TO_DATE,
     ConditionType.SWITCHOVER_READY,
     ConditionType.INSTANCES_UP_TO_DATE,
+    ConditionType.INSTANCES_RENEWED,
     ConditionType.RECONCILED,
 )
 IDLE: Final = ("Scheduled", "EpochAhead")
@@ -70,7 +71,7 @@ def maintenance_progress(cluster: Object) -> Verdict:
     if stalled := status.condition(ConditionType.UPGRADE_HEALTHY):
         stands = "The request remains, and the operator continues once the pod is up"
         raise Refused(stalled.message, reason=stalled.reason).add_detail(stands)
-    kinds = (Operation.INSTANCE_ROLLOUT, Operation.STORAGE_ROLLOUT)
+    kinds = (Operation.INSTANCE_ROLLOUT, Operation.STORAGE_ROLLOUT, Operation.RENEWAL)
     running = status.operation
     if (wait := lifecycle.find_wait(cluster, *kinds)) and running and running.kind not in kinds:
         return wait

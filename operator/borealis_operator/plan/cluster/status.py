@@ -61,7 +61,7 @@ from borealis_operator.plan.regions.report import (
     render_global,
     render_replication,
 )
-from borealis_operator.plan.restarts import UPGRADE_HEALTHY
+from borealis_operator.plan.restarts import RENEWED, UPGRADE_HEALTHY
 from borealis_operator.plan.retention.report import with_notice
 from borealis_operator.plan.rollout.engine_image import find_proven_image, upgrade_conditions
 from borealis_operator.plan.rollout.pending import render_pending
@@ -108,6 +108,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     UPGRADE_HEALTHY,
     VERSION_CURRENT,
     "InstancesUpToDate",
+    RENEWED,
     STORAGE_UP_TO_DATE,
     "PodsRunning",
     BUDGETS_READY,

@@ -17,6 +17,7 @@ from borealis_operator.plan.instances.settings import choose_size, render_settin
 from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
 from borealis_operator.plan.restarts import await_volume
 from borealis_operator.plan.rollout.instances import Rollout, plan_rollout
+from borealis_operator.plan.rollout.renewal import plan_renewal
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.eviction import allow_storage_evictions
 from borealis_operator.render.secrets import render_extensions
@@ -33,15 +34,21 @@ class InstancesAssessment:
     logins: LoginPlan
     settings: Settings  # that every instance should have now
     rollout: Rollout
+    renewal: Rollout
     due: frozenset[str]  # names of the pods that are to be restarted, and so come after the others as successors
     succession: Promote | Hold
     switchover: Switchover | Postponement | None  # None: the writer is to stay, or there is none
     backup: BackupStatus | None  # how far the backup reaches; None if none is asked for
 
     @property
+    def restarts(self) -> Rollout:
+        """The rollout or the renewal, whichever restarts the next pod."""
+        return _choose_restarts(self.rollout, self.renewal)
+
+    @property
     def leaving(self) -> frozenset[str]:
         """Names of the pods that are about to be deleted: the reader endpoint must not lead to them any more."""
-        restarted = {self.rollout.next.pod.name} if self.rollout.next else set()
+        restarted = {self.restarts.next.pod.name} if self.restarts.next else set()
         relieved = {pod.name} if (pod := self.rollout.relieved) else set()
         return leaving_pods(self.facts, self.planned) | restarted | relieved
 
@@ -79,8 +86,10 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
         writer=writer.instance if writer else "",
         taken=facts.taken,
     )
-    due = {due.pod.name for due in rollout.due} | find_strays(facts)
-    restart = (rollout.next.pod, rollout.next.reason) if rollout.next else None
+    renewal = plan_renewal(storage, entitlements)
+    due = {due.pod.name for due in (*rollout.due, *renewal.due)} | find_strays(facts)
+    following = _choose_restarts(rollout, renewal).next
+    restart = (following.pod, following.reason) if following else None
     return InstancesAssessment(
         facts=facts,
         storage=storage,
@@ -89,6 +98,7 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
         logins=logins,
         settings=settings,
         rollout=rollout,
+        renewal=renewal,
         due=frozenset(due),
         succession=decide_succession(facts, due=due),
         switchover=decide_switchover(
@@ -96,3 +106,8 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
         ),
         backup=judge_backup(facts),
     )
+
+
+def _choose_restarts(rollout: Rollout, renewal: Rollout) -> Rollout:
+    """Return the renewal only while the rollout has nothing to do: each of its restarts renews an instance too."""
+    return rollout if rollout.due or rollout.unstarted or rollout.relieved else renewal

@@ -21,6 +21,7 @@ from borealis_operator.plan.instances.status import render_instance_status
 from borealis_operator.plan.instances.switchover import Postponement
 from borealis_operator.plan.lifecycle.failing_writers import FailingWriters, find_failing_writers
 from borealis_operator.plan.rollout.instances import rollout_condition, rollout_events
+from borealis_operator.plan.rollout.renewal import renewal_conditions, renewal_events
 
 WRITER_AVAILABLE: Final = "WriterAvailable"
 PAGES_AVAILABLE: Final = "PagesAvailable"
@@ -38,14 +39,16 @@ def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
     yield parameters_condition(a.facts, a.settings, waits=a.rollout.waits)
     yield from login_conditions(a.facts, a.logins, a.settings)
     yield rollout_condition(a.rollout)
+    yield from renewal_conditions(a.facts, a.renewal)
     yield from autoscaling_conditions(a.facts)
     yield from backup_conditions(a.facts, a.backup, a.storage.pages)
     yield from verification_conditions(a.facts, a.backup)
 
 
 def instance_events(a: InstancesAssessment) -> Iterator[Announce]:
-    """Announce that a rollout has begun, or that it is complete."""
+    """Announce that a rollout or a renewal has begun, or that it is complete."""
     yield from rollout_events(a.rollout)
+    yield from renewal_events(a.facts, a.renewal)
 
 
 def instance_statuses(a: InstancesAssessment) -> Iterator[Patch]:

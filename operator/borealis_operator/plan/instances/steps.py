@@ -53,7 +53,7 @@ def instance_steps(a: InstancesAssessment) -> Iterator[Action]:
     if config.regions and not config.regions.seeded:
         return  # no server could start
     pods = list(source_key_steps(a.facts)) or list(_keep_pods(a, config)) or list(_replace_unable(a))
-    yield from pods or rollout_steps(a.facts, a.rollout)
+    yield from pods or rollout_steps(a.facts, a.restarts)
     yield from _label_roles(a.facts)
 
 

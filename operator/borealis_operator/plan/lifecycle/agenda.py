@@ -15,6 +15,7 @@ BACKGROUND: Final = {  # the status names these only while no operation of a low
     Operation.UPGRADE_CHECK: 2,
     Operation.INSTANCE_ROLLOUT: 3,
     Operation.STORAGE_ROLLOUT: 3,
+    Operation.RENEWAL: 3,
 }
 
 

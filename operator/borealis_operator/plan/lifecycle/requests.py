@@ -32,7 +32,7 @@ from borealis_operator.plan.lifecycle.only_copy import find_only_copy, find_remo
 from borealis_operator.plan.lifecycle.stop import STOP, has_stop_begun, is_backed_up
 from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
 from borealis_operator.plan.major_upgrade.request import find_check_request, find_upgrade_request
-from borealis_operator.plan.restarts import SCHEDULED
+from borealis_operator.plan.restarts import RENEWED, SCHEDULED
 
 REPLICATING, BACKING_UP, TERMINATING = "replicating", "backing-up", "terminating"  # steps of a deletion or a stop
 SWITCHOVER_S: Final = 60.0  # a switchover that takes longer has become a failover, which holds nothing up
@@ -56,6 +56,7 @@ def list_requests(facts: Facts) -> list[OperationRequest]:
         _find_switchover(facts),
         _find_rollout(facts, Operation.INSTANCE_ROLLOUT, "InstancesUpToDate"),
         _find_rollout(facts, Operation.STORAGE_ROLLOUT, "StorageUpToDate"),
+        _find_rollout(facts, Operation.RENEWAL, RENEWED),
         _find_resync(facts),
         _find_stop(facts),
         _find_deletion(facts),
@@ -170,10 +171,11 @@ def _find_rollout(facts: Facts, kind: Operation, up_to_date: str) -> OperationRe
     written = facts.cluster.status.condition(up_to_date)
     if not written.is_false or written.reason == SCHEDULED:
         return None
-    request = partial(OperationRequest, kind=kind, title="the rolling restart", step="restarting")
+    title = "the renewal of the instances" if kind is Operation.RENEWAL else "the rolling restart"
+    request = partial(OperationRequest, kind=kind, title=title, step="restarting")
     if written.reason != "Waiting":
         return request()
-    removes = find_removed_by_restart(facts) if kind is Operation.INSTANCE_ROLLOUT else None
+    removes = None if kind is Operation.STORAGE_ROLLOUT else find_removed_by_restart(facts)
     return request(awaits=_cite(facts, up_to_date), removes=removes)
 
 

@@ -20,20 +20,21 @@ class Verdict(StrEnum):
 # Nothing may hold up `delete`: only the conditions in `deletion` keep the disks of a deleted cluster.
 # Nor may anything hold up `adoption` and `resync`, which have begun as soon as they are found.
 _ROWS: Final = """
-                   create  adopt  back    upgrade  check   region  rebuild  switch  inst.  stor.  resync  stop    delete
-create             go      go     wait    wait     wait    wait    go       wait    go     go     go      wait    pre
-adoption           go      go     refuse  wait     wait    wait    wait     wait    go     go     go      go      go
-backtrack          wait    pre    go      wait     wait    wait    wait     wait    wait   wait   go      wait    pre
-major-upgrade      wait    pre    wait    go       wait    wait    wait     wait    wait   wait   go      wait    pre
-upgrade-check      pre     pre    pre     wait     go      pre     pre      go      go     go     go      pre     pre
-region-switchover  wait    pre    refuse  wait     wait    go      wait     wait    wait   wait   go      queue   go
-rebuild            go      pre    refuse  wait     wait    wait    go       wait    go     go     go      pre     pre
-switchover         wait    pre    wait    wait     go      pre     wait     go      wait   wait   go      pre     pre
-instance-rollout   go      go     pre     pre      go      pre     go       pre     go     go     go      pre     pre
-storage-rollout    go      go     pre     pre      go      pre     go       pre     go     go     go      pre     pre
-resync             go      go     go      go       go      go      go       go      go     go     go      go      go
-stop               wait    go     refuse  wait     wait    wait    wait     refuse  queue  queue  go      go      pre
-delete             refuse  go     refuse  refuse   refuse  go      refuse   queue   queue  queue  go      refuse  go
+                  create adopt back   upgrade check  region rebuild switch inst. stor. renew resync stop   delete
+create            go     go    wait   wait    wait   wait   go      wait   go    go    go    go     wait   pre
+adoption          go     go    refuse wait    wait   wait   wait    wait   go    go    go    go     go     go
+backtrack         wait   pre   go     wait    wait   wait   wait    wait   wait  wait  wait  go     wait   pre
+major-upgrade     wait   pre   wait   go      wait   wait   wait    wait   wait  wait  wait  go     wait   pre
+upgrade-check     pre    pre   pre    wait    go     pre    pre     go     go    go    go    go     pre    pre
+region-switchover wait   pre   refuse wait    wait   go     wait    wait   wait  wait  wait  go     queue  go
+rebuild           go     pre   refuse wait    wait   wait   go      wait   go    go    go    go     pre    pre
+switchover        wait   pre   wait   wait    go     pre    wait    go     wait  wait  wait  go     pre    pre
+instance-rollout  go     go    pre    pre     go     pre    go      pre    go    go    wait  go     pre    pre
+storage-rollout   go     go    pre    pre     go     pre    go      pre    go    go    go    go     pre    pre
+renewal           go     go    pre    pre     go     pre    go      pre    pre   go    go    go     pre    pre
+resync            go     go    go     go      go     go     go      go     go    go    go    go     go     go
+stop              wait   go    refuse wait    wait   wait   wait    refuse queue queue queue go     go     pre
+delete            refuse go    refuse refuse  refuse go     refuse  queue  queue queue queue go     refuse go
 """.replace(" pre", " pre-empt")
 TABLE: Final = {
     Operation(running): dict(zip(Operation, map(Verdict, verdicts), strict=True))

@@ -76,9 +76,7 @@ def plan_rollout(
 
     `heard` members of the volume answer the operator. `turn` says which other pods take a new image first.
     """
-    tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
-    own = [p for p in facts.instance_pods if p.instance in tiers and not p.terminating and not p.over]
-    own.sort(key=lambda p: (p == facts.writer, tiers[p.instance], p.name))
+    own = list_in_restart_order(facts)
     places = {e.instance.name: e for e in entitlements}
     due = tuple(filter(None, (_find_change(facts, p, wanted, places[p.instance]) for p in own)))
     before = facts.cluster.status.condition(UP_TO_DATE)
@@ -91,6 +89,18 @@ def plan_rollout(
     if due and (hold := describe_hold(facts)):
         return Rollout(due=(), held=due, begun=False, obstacle=hold, unstarted=unstarted, relieved=relieved)
     return Rollout(due=due, begun=begun, obstacle=obstacle, unstarted=unstarted, relieved=relieved)
+
+
+def list_in_restart_order(facts: Facts) -> list[Pod]:
+    """Return the pods of the instances that stay: readers by promotion tier, then the writer."""
+    tiers = {i.name: i.tier for i in facts.instances if not i.deleting}
+    own = [p for p in facts.instance_pods if p.instance in tiers and not p.terminating and not p.over]
+    return sorted(own, key=lambda p: (p == facts.writer, tiers[p.instance], p.name))
+
+
+def find_restart_obstacle(facts: Facts, entitlements: Sequence[Entitlement], *, heard: int, has_due: bool) -> str:
+    """Say what must come before the next restart, or after the last one unless `has_due`; empty if nothing must."""
+    return _find_obstacle(facts, entitlements, heard) or (_find_outage(facts) if has_due else "")
 
 
 def _find_change(facts: Facts, pod: Pod, wanted: Settings, entitlement: Entitlement) -> DuePod | None:

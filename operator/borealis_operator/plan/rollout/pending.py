@@ -15,6 +15,7 @@ from borealis_operator.plan.major_upgrade.request import find_state
 from borealis_operator.plan.restarts import find_opening, find_outdated, is_upgrade_wanted
 from borealis_operator.plan.retention.report import render_reductions
 from borealis_operator.plan.rollout.instances import find_freeze
+from borealis_operator.plan.rollout.renewal import find_renewal_start
 from borealis_operator.plan.rollout.storage import SPEC_CHANGED, find_changed, plan_storage_rollout
 from borealis_operator.render.objects import rfc3339
 
@@ -40,11 +41,21 @@ def render_pending(a: InstancesAssessment) -> list[dict[str, Any]]:
         pods = sorted(pod.name for pod in facts.instance_pods if not pod.terminating)
         description = f"{facts.cluster.spec.engine.title} {major.to}"
         entries.insert(0, {"action": "major-upgrade", "description": description, "pods": pods, **_render_state(facts)})
-    return [*entries, *render_reductions(facts)]
+    return [*entries, *_render_renewal(a), *render_reductions(facts)]
+
+
+def _render_renewal(a: InstancesAssessment) -> Iterator[dict[str, Any]]:
+    renewal = a.renewal
+    if pods := sorted(each.pod.name for each in (*renewal.due, *renewal.held)):
+        state = _render_start(find_renewal_start(a.facts) if renewal.held else None)
+        yield {"action": "renewal", "description": "free spilled pages and old page images", "pods": pods, **state}
 
 
 def _render_state(facts: Facts) -> dict[str, str]:
-    opening = find_opening(facts)
+    return _render_start(find_opening(facts))
+
+
+def _render_start(opening: float | None) -> dict[str, str]:
     return {"state": "applying"} if opening is None else {"state": "scheduled", "applyTime": rfc3339(opening)}
 
 
@@ -64,8 +75,7 @@ def _is_done(a: InstancesAssessment) -> bool:
     """Return whether no restart is left, and the last pod is up. Only an instance knows which parameters take one."""
     facts, settings = a.facts, a.settings
     told = all(pod.agent.outdated or has_settings(pod, settings) for pod in facts.instance_pods if not pod.terminating)
-    instances, storage = a.rollout, plan_storage_rollout(a.storage)
-    busy = instances.due or instances.obstacle or storage.due or storage.obstacle
+    busy = any(each.due or each.obstacle for each in (a.rollout, a.renewal, plan_storage_rollout(a.storage)))
     proxies = list_lasting(facts)
     others = (*facts.materializer_pods, *facts.gateway_pods, *proxies)
     outdated = find_outdated(facts, others) or find_changed_proxies(facts, proxies)

@@ -12,6 +12,7 @@ from borealis_engine.contract.serverless import PauseState, ServerlessStatus
 from borealis_engine.contract.status import (
     BacktrackStage,
     BackupStatus,
+    CacheStatus,
     InstanceStatus,
     ResyncStatus,
     Role,
@@ -103,6 +104,14 @@ class Region:
     def diverge_readers(self, tables: tuple[str, ...]) -> None:
         readers = {uid: it for uid, it in self.instances.items() if it.role is Role.READER}
         self.stage.world.statuses |= {uid: replace(it, differing=tables) for uid, it in readers.items()}
+
+    def reach_spill_limit(self) -> None:
+        """Have all instances hold as many spilled pages as they may, in pods that are old enough to be renewed."""
+        cache = CacheStatus(spilled=1 << 30, permanent=1 << 30, spill_limit=1 << 30)
+        self.stage.world.statuses |= {uid: replace(it, cache=cache) for uid, it in self.instances.items()}
+        for live in map(self.stage.pod, self.stage.named("Pod")):
+            if live["metadata"]["uid"] in self.instances:
+                live["metadata"]["creationTimestamp"] = rfc3339(self.stage.now - 3600)
 
     def stop_replay(self) -> None:
         """Have readers and materializer fail at the same record."""
@@ -224,6 +233,8 @@ class Fleet:
                 change(stage, serverless={**SERVERLESS, "maxCapacity": 4 + number})
             case "instance-rollout" | "storage-rollout":
                 change(stage, **{kind.removesuffix("-rollout"): {"resources": {"cpu": f"{500 + number}m"}}})
+            case "renewal":
+                region.reach_spill_limit()
             case "stop" | "start":
                 change(stage, stopped=kind == "stop")
             case "delete":
@@ -374,6 +385,7 @@ def _list_unfinished(region: Region) -> Iterator[str]:
         "switchover": status["writer"] and spec.get("failover", {}).get("epoch") == status["epoch"],
         "instance-rollout": holds.get("InstancesUpToDate") == "False",
         "storage-rollout": holds.get("StorageUpToDate") == "False",
+        "renewal": holds.get("InstancesRenewed") == "False",
     }
     return (kind for kind, is_open in unfinished.items() if is_open)
 

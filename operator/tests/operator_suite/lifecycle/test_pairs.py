@@ -16,19 +16,20 @@ KINDS = [kind.value for kind in Operation]
 # What a user sees of the second operation: it Goes on, Waits, is Refused, or Pre-empts. The columns are in the order of
 # the rows. A dot means that it cannot arise in that cluster, such as a rollout without pods; the oracle still applies.
 SEEN = {
-    "create": "..WWW..WGG.WP",
-    "adoption": "..RWW...GG.GG",
-    "backtrack": "...WWW.WWW.WP",
-    "major-upgrade": "..W.WW..WW.WP",
-    "upgrade-check": "..PW.P.GGGGPP",
-    "region-switchover": "..RWW...WW.WG",
-    "rebuild": "..R......G.PP",
-    "switchover": "..W.GP..WW.PP",
-    "instance-rollout": "..PPGPG..GGPP",
-    "storage-rollout": "..PPGPG.G.GPP",
-    "resync": "..G.G....G...",
-    "stop": "..RWWW......P",
-    "delete": "..RRRG.....R.",
+    "create": "..WWW..WGG..WP",
+    "adoption": "..RWW...GG..GG",
+    "backtrack": "...WWW.WWWW.WP",
+    "major-upgrade": "..W.WW..WWW.WP",
+    "upgrade-check": "..PW.P.GGGGGPP",
+    "region-switchover": "..RWW...WWW.WG",
+    "rebuild": "..R......G..PP",
+    "switchover": "..W.GP..WWW.PP",
+    "instance-rollout": "..PPGPG..GWGPP",
+    "storage-rollout": "..PPGPG.G.GGPP",
+    "renewal": "..PPGPG.PG.GPP",
+    "resync": "..G.G....G....",
+    "stop": "..RWWW.......P",
+    "delete": "..RRRG......R.",
 }
 WITH_BACKUP = ("adoption", "stop", "delete")  # which makes a stop or a deletion last
 LETTERS = {"OperationInProgress": "W", "Refused": "R"}
@@ -62,7 +63,7 @@ async def hold(fleet: Fleet, kind: str, region: Region) -> None:
 
 
 async def observe(fleet: Fleet, first: str, second: str, region: Region) -> str:
-    pre_empts_later = second == "major-upgrade" and first.endswith("rollout")  # once it has been rehearsed
+    pre_empts_later = second == "major-upgrade" and first.endswith(("rollout", "renewal"))  # once it has been rehearsed
     for _ in range(12 if pre_empts_later else 3):
         if pre_empts_later:
             fleet.request(first, region)  # so that it lasts

@@ -1,0 +1,160 @@
+"""Plan the renewal of instances that cannot free their spilled pages and their page image (decision 130).
+
+A renewal is a rolling restart, after which an instance reads its pages from a recent image.
+
+Invariant: a round renews only the pods that existed when it was announced, and the next one is announced a day ahead.
+Only the spill limit renews a pod sooner.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from borealis_engine.contract.operations import Operation
+from borealis_engine.contract.status import InstanceStatus
+
+from borealis_operator.api.fields import timestamp
+from borealis_operator.plan.actions import Announce
+from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.facts import Facts, Pod
+from borealis_operator.plan.instances.quota import Entitlement
+from borealis_operator.plan.restarts import RENEWED, SCHEDULED
+from borealis_operator.plan.rollout.instances import DuePod, Rollout, find_restart_obstacle, list_in_restart_order
+from borealis_operator.plan.storage.assessment import StorageAssessment
+from borealis_operator.plan.storage.pages import KeptPages
+from borealis_operator.render.objects import rfc3339
+
+NOTICE_S: Final = 86400.0  # between the announcement of a round and its first restart
+YOUNGEST_S: Final = 600.0  # a younger pod is not renewed even at the spill limit
+LEAST_COST: Final = 1 << 30  # bytes; an instance that holds less is not worth a restart
+DATABASE_SHARE: Final = 0.5  # nor is one that holds less than this part of the database
+NEAR_LIMIT: Final = 0.75  # of the spill limit
+BACKLOG_SHARE: Final = 0.25  # of what an instance holds: with more log to replay, its successor would hold as much
+
+COSTLY: Final = "its spilled pages and its old page image occupy the volume"
+NEAR_THE_LIMIT: Final = "it is near its spill limit"
+
+
+def plan_renewal(storage: StorageAssessment, entitlements: Sequence[Entitlement]) -> Rollout:
+    """Find the pods that a restart would relieve, and what that restart waits for."""
+    facts, pages = storage.facts, storage.pages
+    before = facts.cluster.status.condition(RENEWED)
+    begun = before.is_false and before.reason != SCHEDULED
+    creatable = {each.instance.name for each in entitlements if each.gets_pod and not each.instance.fault}
+    pods = [pod for pod in list_in_restart_order(facts) if pod.instance in creatable]
+    due = tuple(filter(None, (_find_need(facts, pod, pages) for pod in pods)))
+    if (start := find_renewal_start(facts)) is not None:
+        urgent = tuple(each for each in due if _is_urgent(facts, each.pod))
+        if due and not urgent:
+            return Rollout(due=(), held=due, begun=False, obstacle=_describe_schedule(facts, start))
+        due = urgent
+    if not due and not begun:
+        return Rollout(due=(), begun=False, obstacle="")
+    if due and (wait := storage.agenda.find_wait(Operation.RENEWAL)):
+        return Rollout(due=due, begun=begun, obstacle=wait.message)
+    obstacle = find_restart_obstacle(facts, entitlements, heard=storage.heard, has_due=bool(due))
+    if due and not obstacle:
+        obstacle = _await_image(due[0].pod, pages)
+    return Rollout(due=due, begun=begun, obstacle=obstacle)
+
+
+def find_renewal_start(facts: Facts) -> float | None:
+    """Return when the round may begin, in seconds since 1970; None if it may now."""
+    cluster = facts.cluster
+    if cluster.applies_maintenance:
+        return None
+    start = max(facts.now, _read_announcement(facts) + NOTICE_S)
+    if window := cluster.spec.maintenance_window:
+        start = window.find_opening(start) or start
+    return start if start > facts.now else None
+
+
+def measure_cost(status: InstanceStatus, pages: KeptPages) -> int:
+    """Return the bytes, for one copy, that the volume would free if the instance were renewed."""
+    cache = status.cache
+    if cache is None or cache.permanent is None:
+        return 0
+    image = next((each for each in pages.images if each.redo_lsn == status.attached_lsn), None)
+    if image is None or pages.newest is None or not (status.missing_pages or cache.evicted_pages):
+        return cache.permanent
+    # Nobody counts the blobs that only this image names. Each of these three is at least about as much
+    replaced = min(image.size, pages.copy - pages.newest.size, pages.newest.redo_lsn - image.redo_lsn)
+    return cache.permanent + max(0, replaced)
+
+
+def renewal_conditions(facts: Facts, renewal: Rollout) -> Iterator[Condition]:
+    """Yield the condition while a renewal is due or under way. Its transition time is that of the announcement."""
+    before = facts.cluster.status.condition(RENEWED)
+    if renewal.held:
+        yield condition(RENEWED, False, SCHEDULED, f"the renewal of {_list_pods(renewal.held)} {renewal.obstacle}")
+    elif renewal.waits:
+        yield condition(RENEWED, False, "Waiting", f"{renewal.waits}; to be renewed: {_list_pods(renewal.due)}")
+    elif renewal.due:
+        yield condition(RENEWED, False, "Renewing", f"to be renewed, one by one: {_list_pods(renewal.due)}")
+    elif renewal.obstacle:
+        yield condition(RENEWED, False, "Waiting", f"the last one was restarted; {renewal.obstacle}")
+    elif before.reason == SCHEDULED and any(pod.runs_unheard for pod in facts.pods):  # as after the operator's start
+        yield condition(RENEWED, False, SCHEDULED, before.message)
+
+
+def renewal_events(facts: Facts, renewal: Rollout) -> Iterator[Announce]:
+    """Announce that a renewal is scheduled, has begun, or is complete."""
+    if renewal.held and not facts.cluster.status.condition(RENEWED):
+        yield Announce(reason="RenewalScheduled", message=f"the renewal of {_list_pods(renewal.held)} {renewal.waits}")
+    elif renewal.due and not renewal.begun:
+        yield Announce(reason="RenewalStarted", message=f"to be renewed, one by one: {_list_pods(renewal.due)}")
+    elif renewal.begun and not renewal.due and not renewal.obstacle:
+        yield Announce(reason="RenewalCompleted", message="no instance waits for its renewal")
+
+
+def _find_need(facts: Facts, pod: Pod, pages: KeptPages) -> DuePod | None:
+    """Return why a pod is to be renewed; None if it is not."""
+    status = pod.agent.status
+    if not isinstance(status, InstanceStatus):
+        return None
+    if _is_urgent(facts, pod):
+        return DuePod(pod=pod, reason=NEAR_THE_LIMIT)
+    if pod.created > _read_announcement(facts):
+        return None
+    if _measure_fill(pod) >= NEAR_LIMIT:
+        return DuePod(pod=pod, reason=NEAR_THE_LIMIT)
+    database = pages.newest.size if pages.newest else 0
+    if measure_cost(status, pages) >= max(LEAST_COST, database * DATABASE_SHARE):
+        return DuePod(pod=pod, reason=COSTLY)
+    return None
+
+
+def _is_urgent(facts: Facts, pod: Pod) -> bool:
+    """Return whether a pod cannot wait for the window. The writer does wait until its statements fail."""
+    least_fill = 1.0 if pod == facts.writer else NEAR_LIMIT
+    return _measure_fill(pod) >= least_fill and facts.now - pod.created >= YOUNGEST_S
+
+
+def _measure_fill(pod: Pod) -> float:
+    """Return the part of its spill limit that an instance has used up for good."""
+    status = pod.agent.status
+    cache = status.cache if isinstance(status, InstanceStatus) else None
+    if cache is None or not cache.permanent or not cache.spill_limit:
+        return 0.0
+    return cache.permanent / cache.spill_limit
+
+
+def _read_announcement(facts: Facts) -> float:
+    """Return when the present round was announced; now if this pass would announce it."""
+    return timestamp(facts.cluster.status.condition(RENEWED).last_transition_time) or facts.now
+
+
+def _await_image(pod: Pod, pages: KeptPages) -> str:
+    """Say that the newest image is too old to relieve a pod; empty if it is recent enough."""
+    cost = measure_cost(pod.instance_status, pages) if pod.instance_status else 0
+    if pages.backlog <= max(pages.worthwhile, cost * BACKLOG_SHARE):
+        return ""
+    return "waits for a more recent page image"
+
+
+def _describe_schedule(facts: Facts, start: float) -> str:
+    key = facts.cluster.key
+    return f"waits until {rfc3339(start)}, or for `borealis maintenance apply {key.name} -n {key.namespace}`"
+
+
+def _list_pods(pods: Sequence[DuePod]) -> str:
+    return ", ".join(f"{each.pod.name} ({each.reason})" for each in pods)
