@@ -10,7 +10,7 @@ VolumeError
 │   └── BlobAbsent     because all of them say that they do not have it
 ├── SpillRefused       the storage nodes take no spilled pages: they are short of space, or of an older release
 ├── ImageVoid          an image cannot be published any more: its maker has to begin anew from the newest one
-│   └── BlobsLost      because the storage nodes have lost blobs of older images: only the maker has those pages now
+│   └── BlobsLost      because the storage nodes have lost older or streamed blobs: only the maker has those pages now
 └── LeadershipEnded    fenced, lease lost or resigned: this instance is the writer no longer
 """
 
@@ -77,7 +77,7 @@ class ImageVoid(VolumeError):
 
 
 class BlobsLost(ImageVoid):
-    """No storage node has a blob of older images that the image needs. The newest image may need it, too."""
+    """No storage node has an older or streamed blob that the image needs. The newest image may need it, too."""
 
 
 class LeadershipEnded(VolumeError):

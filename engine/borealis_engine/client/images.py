@@ -21,6 +21,7 @@ from typing import IO, Final, TypeAlias, TypeVar
 from crc32c import crc32c
 
 from borealis_engine.client.batching import Batches
+from borealis_engine.client.blob_stream import BlobStream
 from borealis_engine.client.connections import KEPT, Connections
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.client.hedging import Hearing, ask_in_turn
@@ -189,12 +190,16 @@ class ImageClient:
             return "it is not there" if _is_absence(error) else f"it cannot be read there ({error})"
         return "" if digest.hexdigest() == blob else "its bytes are not those that it is named for"
 
+    def open_stream(self) -> BlobStream:
+        """Return what uploads blobs before their image is complete. The caller closes it after the publication."""
+        return BlobStream(self._connections, self._away)
+
     async def publish(
         self, manifest: bytes, blobs: Mapping[str, Path], *, on_full: Callable[[], None] = lambda: None
     ) -> str:
         """Bring an image to the storage nodes and return its name, once four members know it complete.
 
-        `blobs` has the files of the blobs that are new with it. The call may be killed or repeated at any step. It
+        `blobs` has the files of its new blobs, except streamed ones. The call may be killed or repeated at any step. It
         waits for as long as two zones cannot take the image. ImageVoid if the volume will never take it.
         `on_full` is called whenever a storage node has no room for it.
         """

@@ -17,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, Self
 
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.errors import BlobsLost, ImageVoid
@@ -55,6 +55,16 @@ class Delivery:
     task: asyncio.Task[None] | None = field(default=None, repr=False)
     _most: dict[str, int] = field(default_factory=dict, repr=False)  # see `advance`
 
+    @classmethod
+    def begin(cls, member: Member, *, is_away: bool) -> Self:
+        """Return a new delivery. One to a node that `is_away` counts as stalled until it makes progress."""
+        return cls(member, time.monotonic() - (PATIENCE_S if is_away else 0))
+
+    @property
+    def is_stalled(self) -> bool:
+        """Return whether the node has taken nothing for so long that it is not waited for."""
+        return time.monotonic() - self.moved_at >= PATIENCE_S
+
     def advance(self, what: str, amount: int) -> bool:
         """Note how much of something the node has taken, and return whether that is more than ever before.
 
@@ -78,9 +88,10 @@ class Publication:
         away: set[MemberId],
         on_full: Callable[[], None] = lambda: None,
     ) -> None:
-        """`blobs` has the files of new blobs. `away` has the nodes that the last publication has not waited for.
+        """`blobs` has the files of the new blobs that were not streamed.
 
-        This publication does not wait for those nodes either, and stores in `away` which nodes are away now.
+        `away` has the nodes that the last publication has not waited for. This one does not wait for them either, and
+        stores in `away` which nodes are away now.
         `on_full` is called whenever a node has no room for a blob.
         """
         self.name = hashlib.sha256(manifest).hexdigest()
@@ -109,7 +120,7 @@ class Publication:
                     while any(each.missing == 0 and not each.told for each in self._deliveries.values()):
                         await self._wait()
         finally:
-            await _end(self._deliveries.values())
+            await end_deliveries(self._deliveries.values())
         self._report()
         return self.name
 
@@ -118,7 +129,7 @@ class Publication:
         try:
             await self._distribute()
         finally:
-            await _end(self._deliveries.values())
+            await end_deliveries(self._deliveries.values())
         self._away.update(each.member.id for each in self._late())
 
     async def _distribute(self) -> None:
@@ -129,11 +140,9 @@ class Publication:
     def _everywhere(self) -> bool:
         """Return whether all blobs are on their places, as far as the nodes take any."""
         late = {id: each for id, each in self._deliveries.items() if each.missing != 0}
-        patience = time.monotonic() - PATIENCE_S
         config = self._connections.config
-        needed = min(WHOLE_ZONES, len({member.zone for member in config.members}))
         whole = count_whole_zones(config, self._deliveries.keys() - late.keys())
-        return whole >= needed and not any(each.moved_at > patience for each in late.values())
+        return whole >= count_needed_zones(config) and all(each.is_stalled for each in late.values())
 
     def _counts(self) -> bool:
         """Return whether a write quorum of members knows that the image is complete."""
@@ -162,13 +171,12 @@ class Publication:
                 task.cancel()
         for member in keepers.values():
             if member.id not in self._deliveries:
-                began = time.monotonic() - (PATIENCE_S if member.id in self._away else 0)
-                self._deliveries[member.id] = delivery = Delivery(member, began)
+                self._deliveries[member.id] = delivery = Delivery.begin(member, is_away=member.id in self._away)
                 delivery.task = asyncio.create_task(self._deliver(delivery), name=f"image to {member.name}")
             self._deliveries[member.id].member = member  # its address may be another
 
     async def _look_for_lost_blobs(self) -> None:
-        """Find out whether a blob of an older image is gone, if nothing has moved for long. Then no waiting helps."""
+        """Find out whether a blob without a file is gone, if nothing has moved for long. Then no waiting helps."""
         now = time.monotonic()
         if now - max(self._looked_at, *(each.moved_at for each in self._deliveries.values())) < STUCK_S:
             return
@@ -242,25 +250,12 @@ class Publication:
                     await self._put(delivery, blob, self._needed[blob], partial(read_file, file))
                 brought.append(blob)
             if time.monotonic() - spoken_at >= REMIND_S:
-                await self._remind(delivery.member, brought)
+                await remind(self._connections, delivery.member, brought)
                 spoken_at = time.monotonic()
         await self._put(delivery, self.name, len(self._manifest), self._read_manifest)
 
-    async def _remind(self, member: Member, blobs: Iterable[str]) -> None:
-        """Ask for the blobs that no image names yet: a node drops such a blob unless its maker mentions it."""
-        async with self._connections.conversation(member) as conversation:
-            for blob in blobs:
-                await has_blob(conversation, blob)
-
     async def _put(self, delivery: Delivery, blob: str, size: int, read: Callable[[int], Awaitable[bytes]]) -> None:
-        async def read_on(offset: int) -> bytes:
-            delivery.advance(blob, offset - BUFFERED)
-            return await read(offset)
-
-        async with self._connections.conversation(delivery.member) as conversation:
-            if not await has_blob(conversation, blob):
-                await put_blob(conversation, blob, size, read_on)
-                delivery.advance(blob, size)
+        await deliver_blob(self._connections, delivery, blob, size, read)
 
     async def _read_manifest(self, offset: int) -> bytes:
         return self._manifest[offset : offset + PIECE]
@@ -273,7 +268,35 @@ def count_whole_zones(config: VolumeConfig, whole: Collection[MemberId]) -> int:
     return sum(lacking[zone] < min(copies, count) for zone, count in nodes.items())
 
 
-async def _end(deliveries: Iterable[Delivery]) -> None:
+def count_needed_zones(config: VolumeConfig) -> int:
+    """Return how many zones must have each blob of an image."""
+    return min(WHOLE_ZONES, len({member.zone for member in config.members}))
+
+
+async def deliver_blob(
+    connections: Connections, delivery: Delivery, blob: str, size: int, read: Callable[[int], Awaitable[bytes]]
+) -> None:
+    """Upload a blob unless the node has it, and note the progress in `delivery`. Raise NetError if that fails."""
+
+    async def read_on(offset: int) -> bytes:
+        delivery.advance(blob, offset - BUFFERED)
+        return await read(offset)
+
+    async with connections.conversation(delivery.member) as conversation:
+        if not await has_blob(conversation, blob):
+            await put_blob(conversation, blob, size, read_on)
+            delivery.advance(blob, size)
+
+
+async def remind(connections: Connections, member: Member, blobs: Iterable[str]) -> None:
+    """Ask for blobs that no image names yet: a node drops such a blob unless its maker mentions it."""
+    async with connections.conversation(member) as conversation:
+        for blob in blobs:
+            await has_blob(conversation, blob)
+
+
+async def end_deliveries(deliveries: Iterable[Delivery]) -> None:
+    """Cancel the deliveries, and wait for their ends."""
     tasks = [each.task for each in deliveries if each.task is not None]
     for task in tasks:
         task.cancel()

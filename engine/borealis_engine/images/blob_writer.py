@@ -1,15 +1,16 @@
-"""Writes the blobs of an image into a folder, piece by piece, while the image is made."""
+"""Writes the blobs of an image into the spool, piece by piece, while the image is made."""
 
 import os
 import secrets
 from collections.abc import Callable
+from contextlib import suppress
 from hashlib import sha256
-from pathlib import Path
 from typing import Final
 
 from crc32c import crc32c
 
 from borealis_engine.images.blob_cipher import BlobEncryptor
+from borealis_engine.images.spool import Send, Spool
 from borealis_engine.proto.manifest import Piece
 from borealis_engine.proto.pages import OVERHEAD
 
@@ -23,12 +24,17 @@ class BlobWriter:
     provisional name of each complete blob to its real one.
     """
 
-    def __init__(self, folder: Path, largest: int, encryptor: BlobEncryptor | None = None) -> None:
-        """A blob gets at most `largest` bytes, unless its only piece is larger. Without `encryptor`, it is plain."""
+    def __init__(
+        self, spool: Spool, largest: int, encryptor: BlobEncryptor | None = None, send: Send | None = None
+    ) -> None:
+        """A blob gets at most `largest` bytes, unless its only piece is larger. Without `encryptor`, it is plain.
+
+        `send` streams the blobs for which the spool has no space. Without it, all of them stay on the disk.
+        """
         self.encryptor = encryptor
         self.names: dict[str, str] = {}
-        self.blobs: dict[str, Path] = {}  # by real name
-        self._folder, self._largest = folder, largest
+        self.blobs: dict[str, int] = {}  # sizes by real name
+        self._spool, self._largest, self._send = spool, largest, send
         self._begin()
 
     def write(self, data: bytes) -> Piece:
@@ -49,12 +55,15 @@ class BlobWriter:
     def finish(self) -> None:
         """Complete the last blob."""
         self._complete()
+        self._spool.await_upload()
 
     def abandon(self) -> None:
         """Delete all blobs."""
-        self._file.close()
-        for path in (self._path, *self.blobs.values()):
-            path.unlink(missing_ok=True)
+        self._spool.cancel_upload()
+        self._spool.remove(self.blobs)
+        self._path.unlink(missing_ok=True)
+        with suppress(OSError):  # a full disk does not take what is buffered
+            self._file.close()
 
     def _make_space(self, size: int) -> bool:
         """Begin another blob if this one has no space for `size` bytes more. Return whether it did."""
@@ -69,8 +78,10 @@ class BlobWriter:
         return piece
 
     def _begin(self) -> None:
+        if self._send is not None:
+            self._spool.make_space(self._largest, self._send)
         self._home = f"new-{secrets.token_hex(8)}"
-        self._path = self._folder / self._home
+        self._path = self._spool.folder / self._home
         self._file, self._digest, self._size = self._path.open("xb"), sha256(), 0
         self._append(os.urandom(NONCE))
 
@@ -83,4 +94,5 @@ class BlobWriter:
         self._file.close()
         name = self._digest.hexdigest()
         self.names[self._home] = name
-        self.blobs[name] = self._path.rename(self._folder / name)
+        self.blobs[name] = self._size
+        self._spool.add(name, self._path)

@@ -8,7 +8,6 @@ Invariant: an image is encrypted as a whole or not at all. A capture with keys n
 
 import asyncio
 import os
-import shutil
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -28,6 +27,7 @@ from borealis_engine.images.file_listing import FileTimes, ImageFiles, find_file
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Read, Stretch, find_placements, read_tree, visit_pages
 from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
+from borealis_engine.images.spool import Send, Spool
 from borealis_engine.images.tree_writer import TreeWriter
 from borealis_engine.images.write_notes import WriteNotes, WrittenPages
 from borealis_engine.proto.manifest import ImagePoint, Manifest, render_manifest
@@ -41,10 +41,11 @@ TIDY_SHARE: Final = 1 / 4  # share of the free disk for missing pages that move 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Captured:
-    """A new image. `blobs` has the files to upload: the blobs that no published image has."""
+    """A new image."""
 
     manifest: bytes
-    blobs: Mapping[str, Path]
+    blobs: Mapping[str, Path]  # the files to upload: those of `sizes` that were not streamed
+    sizes: Mapping[str, int]  # of the blobs that no published image has
 
 
 class Capture:
@@ -76,7 +77,7 @@ class Capture:
         base = base if keys is None or (base and base.decryptor) else None
         self._keys = keys
         self._key_names = dict(base.decryptor.names) if base and base.decryptor else {}  # by blob, of the last image
-        self._data, self._spool, self._notes, self._lazy = data, spool, notes, lazy
+        self._data, self._spool, self._notes, self._lazy = data, Spool(spool), notes, lazy
         self._rules, self._base = rules, base
         self._tree = base or FileTree()  # of the last image
         self._loan = self._tree.loan
@@ -85,21 +86,24 @@ class Capture:
         self._times = settle(same)  # of the files as the last image has them
         self._usage = BlobUsage(self._tree.blobs)
         self._count_used(self._tree.files)
-        self._unpublished: dict[str, Path] = {}  # blobs of the last image that `published` has not confirmed
         self._dropped = frozenset[str]()  # see `keep_only`
         self._frozen: ImageFiles | None = None  # see `freeze`
         self._written = 0  # bytes of the new blobs of the last image
-        shutil.rmtree(spool, ignore_errors=True)
-        spool.mkdir(mode=0o700, parents=True)
 
-    def capture(self, point: ImagePoint, *, largest_blob: int, tidy: bool = True) -> Captured:
+    @property
+    def streamed(self) -> frozenset[str]:
+        """Return the blobs of the last image that only the storage nodes have, and that no published image names."""
+        return self._spool.streamed
+
+    def capture(self, point: ImagePoint, *, largest_blob: int, tidy: bool = True, send: Send | None = None) -> Captured:
         """Make the next image. This blocks for as long as it copies, so call it in a thread.
 
         `point.size` is replaced by the size of the files. `largest_blob` comes from `core.placement`. If a capture or
         a publication fails, replay may go on: the next image has all that changed since, and `Captured.blobs` names
         again what was not published. Raise CaptureFailed if the directory changes meanwhile. With `tidy`, what is left
-        in half-empty blobs is written anew.
+        in half-empty blobs is written anew. `send` is that of `BlobWriter`.
         """
+        largest_blob = self._spool.limit_blob(largest_blob)
         if self._frozen is None:
             self._lazy.fetch_moved()
         written = self._notes.read() if self._notes and self._notes.used else None
@@ -111,7 +115,7 @@ class Capture:
         times = settle(seen.files)  # before the copy: so a later write shows in the times
         emptied = self._dropped.intersection(self._usage.sizes)
         emptied |= self._choose_emptied(largest_blob) if tidy else frozenset()
-        writer = BlobWriter(self._spool, largest_blob, None if self._keys is None else BlobEncryptor(self._keys))
+        writer = BlobWriter(self._spool, largest_blob, None if self._keys is None else BlobEncryptor(self._keys), send)
         try:
             changes = find_changes(self._times, seen.files, written)
             for path in self._lazy.paths & changes.keys() & self._tree.files.keys():
@@ -129,7 +133,9 @@ class Capture:
         if self._notes:
             self._notes.clear()
         manifest = self._make_manifest(replace(point, size=sum(times.size for times in seen.files.values())), writer)
-        return Captured(manifest=render_manifest(manifest), blobs=dict(self._unpublished))
+        return Captured(
+            manifest=render_manifest(manifest), blobs=dict(self._spool.files), sizes=dict(self._spool.sizes)
+        )
 
     def freeze(self) -> None:
         """List the files once for all further images, after the server has been shut down. This blocks.
@@ -170,13 +176,11 @@ class Capture:
 
     def published(self, captured: Captured) -> None:
         """Delete the blobs of an image that was published. Later images name them without having their files."""
-        for blob, path in captured.blobs.items():
-            path.unlink(missing_ok=True)
-            self._unpublished.pop(blob, None)
+        self._spool.remove(captured.sizes)
 
     def renew(self) -> "Capture":
         """Return a successor whose first image copies every page that is on the disk. Do not use this one again."""
-        successor = partial(Capture, self._data, self._spool, self._rules, notes=self._notes, keys=self._keys)
+        successor = partial(Capture, self._data, self._spool.folder, self._rules, notes=self._notes, keys=self._keys)
         if self._lazy.is_complete():
             return successor()
         if self._base is None:
@@ -260,21 +264,15 @@ class Capture:
         if path in self._lazy.paths:
             self._lazy.fetch(path, extent, pages)
 
-    def _adopt(self, tree: FileTree, written: Iterable[str], blobs: Mapping[str, Path]) -> None:
+    def _adopt(self, tree: FileTree, written: Iterable[str], sizes: Mapping[str, int]) -> None:
         """Take over the tree of a new image, in which `written` are the files that changed."""
-        sizes = {blob: path.stat().st_size for blob, path in blobs.items()}
         self._written = sum(sizes.values())
         self._usage.sizes |= sizes
         for gone in self._tree.files.keys() - tree.files.keys():
             self._usage.put(gone, ())
         self._tree = tree
         self._count_used(written)
-        for blob, path in {**self._unpublished, **blobs}.items():
-            if blob in self._usage.sizes:
-                self._unpublished[blob] = path
-            else:
-                path.unlink()
-                self._unpublished.pop(blob, None)
+        self._spool.remove(self._spool.sizes.keys() - self._usage.sizes.keys())
 
     def _count_used(self, paths: Iterable[str]) -> None:
         """Count again how much of each blob these files and the buckets use."""
