@@ -8,6 +8,7 @@ BARE = re.compile(r"\b(?:asyncio|loop)\.(?:create_task|ensure_future)\(|\bThread
 # Files that start tasks or threads without `transport.tasks`: how many, and who learns of their errors
 TAKEN = {
     "backup/origin.py": (1, "the reader awaits each read"),
+    "client/blob_stream.py": (1, "the upload takes the result of each delivery"),
     "client/hedging.py": (1, "the caller takes each result"),
     "client/images.py": (1, "gather_lists takes each result"),
     "client/publication.py": (1, "the publication takes each result"),

@@ -108,7 +108,10 @@ class Verifier:
 
         limit = asyncio.timeout(seconds)
         try:
-            async with limit, restore_point(origin, self._engine, self._setup, keys=self._keys, tell=tell, check=True):
+            async with (
+                limit,
+                restore_point(origin, self._engine, self._setup, keys=self._keys, stream=None, tell=tell, check=True),
+            ):
                 tell("reading the backups from before a rebuild")
                 return await self._check_earlier()
         except OtherMajor:

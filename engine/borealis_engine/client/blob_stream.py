@@ -8,6 +8,7 @@ Invariant: an upload ends only once two zones have the blob, and the third one h
 
 import asyncio
 import logging
+import os
 import time
 from collections import defaultdict
 from collections.abc import Callable, Set
@@ -18,7 +19,9 @@ from typing import Final
 
 from borealis_engine.client import publication
 from borealis_engine.client.connections import Connections
+from borealis_engine.client.errors import ImageVoid
 from borealis_engine.client.publication import (
+    NO_PLAIN_IMAGE,
     RETRY_FIRST_S,
     RETRY_LAST_S,
     Delivery,
@@ -53,13 +56,21 @@ class BlobStream:
         self._is_closed = False
 
     def send(
-        self, blob: str, path: Path, *, on_full: Callable[[], None] = lambda: None, timeout_s: float | None = None
+        self,
+        blob: str,
+        path: Path,
+        *,
+        is_encrypted: bool,
+        on_full: Callable[[], None] = lambda: None,
+        timeout_s: float | None = None,
     ) -> Future[None]:
         """Begin to upload a blob, from any thread. The upload waits for as long as two zones cannot take it.
 
         `on_full` is called on the event loop whenever a node has no space. The result is TimeoutError after
-        `timeout_s`, and is cancelled by `aclose`.
+        `timeout_s`, and is cancelled by `aclose`. Raise ImageVoid if the volume must not get the blob.
         """
+        if self._connections.config.encrypted and not is_encrypted:
+            raise ImageVoid(NO_PLAIN_IMAGE)
         return asyncio.run_coroutine_threadsafe(self._upload(blob, path, on_full, timeout_s), self._loop)
 
     def keep_only(self, blobs: Set[str]) -> None:
@@ -101,7 +112,7 @@ class BlobStream:
                 deliveries[member.id].member = member  # its address may be another
             late = [deliveries[member.id] for member in nodes if member.id not in holders]
             zones = {member.zone for member in nodes if member.id in holders}
-            if len(zones) >= count_needed_zones(config) and all(each.is_stalled for each in late):
+            if not late or (len(zones) >= count_needed_zones(config) and all(each.is_stalled for each in late)):
                 self._away.update(each.member.id for each in late)
                 return
             tasks = [each.task for each in late if each.task is not None]
@@ -114,7 +125,7 @@ class BlobStream:
     ) -> None:
         backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S, factor=2)
         with path.open("rb") as file:
-            size = file.seek(0, 2)
+            size = file.seek(0, os.SEEK_END)
             while True:
                 try:
                     await deliver_blob(self._connections, delivery, blob, size, partial(read_file, file))

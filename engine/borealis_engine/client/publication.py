@@ -41,6 +41,7 @@ BUFFERED: Final = 8 << 20  # bytes that may be sent to a node that has taken non
 RETRY_FIRST_S: Final = 0.05
 RETRY_LAST_S: Final = 1.0
 REST_S: Final = 1.0  # for the nodes beyond the quorum to learn that the image is complete
+NO_PLAIN_IMAGE: Final = "the volume is encrypted, and takes no plain image"
 
 
 @dataclass(slots=True)
@@ -99,7 +100,7 @@ class Publication:
         self._on_full = on_full
         parsed = parse_manifest(manifest)
         if connections.config.encrypted and parsed.encryption is None:
-            raise ImageVoid("the volume is encrypted, and takes no plain image")
+            raise ImageVoid(NO_PLAIN_IMAGE)
         self._needed = parsed.blobs
         self._borrowed = parsed.loan.blobs if connections.config.borrows else frozenset()
         self._deliveries: dict[MemberId, Delivery] = {}

@@ -4,13 +4,14 @@ import os
 import secrets
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from hashlib import sha256
 from typing import Final
 
 from crc32c import crc32c
 
 from borealis_engine.images.blob_cipher import BlobEncryptor
-from borealis_engine.images.spool import Send, Spool
+from borealis_engine.images.spool import SendBlob, Spool
 from borealis_engine.proto.manifest import Piece
 from borealis_engine.proto.pages import OVERHEAD
 
@@ -25,7 +26,7 @@ class BlobWriter:
     """
 
     def __init__(
-        self, spool: Spool, largest: int, encryptor: BlobEncryptor | None = None, send: Send | None = None
+        self, spool: Spool, largest: int, encryptor: BlobEncryptor | None = None, send: SendBlob | None = None
     ) -> None:
         """A blob gets at most `largest` bytes, unless its only piece is larger. Without `encryptor`, it is plain.
 
@@ -79,7 +80,7 @@ class BlobWriter:
 
     def _begin(self) -> None:
         if self._send is not None:
-            self._spool.make_space(self._largest, self._send)
+            self._spool.make_space(self._largest, partial(self._send, is_encrypted=self.encryptor is not None))
         self._home = f"new-{secrets.token_hex(8)}"
         self._path = self._spool.folder / self._home
         self._file, self._digest, self._size = self._path.open("xb"), sha256(), 0

@@ -27,7 +27,7 @@ from borealis_engine.images.file_listing import FileTimes, ImageFiles, find_file
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Read, Stretch, find_placements, read_tree, visit_pages
 from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
-from borealis_engine.images.spool import Send, Spool
+from borealis_engine.images.spool import SendBlob, Spool
 from borealis_engine.images.tree_writer import TreeWriter
 from borealis_engine.images.write_notes import WriteNotes, WrittenPages
 from borealis_engine.proto.manifest import ImagePoint, Manifest, render_manifest
@@ -95,7 +95,9 @@ class Capture:
         """Return the blobs of the last image that only the storage nodes have, and that no published image names."""
         return self._spool.streamed
 
-    def capture(self, point: ImagePoint, *, largest_blob: int, tidy: bool = True, send: Send | None = None) -> Captured:
+    def capture(
+        self, point: ImagePoint, *, largest_blob: int, tidy: bool = True, send: SendBlob | None = None
+    ) -> Captured:
         """Make the next image. This blocks for as long as it copies, so call it in a thread.
 
         `point.size` is replaced by the size of the files. `largest_blob` comes from `core.placement`. If a capture or
@@ -164,15 +166,6 @@ class Capture:
     def keep_only(self, blobs: frozenset[str]) -> None:
         """Have images name no other blobs of the base than these. No page may be missing in the directory."""
         self._dropped = frozenset(self._usage.sizes) - blobs
-
-    def estimate(self) -> int:
-        """Return an upper bound of the bytes that an image would spool now. The server may run. This blocks."""
-        written, files = self._notes.read() if self._notes and self._notes.used else None, self._list_files().files
-        size = sum(self._usage.sizes.get(blob, 0) for blob in self._dropped)
-        for path, changed in find_changes(self._times, files, written).items():
-            pages = sum(changed(extent).bit_count() for extent in range(count_extents(files[path].size)))
-            size += min(pages * PAGE, files[path].size)
-        return size
 
     def published(self, captured: Captured) -> None:
         """Delete the blobs of an image that was published. Later images name them without having their files."""

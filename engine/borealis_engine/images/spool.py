@@ -10,19 +10,25 @@ import shutil
 from collections.abc import Callable, Iterable
 from concurrent.futures import CancelledError, Future
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final, Protocol
 
 from borealis_engine.core.placement import LEAST_BLOB
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import CaptureFailed
 
-Send: TypeAlias = Callable[[str, Path], Future[None]]  # begins to upload a blob, given its name and its file
 DISK_SHARE: Final = 4  # the spool takes at most this fraction of the free space
 LEAST_BLOBS: Final = 3  # that fit into it: one is written while another is uploaded
 
 
-def discard_blob(blob: str, path: Path) -> Future[None]:
-    """Upload nothing. This is the `Send` of a rehearsal, whose image is never published."""
+class SendBlob(Protocol):
+    """Streams blobs; `client.blob_stream` has the client."""
+
+    def __call__(self, blob: str, path: Path, *, is_encrypted: bool) -> Future[None]:
+        """Begin to upload a blob, given its name and its file."""
+
+
+def discard_blob(blob: str, path: Path, *, is_encrypted: bool) -> Future[None]:
+    """Upload nothing. This is the `SendBlob` of a rehearsal, whose image is never published."""
     done = Future[None]()
     done.set_result(None)
     return done
@@ -56,7 +62,7 @@ class Spool:
         self.sizes[blob] = path.stat().st_size
         self._held += self.sizes[blob]
 
-    def make_space(self, size: int, send: Send) -> None:
+    def make_space(self, size: int, send: Callable[[str, Path], Future[None]]) -> None:
         """Stream blobs until one of `size` bytes fits. The upload that makes space for the next one goes on.
 
         Raise CaptureFailed if the uploads were stopped, and any error of an upload.
@@ -83,7 +89,7 @@ class Spool:
         self._delete_file(blob)
 
     def cancel_upload(self) -> None:
-        """Give up the upload that is under way. Its file stays."""
+        """Cancel the upload that is under way. Its file stays."""
         if self._upload is not None:
             self._upload[1].cancel()
         self._upload = None

@@ -2,7 +2,8 @@
 
 import asyncio
 import hashlib
-from collections.abc import Mapping, Set
+from collections.abc import Callable, Mapping, Set
+from concurrent.futures import Future
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +19,34 @@ from borealis_engine.proto.manifest import Piece, parse_manifest
 from borealis_engine.proto.pages import PAGE
 
 
+class MemoryStream:
+    """Streams blobs into a dictionary. Those that it does not keep any more are `released`."""
+
+    def __init__(self, blobs: dict[str, bytes]) -> None:
+        self._blobs = blobs
+        self.kept: set[str] = set()
+        self.released: set[str] = set()
+
+    def send(
+        self, blob: str, path: Path, *, is_encrypted: bool, on_full: Callable[[], None] = lambda: None
+    ) -> Future[None]:
+        """Store a blob at once."""
+        self._blobs[blob] = path.read_bytes()
+        self.kept.add(blob)
+        stored = Future[None]()
+        stored.set_result(None)
+        return stored
+
+    def keep_only(self, blobs: Set[str]) -> None:
+        """Release all other blobs."""
+        self.released |= self.kept - blobs
+        self.kept -= self.released
+
+    async def aclose(self) -> None:
+        """Release all blobs."""
+        self.keep_only(frozenset())
+
+
 class MemoryImages:
     """Images that are complete as soon as they are published, while `takes` is set."""
 
@@ -27,6 +56,7 @@ class MemoryImages:
         self.images: list[HeldImage] = []  # oldest first
         self.lost: set[str] = set()  # blobs that the test has removed
         self.used: list[str] = []  # images that instances said they attach to
+        self.stream = MemoryStream(self.blobs)
         self.takes = asyncio.Event()
         self.takes.set()
 
@@ -49,6 +79,10 @@ class MemoryImages:
         if name not in self.blobs:
             raise BlobUnavailable(f"blob {name} is not here")
         return self.blobs[name]
+
+    def open_stream(self) -> MemoryStream:
+        """Return the one stream."""
+        return self.stream
 
     async def publish(self, manifest: bytes, blobs: Mapping[str, Path]) -> str:
         """Keep an image. All blobs that it names have to be here, or lost."""

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import replace
+from functools import partial
 
 from borealis_engine.agent.travel.origin import VolumeOrigin
 from borealis_engine.agent.travel.restoration import restore_point
@@ -26,9 +27,11 @@ async def keep_position(
 ) -> str:
     """Publish the image for a position of the log, and return its name. Raise one of `restoration.FAILURES`."""
     members = own.members
+    on_full = partial(tell, "the storage nodes have no room for its pages: see spec.storage.size")
     async with (
         aclosing(VolumeOrigin(Point(lsn=lsn), members, zone=own.zone)) as origin,
-        restore_point(origin, engine, setup, keys=members.keys, tell=tell) as restored,
+        aclosing(own.images.open_stream()) as stream,
+        restore_point(origin, engine, setup, keys=members.keys, stream=stream, tell=tell) as restored,
     ):
         tell("bringing its pages to the storage nodes")
         size = restored.image.alignment
@@ -39,7 +42,7 @@ async def keep_position(
             system_identifier=restored.image.system_identifier,
             made_at=time.time(),
             largest_blob=largest_blob(members.config),
+            on_full=on_full,
         )
         manifest = render_manifest(replace(parse_manifest(captured.manifest), log=log))
-        full = "the storage nodes have no room for its pages: see spec.storage.size"
-        return await own.images.publish(manifest, captured.blobs, on_full=lambda: tell(full))
+        return await own.images.publish(manifest, captured.blobs, on_full=on_full)

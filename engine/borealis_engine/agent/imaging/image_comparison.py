@@ -72,7 +72,7 @@ class ImageComparison:
 
 
 class SpoolReader:
-    """Reads the pieces of an image that is not published: new blobs are files here, the others on storage nodes."""
+    """Reads the pieces of an image that is not published: spooled blobs from here, the others from storage nodes."""
 
     def __init__(self, blobs: Mapping[str, Path], images: PieceReader) -> None:
         self._blobs, self._images = blobs, images

@@ -8,7 +8,8 @@ import asyncio
 import errno
 import logging
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Set
+from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
@@ -41,6 +42,22 @@ LEAST_REPLAY_S: Final = 3.0  # seconds of replay that are worth an image which f
 # After an image, fetches make no further one due for so many times its pause. Otherwise replay could fall behind
 RESPITE: Final = 8
 NAMED: Final = 10  # differences that are logged one by one
+NO_SPACE: Final = (
+    "the storage nodes have no space for the page image: raise spec.storage.maxSize, or enlarge the claims"
+)
+
+
+class ImageStream(Protocol):
+    """Uploads blobs during a capture; `client.blob_stream` has the client."""
+
+    def send(self, blob: str, path: Path, *, is_encrypted: bool, on_full: Callable[[], None] = ...) -> Future[None]:
+        """Begin to upload a blob, from any thread."""
+
+    def keep_only(self, blobs: Set[str]) -> None:
+        """Let the storage nodes collect all other blobs, unless an image names them."""
+
+    async def aclose(self) -> None:
+        """Cancel present and later uploads."""
 
 
 class ImageVolume(Protocol):
@@ -52,6 +69,9 @@ class ImageVolume(Protocol):
     async def read(self, piece: Piece) -> bytes:
         """Return the bytes of a piece."""
 
+    def open_stream(self) -> ImageStream:
+        """Return what uploads blobs before their image is complete."""
+
     async def publish(self, manifest: bytes, blobs: Mapping[str, Path]) -> str:
         """Upload an image to the storage nodes, and return its name once it is committed."""
 
@@ -62,7 +82,6 @@ class CapturedImage:
 
     point: ImagePoint
     captured: Captured
-    size: int  # bytes of the blobs that are to be uploaded
     paused: float  # seconds for which replay stood still
 
 
@@ -95,6 +114,7 @@ class Imaging:
         self._image, self._images, self._rate = image, images, rate
         self._config, self._history, self._counters = config, history, counters
         self._capture = capture
+        self._stream = images.open_stream()
         self._comparison = ImageComparison(directory, images, policy)
         self._rest, self._rests = Rest(), False  # whether the log rests
         self._again_at = 0.0  # no attempt before this time
@@ -176,6 +196,7 @@ class Imaging:
         """Stop publishing, and wait until no thread reads the directory. A capture ends once that is deleted."""
         if self._publishing is not None:
             self._publishing.cancel()
+        await self._stream.aclose()
         tasks = filter(None, (self._publishing, self._working))
         await asyncio.gather(*tasks, return_exceptions=True)
 
@@ -207,8 +228,7 @@ class Imaging:
                 point = self._describe(still)
                 captured = await self._capture_checked(point)
                 self._database = parse_manifest(captured.manifest).point.size
-                size = sum(path.stat().st_size for path in captured.blobs.values())
-                image = CapturedImage(point=point, captured=captured, size=size, paused=time.monotonic() - began)
+                image = CapturedImage(point=point, captured=captured, paused=time.monotonic() - began)
                 self._publishing, self.trouble = asyncio.create_task(self._publish(image)), ""
                 self.saved = self.overflowed = False
                 self._imaged_s, self._respite_until = self._repeated_s, time.monotonic() + RESPITE * image.paused
@@ -248,7 +268,17 @@ class Imaging:
         return captured
 
     async def _capture_once(self, point: ImagePoint) -> Captured:
-        return await self._in_thread(partial(self._capture.capture, point, largest_blob=largest_blob(self._config())))
+        send = partial(self._stream.send, on_full=self._note_full)
+        capture = partial(self._capture.capture, point, largest_blob=largest_blob(self._config()), send=send)
+        self._stream.keep_only(self._capture.streamed)
+        try:
+            return await self._in_thread(capture)
+        except (CaptureFailed, OSError):
+            self._stream.keep_only(self._capture.streamed)
+            raise
+
+    def _note_full(self) -> None:
+        self.trouble = NO_SPACE
 
     async def _differs(self, captured: Captured, *, whole: bool) -> bool:
         """Compare an image with the directory, and report every difference."""
@@ -273,16 +303,18 @@ class Imaging:
         began, point = time.monotonic(), image.point
         name = self._own = await self._images.publish(image.captured.manifest, image.captured.blobs)
         await asyncio.to_thread(self._capture.published, image.captured)
+        self._stream.keep_only(frozenset())
+        size = sum(image.captured.sizes.values())
         seconds, counters = time.monotonic() - began, self._counters
         counters.made += 1
-        counters.bytes += image.size
+        counters.bytes += size
         counters.paused_s += image.paused
         counters.published_s += seconds
         await self.learn_newest()
         log.info(
             "published image %s: %.1f MiB changed, replay paused for %.2f s, published in %.2f s, replays %.0f MiB/s",
             name[:12],
-            image.size / MIB,
+            size / MIB,
             image.paused,
             seconds,
             point.replay_rate / MIB,

@@ -199,7 +199,10 @@ class Backtracker:
 
     async def _restore(self, origin: VolumeOrigin, tell: Tell, leniency: Leniency) -> Restored:
         keys = self._members.keys
-        restore = partial(restore_point, origin, self._engine, self._setup, keys=keys, tell=tell, leniency=leniency)
+        stream = await self._stack.enter_async_context(aclosing(self._images.open_stream()))
+        restore = partial(
+            restore_point, origin, self._engine, self._setup, keys=keys, stream=stream, tell=tell, leniency=leniency
+        )
         try:
             return await self._stack.enter_async_context(restore())
         except INTERRUPTIONS as error:

@@ -35,7 +35,7 @@ from borealis_engine.proto.image import Image
 log = logging.getLogger(__name__)
 DRAFT: Final = Lsn(1 << 62)  # position of the unfinished image that keeps the uploaded blobs: above all other images
 ANSWER_S: Final = 15.0  # seconds for one of the storage nodes to report the history
-UPLOAD_S: Final = 600.0  # seconds for the storage nodes to take the restored pages
+UPLOAD_S: Final = 600.0  # seconds for the storage nodes to take a streamed blob, or all spooled ones
 ROOM_S: Final = 0.05  # seconds until the volume is asked again for room, unless the durable LSN moves
 
 
@@ -64,8 +64,8 @@ class Branching:
 
     async def upload(self, restored: Restored) -> None:
         """Upload the pages while clients are still served, so that `switch` is short."""
-        draft, _ = await self._make_image(restored, DRAFT, NOBODY, time.time())
         try:
+            draft, _ = await self._make_image(restored, DRAFT, NOBODY, time.time(), timeout_s=UPLOAD_S)
             async with asyncio.timeout(UPLOAD_S):
                 await self._images.upload(draft.manifest, draft.blobs)
         except TimeoutError as error:
@@ -106,7 +106,7 @@ class Branching:
         elected = leadership.elected.result()
         mark = elected.history[-1].backtrack
         assert mark is not None
-        image, record = await self._make_image(restored, elected.end, elected.epoch, mark.at)
+        image, record = await self._make_image(restored, elected.end, elected.epoch, mark.at, on_full=on_full)
         await unless_ended(leadership, self._images.publish(image.manifest, image.blobs, on_full=on_full))
         log.info("published the image of backtrack %s", mark.name)
         await unless_ended(leadership, append_durably(leadership, elected.end, record))
@@ -126,9 +126,26 @@ class Branching:
             raise Overtaken("the log has gone on in a later epoch")
         return history
 
-    async def _make_image(self, restored: Restored, start: Lsn, epoch: Epoch, at: float) -> tuple[Captured, bytes]:
+    async def _make_image(
+        self,
+        restored: Restored,
+        start: Lsn,
+        epoch: Epoch,
+        at: float,
+        *,
+        on_full: Callable[[], None] = lambda: None,
+        timeout_s: float | None = None,
+    ) -> tuple[Captured, bytes]:
         identifier, largest = restored.image.system_identifier, largest_blob(self._members.config)
-        return await restored.make_image(start, epoch, system_identifier=identifier, made_at=at, largest_blob=largest)
+        return await restored.make_image(
+            start,
+            epoch,
+            system_identifier=identifier,
+            made_at=at,
+            largest_blob=largest,
+            on_full=on_full,
+            timeout_s=timeout_s,
+        )
 
 
 async def append_durably(leadership: Leadership, start: Lsn, records: bytes) -> None:

@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from borealis_engine.agent.travel.origin import OpenOrigin, Origin
@@ -62,9 +63,9 @@ async def make_first_image(
         return await asyncio.to_thread(lambda: encrypt_image(engine.create(setup, parameters), members.keys))
     began = time.monotonic()
     try:
-        async with aclosing(open_origin(members, zone)) as origin:
+        async with aclosing(open_origin(members, zone)) as origin, aclosing(images.open_stream()) as stream:
             await _unlock(origin, members)
-            async with restore_point(origin, engine, setup, keys=members.keys, tell=tell) as restored:
+            async with restore_point(origin, engine, setup, keys=members.keys, stream=stream, tell=tell) as restored:
                 made = await _publish(origin, restored, members, images, tell)
     except OtherMajor:
         raise
@@ -112,13 +113,19 @@ async def _publish(
     tell("making the first image")
     size, identifier = restored.image.alignment, secrets.randbits(63)
     start = Lsn((restored.lowest // size + 2 + secrets.randbelow(APART)) * size)
+    on_full = partial(tell, TOO_SMALL)
     captured, first_log = await restored.make_image(
-        start, Epoch(1), system_identifier=identifier, made_at=time.time(), largest_blob=largest_blob(members.config)
+        start,
+        Epoch(1),
+        system_identifier=identifier,
+        made_at=time.time(),
+        largest_blob=largest_blob(members.config),
+        on_full=on_full,
     )
     manifest = parse_manifest(captured.manifest)
-    borrowed = frozenset(manifest.blobs.keys() - captured.blobs.keys())
+    borrowed = frozenset(manifest.blobs.keys() - captured.sizes.keys())
     loan = Loan(image=restored.image.name, blobs=borrowed).within(borrowed)
-    await images.publish(render_manifest(replace(manifest, loan=loan)), captured.blobs, on_full=lambda: tell(TOO_SMALL))
+    await images.publish(render_manifest(replace(manifest, loan=loan)), captured.blobs, on_full=on_full)
     if borrowed:
         tell("waiting until the source keeps its pages for this cluster")
         await origin.await_loan(members, loan.image)

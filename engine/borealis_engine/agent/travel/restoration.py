@@ -19,6 +19,7 @@ from typing import Final
 
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.travel.origin import Origin
+from borealis_engine.client.blob_stream import BlobStream
 from borealis_engine.client.errors import ImageNotMade, OtherMajor, VolumeError
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.log_until import LogUntil
@@ -33,6 +34,7 @@ from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import CommandFailed, InstanceError, PromotionFailed, ServerDied, StatementFailed
 from borealis_engine.images.capture import Capture, Captured
 from borealis_engine.images.replay_rate import ASSUMED
+from borealis_engine.images.spool import SendBlob, discard_blob
 from borealis_engine.images.starting_image import LaterImage, StartingImage
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.proto.engine_tag import describe_engine
@@ -65,11 +67,23 @@ class Restored:
     log: LogFormat  # of the image's volume
     data: Path
     capture: Capture
+    stream: BlobStream | None  # gets the blobs that the disk cannot hold; None if no image will be published
 
     async def make_image(
-        self, start: Lsn, epoch: Epoch, *, system_identifier: int, made_at: float, largest_blob: int
+        self,
+        start: Lsn,
+        epoch: Epoch,
+        *,
+        system_identifier: int,
+        made_at: float,
+        largest_blob: int,
+        on_full: Callable[[], None] = lambda: None,
+        timeout_s: float | None = None,
     ) -> tuple[Captured, bytes]:
-        """Return an image whose log begins at `start` in `epoch`, and that log. Another call costs little."""
+        """Return an image whose log begins at `start` in `epoch`, and that log. Another call costs little.
+
+        `on_full` and `timeout_s` are those of `BlobStream.send`.
+        """
         timeline = epoch or Epoch(1)  # an image of no epoch lies in no history
         relocate = partial(self.engine.relocate, system_identifier=system_identifier, log=self.log, lowest=self.lowest)
         moved = await asyncio.to_thread(relocate, self.data, start, timeline)
@@ -86,7 +100,12 @@ class Restored:
             replay_rate=ASSUMED,
         )
         self.capture.copy_whole(*moved.changed)
-        return await asyncio.to_thread(self.capture.capture, point, largest_blob=largest_blob, tidy=False), moved.log
+        send: SendBlob = discard_blob
+        if self.stream is not None:
+            self.stream.keep_only(self.capture.streamed)  # not those of an attempt that has failed
+            send = partial(self.stream.send, on_full=on_full, timeout_s=timeout_s)
+        capture = partial(self.capture.capture, point, largest_blob=largest_blob, tidy=False, send=send)
+        return await asyncio.to_thread(capture), moved.log
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,7 +117,7 @@ class Recovered:
     capture: Capture
     environment: Mapping[str, str]  # with which another process may use the files, as this server does
 
-    async def seal(self, engine: SqlEngine, data: Path, lowest: Lsn) -> Restored:
+    async def seal(self, engine: SqlEngine, data: Path, lowest: Lsn, stream: BlobStream | None) -> Restored:
         """Return the files in `data`, after their last server has shut down at `lowest`."""
         await asyncio.to_thread(self.capture.freeze)
         image, log_format = self.replica.image, self.replica.records.log
@@ -110,6 +129,7 @@ class Recovered:
             log=log_format,
             data=data,
             capture=self.capture,
+            stream=stream,
         )
 
 
@@ -120,19 +140,21 @@ async def restore_point(
     setup: InstanceSetup,
     *,
     keys: KeyRing | None,
+    stream: BlobStream | None,
     tell: Tell,
     check: bool = False,
     leniency: Leniency = Leniency.NONE,
 ) -> AsyncIterator[Restored]:
     """Restore the origin's point for the time of the block. Raise one of FAILURES if it cannot be reached.
 
-    With `check`, all tables and indexes are checked at the point. The other arguments are those of `recover_point`.
+    With `check`, all tables and indexes are checked at the point. `stream` is that of `Restored`. The other arguments
+    are those of `recover_point`.
     """
     async with recover_point(origin, engine, setup, keys=keys, tell=tell, leniency=leniency) as recovered:
         replica = recovered.replica
         if check:
             await replica.server.check_integrity(tell)
-        yield await recovered.seal(engine, replica.data, await replica.server.shut_down())
+        yield await recovered.seal(engine, replica.data, await replica.server.shut_down(), stream)
 
 
 @asynccontextmanager

@@ -20,6 +20,7 @@ from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.roles import Writing
 from borealis_engine.agent.travel.branching import Branching, Overtaken
 from borealis_engine.agent.travel.restoration import FAILURES, Restored
+from borealis_engine.client.blob_stream import BlobStream
 from borealis_engine.client.errors import BlobsLost
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
@@ -27,7 +28,6 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.history import STRANDED, backtracks, branch_start
 from borealis_engine.core.messages import History
 from borealis_engine.host.directories import discard, keep, list_kept, release
-from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.changed_files import ChangedFiles
 from borealis_engine.images.image_choice import newest_usable
@@ -119,8 +119,8 @@ class Resync:
             self._tell(f"it begins {rest:.0f} s after the last one, so that clients can work in between")
             await asyncio.wait({leadership.ended}, timeout=left)
         while not leadership.ended.done():
-            obstacle = await self._check_disk(replica.changes, history) or explain_wait()
-            if not obstacle and not leadership.ended.done():
+            obstacle = explain_wait()
+            if not obstacle:
                 await self._run(writing, replica, replica.changes)
                 return True
             self._tell(f"it cannot begin: {obstacle}")
@@ -148,19 +148,6 @@ class Resync:
             self._attachment.choice.hold_pages(image)
         return changes
 
-    async def _check_disk(self, changes: ChangedFiles, history: History) -> str:
-        """Say why the changed pages could not be captured; empty if nothing is known against it."""
-        try:
-            needed = await asyncio.to_thread((await self._begin_capture(changes, history)).estimate)
-        except FAILURES as error:  # such as a file that was deleted during the listing
-            return str(error)
-        if needed <= (spare := DiskSpace.of(changes.directory.path).spare):
-            return ""
-        return (
-            f"the changed pages need up to {needed >> 20} MiB of the writer's disk, which has {spare >> 20} MiB free; "
-            "drop data that is not needed, or dump the database into a new DBCluster"
-        )
-
     async def _run(self, writing: Writing, replica: Replica, changes: ChangedFiles) -> None:
         log.warning("the replicas are resynchronized from this writer's files")
         self._step("the writer shuts down")
@@ -179,11 +166,12 @@ class Resync:
         """Begin the branch with the files of the writer that has ended."""
         self._step("the writer's changed pages become the next page image")
         restored: Restored | None = None
+        stream = self._attachment.images.open_stream()
         try:
             while True:
                 try:
                     history = await self._branching.find_history(after=ended.epoch)
-                    restored = restored or await self._describe(await open_changes(), ended, history)
+                    restored = restored or await self._describe(await open_changes(), ended, history, stream)
                     await self._branching.switch(
                         restored, NAME, after=ended.epoch, on_full=partial(self._step, NO_ROOM)
                     )
@@ -199,8 +187,9 @@ class Resync:
                 await asyncio.sleep(AGAIN_S)
         finally:
             release(self._setup.data)
+            await stream.aclose()
 
-    async def _describe(self, changes: ChangedFiles, ended: Shutdown, history: History) -> Restored:
+    async def _describe(self, changes: ChangedFiles, ended: Shutdown, history: History, stream: BlobStream) -> Restored:
         directory = changes.directory
         return Restored(
             image=directory.image,
@@ -210,6 +199,7 @@ class Resync:
             log=self._engine.log.with_alignment(directory.image.alignment),
             data=directory.path,
             capture=await self._begin_capture(changes, history),
+            stream=stream,
         )
 
     async def _begin_capture(self, changes: ChangedFiles, history: History) -> Capture:

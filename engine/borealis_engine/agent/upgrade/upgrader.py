@@ -23,6 +23,7 @@ from borealis_engine.agent.travel.branching import DRAFT, Branching, Overtaken
 from borealis_engine.agent.travel.origin import VolumeOrigin
 from borealis_engine.agent.travel.restoration import FAILURES, Restored, recover_point, restore_point
 from borealis_engine.agent.upgrade.data_version import describe_version
+from borealis_engine.client.blob_stream import BlobStream
 from borealis_engine.client.errors import ImageNotMade
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.members import Members
@@ -146,7 +147,10 @@ class Upgrader:
 
     async def _backtrack(self, stack: AsyncExitStack) -> None:
         origin = await stack.enter_async_context(self._open_origin(Point.parse(self._task.point)))
-        restoring = restore_point(origin, self._engine, self._setup, keys=self._members.keys, tell=self._tell)
+        stream = await self._open_stream(stack)
+        restoring = restore_point(
+            origin, self._engine, self._setup, keys=self._members.keys, stream=stream, tell=self._tell
+        )
         restored = await stack.enter_async_context(restoring)
         self._tell("bringing the restored pages to the storage nodes")
         await self._branching.upload(restored)
@@ -158,6 +162,9 @@ class Upgrader:
 
     def _open_origin(self, point: Point) -> aclosing[VolumeOrigin]:
         return aclosing(VolumeOrigin(point, self._members, zone=self._identity.zone))
+
+    async def _open_stream(self, stack: AsyncExitStack) -> BlobStream:
+        return await stack.enter_async_context(aclosing(self.attachment.images.open_stream()))
 
     async def _convert(self, stack: AsyncExitStack, upgrade: MajorUpgrade, point: Point, epoch: Epoch) -> Restored:
         """Return the database of a point in the new version. Its files exist until the stack closes."""
@@ -182,7 +189,8 @@ class Upgrader:
         self._online_s = converted.online_s
         self._report(message="making the page image", notes=converted.notes)
         await asyncio.to_thread(recovered.capture.follow_links, conversion.new)
-        return await recovered.seal(self._engine, conversion.new, converted.lowest)
+        stream = None if conversion.is_rehearsal else await self._open_stream(stack)
+        return await recovered.seal(self._engine, conversion.new, converted.lowest, stream)
 
     @asynccontextmanager
     async def _switch(self, prepared: Restored) -> AsyncIterator[Leadership]:
@@ -215,7 +223,8 @@ class Upgrader:
 
     async def _write(self, leadership: Leadership, restored: Restored) -> None:
         self._tell("writing the branch to the storage nodes")
-        await self._branching.write(leadership, restored, on_full=lambda: leadership.end(NO_ROOM))
+        writing = self._branching.write(leadership, restored, on_full=lambda: leadership.end(NO_ROOM))
+        await unless_ended(leadership, writing)  # also a capture that waits for the storage nodes
 
     def _tell(self, step: str) -> None:
         if step != self._status.message:

@@ -14,7 +14,7 @@ async def test_the_status_names_the_remedy_if_the_image_does_not_fit(tmp_path, m
     steps = branching.Branching(Mock(), Mock(config=Mock(is_secondary=False)), images)
     steps.new_leadership = Mock(return_value=AsyncMock(elected=Mock(result=lambda: elected)))
     steps.find_history, steps._make_image = AsyncMock(), AsyncMock(return_value=(Mock(), b""))
-    running = resync.Resync(Mock(), Mock(data=tmp_path), Mock(), steps, lambda: None)
+    running = resync.Resync(Mock(), Mock(data=tmp_path), Mock(images=Mock(open_stream=AsyncMock)), steps, lambda: None)
     running._describe = AsyncMock()
     await running._branch(resync.Shutdown(epoch=1, durable=0, lowest=0), AsyncMock())
     assert (running.is_running, "spec.storage.maxSize" in running.status.message) == (True, True)
