@@ -15,7 +15,7 @@ from borealis_engine.host.shared_table import create_table
 from borealis_engine.mysql.preload import LIBRARY
 
 VARIABLE: Final = "BOREALIS_MYSQL_RULES"  # names the table's file to the library
-MAGIC: Final = b"borealis-mysql-2"
+MAGIC: Final = b"borealis-mysql-3"
 
 
 class _RulesTable(ctypes.Structure):
@@ -27,7 +27,7 @@ class _RulesTable(ctypes.Structure):
         ("replica", ctypes.c_uint64),
         ("writing", ctypes.c_uint64),
         ("gate", ctypes.c_char * 108),
-        ("requests", ctypes.c_char * 108),
+        ("files", ctypes.c_char * 108),
     )
 
 
@@ -36,8 +36,10 @@ class MysqlRules:
 
     def __init__(self, folder: Path) -> None:
         """Create the table in a folder that the server's user may enter. Raise AttachFailed if that fails."""
-        self.gate, self.requests, self._file = folder / "gate", folder / "requests", folder / "rules"
-        content = _RulesTable(magic=MAGIC, replica=1, gate=os.fsencode(self.gate), requests=os.fsencode(self.requests))
+        self.gate = folder / "gate"
+        self.files = folder / "files"  # the socket of `history.delivery`
+        self._file = folder / "rules"
+        content = _RulesTable(magic=MAGIC, replica=1, gate=os.fsencode(self.gate), files=os.fsencode(self.files))
         self._table = _RulesTable.from_buffer(create_table(self._file, bytes(content)))
 
     @property

@@ -29,6 +29,7 @@ from borealis_engine.mysql.binaries import MysqlBinaries
 from borealis_engine.mysql.creation import read_creation_options
 from borealis_engine.mysql.formats.binlog import FEED_ID
 from borealis_engine.mysql.history.cuts import write_cuts
+from borealis_engine.mysql.history.delivery import deliver_files
 from borealis_engine.mysql.history.files import BinlogFiles
 from borealis_engine.mysql.image_files import drop_redo, has_room_for_all, is_of_other_version
 from borealis_engine.mysql.log.comparison import ReplicaComparison
@@ -49,7 +50,6 @@ from borealis_engine.mysql.sql.checksums import require_intact
 from borealis_engine.mysql.sql.passwords import has_password
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.mysql.sql.variables import Variables
-from borealis_engine.sql_engine.library_requests import serve_requests
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY, ServerCertificate
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
@@ -157,6 +157,7 @@ class MysqlServer:
         created = self._variables.created = read_creation_options(self._data)
         self._options = {
             **settings.choose_options(setup.place, self._purpose, configuration.parameters, created),
+            **settings.choose_log_files(self._purpose, self._disk),
             **(settings.WITHOUT_WAITS if configuration.leniency else {}),
             **self._plugin.install(),
             **({"ssl_cert": CERTIFICATE, "ssl_key": KEY} if self._certificate.install() else {}),
@@ -188,7 +189,7 @@ class MysqlServer:
             MysqlRules(self._folder),
             render_command(self._binaries, self._data, setup.account, self._options),
         )
-        await stack.enter_async_context(serve_requests(rules.requests, {"fill": self._binlog.fill}))
+        await stack.enter_async_context(deliver_files(rules.files, self._binlog.build))
         variables = rules.extend({**environment, **self._plugin.environment})
         process = Mysqld.start(command, self._data, setup.account, variables, pass_on)
         promotion = MysqlPromotion(sessions, self._feed, self._variables, rules, data=self._data, pid=process.pid)
@@ -202,8 +203,10 @@ class MysqlServer:
             raise StartFailed(f"{error}: {find_complaint(said)[-400:]}", find_errors(said)) from error
         kept = settings.bound_log(settings.KEPT_BINLOG, self._disk) if self._purpose is Purpose.CLIENTS else 0
 
+        held = self._disk // settings.LOG_SHARE
+
         def trim() -> str | None:
-            return self._binlog.trim(promotion.logged, kept=kept, unread=promotion.unread_file)
+            return self._binlog.trim(promotion.logged, kept=kept, held=held, unread=promotion.unread_file)
 
         purging = purge_logs(sessions, self._data, trim, self._variables.show_retention)
         stack.push_async_callback(stop_tasks, start_task(purging, "the purge of the binlog"))

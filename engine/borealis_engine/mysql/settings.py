@@ -19,6 +19,7 @@ TEMPORARY: Final = "#tmp"
 REDO: Final = "#innodb_redo"
 KEPT_BINLOG: Final = 256 * MIB  # bytes that an instance with clients keeps for outside replicas
 LOG_SHARE: Final = 16  # the binlog takes at most this part of the disk, and so does the relay log
+FILES_PER_SHARE: Final = 4  # logs are deleted in whole files, so each is only a part of that
 BUFFER_POOL: Final = "innodb_buffer_pool_size"
 TIME_ZONE: Final = "time_zone"  # has no option of its name, and needs the database's tables: it is set after the start
 # Only the writer has this limit. A replica must apply a transaction that was committed under a higher one
@@ -68,7 +69,6 @@ REPLICATION: Final[Mapping[str, str]] = {
     "log_bin_trust_function_creators": "ON",
     "binlog_expire_logs_auto_purge": "OFF",
     "relay_log": RELAY_LOG,
-    "max_relay_log_size": "16M",
     "sync_relay_log": "0",
     "skip_replica_start": "ON",
     "replica_net_timeout": "31536000",  # the feed sends no heartbeats
@@ -82,6 +82,7 @@ REPLICATION: Final[Mapping[str, str]] = {
     # Warnings about what is meant here: a new UUID, no certificate or keys, the pid file's place, and no redo log
     "log_error_suppression_list": "MY-010075,MY-013595,MY-010069,MY-010284,MY-011810,MY-013600,MY-013601",
     "tmpdir": TEMPORARY,
+    "temptable_max_mmap": "0",  # the preloaded library would not see accesses to a mapped file
 }
 WITHOUT_WAITS: Final[
     Mapping[str, str]
@@ -132,7 +133,15 @@ def choose_options(
         **{name: value for name, value in parameters.items() if name not in NO_OPTIONS},
         **REPLICATION,
         **(listening if has_clients else _WITHOUT_CLIENTS),
-        "max_binlog_size": "64M" if has_clients else "16M",
+    }
+
+
+def choose_log_files(purpose: Purpose, disk: int) -> dict[str, str]:
+    """Return the options for the sizes of the binlog's and the relay log's files on a disk of `disk` bytes."""
+    largest = disk // LOG_SHARE // FILES_PER_SHARE // MIB or 1
+    return {
+        "max_binlog_size": f"{min(largest, 64 if purpose is Purpose.CLIENTS else 16)}M",
+        "max_relay_log_size": f"{min(largest, 16)}M",
     }
 
 
@@ -143,10 +152,7 @@ def measure_working_space(place: LocalSettings, configuration: ServerConfigurati
 
 
 def bound_log(wanted: int, disk: int) -> int:
-    """Return the bytes of binlog or relay log that a disk of `disk` bytes may hold.
-
-    Log cannot be evicted. If it took most of a small disk, the instance would begin anew again and again.
-    """
+    """Return the bytes of binlog or relay log that a disk of `disk` bytes may hold, so that most of it has pages."""
     return min(wanted, disk // LOG_SHARE)
 
 

@@ -13,7 +13,7 @@ from borealis_engine.mysql.creation import (
 )
 from borealis_engine.mysql.image_files import FILES, INNODB_PAGE
 from borealis_engine.mysql.mysqld import hide_passwords
-from borealis_engine.mysql.settings import KEPT_BINLOG, bound_log, choose_defaults, choose_options
+from borealis_engine.mysql.settings import KEPT_BINLOG, bound_log, choose_defaults, choose_log_files, choose_options
 from borealis_engine.sql_engine.setup import LocalSettings, Purpose
 from crc32c import crc32c
 
@@ -49,6 +49,8 @@ def test_other_ways_around_the_volume_are_refused(name):
 
 def test_logs_leave_a_small_disk_to_the_pages():
     assert [bound_log(KEPT_BINLOG, mib << 20) >> 20 for mib in (512, 4096, 100000)] == [32, 256, 256]
+    sizes = [list(choose_log_files(Purpose.CLIENTS, mib << 20).values()) for mib in (512, 100000)]
+    assert sizes == [["8M", "8M"], ["64M", "16M"]]
 
 
 def test_the_log_shows_no_hash_of_a_password():

@@ -89,6 +89,18 @@ def test_only_whole_transactions_are_taken_from_the_binlog_through_its_files(tmp
     tail.close()
 
 
+def test_a_file_that_ends_within_an_announced_transaction_is_refused(tmp_path):
+    size = write_binlog(tmp_path, 1, transaction(1, 2000)[:1000])
+    tail, framer = BinlogTail(tmp_path, 1, binlog.FIRST_EVENT), Framer(START)
+    tail.extend(1, size, is_early=True)
+    read_all(tail, framer)
+    assert (framer.left, framer.whole) == (1000, START)
+    tail.extend(2, write_binlog(tmp_path, 2))
+    with pytest.raises(ServerDied, match="ends within a transaction"):
+        read_all(tail, framer)
+    tail.close()
+
+
 @pytest.mark.parametrize("second", [transaction(3), transaction(1), transaction(2, server=bytes(16)), event(2, b"x")])
 def test_a_binlog_that_replicas_could_not_follow_is_refused(tmp_path, second):
     size = write_binlog(tmp_path, 1, transaction(1), second)

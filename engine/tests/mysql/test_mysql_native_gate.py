@@ -18,7 +18,7 @@ from borealis_engine.mysql.formats import binlog
 from borealis_engine.mysql.formats.binlog_format import BinlogFormat
 from borealis_engine.mysql.formats.records import HEAD, PAGE, Framer, Kind
 from borealis_engine.mysql.log.binlog_tail import BinlogTail
-from borealis_engine.mysql.log.gate import REQUEST, Gate
+from borealis_engine.mysql.log.gate import EARLY, REQUEST, Gate
 from borealis_engine.mysql.testing.binlog import event, transaction, write_binlog
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.driver import make_image
@@ -134,6 +134,24 @@ async def test_python_takes_large_groups_new_files_and_notes_between_the_library
         await asyncio.to_thread(mysqld.sync)
         await mysqld.lent()
     assert mysqld.gate.tail.statements == 6
+    await mysqld.check_log()
+
+
+async def test_a_large_transaction_is_taken_while_it_is_written(mysqld):
+    mysqld.add(200)  # its sync comes when the next group is being written
+    before = mysqld.expected.end
+    mysqld.add(3 << 20)
+    for unwritten in ((3 << 20) - 10, 2 << 20, 1 << 20):
+        mysqld.line.sendall(REQUEST.pack(mysqld.file | EARLY, mysqld.size - unwritten))
+        assert await asyncio.to_thread(mysqld.line.recv, 2) == b"\1"
+    assert mysqld.gate.tail.position == (1, mysqld.size - (1 << 20))
+    assert mysqld.gate.answered < before
+    await asyncio.to_thread(mysqld.sync, unsynced=1 << 19)
+    assert mysqld.gate.answered == before
+    await asyncio.to_thread(mysqld.sync)
+    await mysqld.lent()
+    mysqld.add(200)
+    mysqld.sync()
     await mysqld.check_log()
 
 

@@ -52,11 +52,18 @@ class Framer:
         self.end = start  # of all that was framed
         self.out = bytearray()
         self.left = 0  # bytes that the last record lacks
+        self._begun_at = start  # of the last record
+
+    @property
+    def whole(self) -> Lsn:
+        """Return the end of the last record that lacks nothing."""
+        return self._begun_at if self.left else self.end
 
     def begin(self, kind: Kind, size: int) -> None:
         """Begin a record whose body has `size` bytes. The last one must be whole."""
         assert not self.left
         assert size > 0
+        self._begun_at = self.end
         self._enter_page()
         self.left = HEAD + size
         self.add((kind << _SIZE_BITS | size).to_bytes(HEAD, "little"))

@@ -1,7 +1,7 @@
 """The files of one server's binlog. The newest ones are on its disk; older ones are *stubs* until they expire.
 
-A stub has only the head of its file, and the sticky bit. When a consumer opens one, the preloaded library has the agent
-build the file from the volume.
+A stub has only the head of its file, and the sticky bit. When a consumer opens one, the preloaded library gives it
+a copy that the agent builds from the volume.
 
 Invariant: no consumer reads a stub, or a file that lacks a transaction. If the volume cannot supply it, the consumer
 gets an error.
@@ -11,7 +11,7 @@ import asyncio
 import os
 import stat
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import aclosing, contextmanager
 from dataclasses import dataclass
 from itertools import pairwise
@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from borealis_engine.client.errors import VolumeError
+from borealis_engine.client.log.cutter import RecordPiece
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.history import branch_start
@@ -96,11 +97,12 @@ class BinlogFiles:
         """Write the cuts into the data directory, for the image that is made next."""
         write_cuts(self._data, self._cuts, description)
 
-    def trim(self, position: Lsn, *, kept: int, unread: int | None) -> str | None:
+    def trim(self, position: Lsn, *, kept: int, held: int, unread: int | None) -> str | None:
         """Keep about `kept` bytes on the disk. Return the oldest file that mysqld is to list, if it lists older ones.
 
         `position` is an LSN below which all transactions are in the binlog. `unread` is the first file that the gate
-        still needs.
+        still needs. mysqld purges nothing from the file on that a consumer reads. Beyond `held` bytes, those expired
+        files become stubs, so that a slow consumer does not fill the disk.
         """
         self._find_files(position)
         newest, oldest = max(self._files), time.time() - self._retention()
@@ -117,33 +119,33 @@ class BinlogFiles:
                     self._make_stub(number, self._read_head(number))
             else:
                 break
+        self._release_expired(first, held)
         return self._path(first).name if first > min(self._files) else None
 
-    async def fill(self, name: str) -> None:
-        """Replace a stub by its file, until the next `trim`. Raise CommandFailed if the volume cannot supply it."""
-        number = int(name.rpartition(".")[2])
-        async with self._building:
-            if (file := self._files.get(number)) is None or not file.is_stub:
-                return
-            builder = FileBuilder(self._read_head(number), self._read_head(number + 1), file.start)
-            try:
-                with self._replacing(number) as target:
-                    await self._build(builder, file.start, target)
-            except (VolumeError, LogMalformed, TimeoutError) as error:
-                raise CommandFailed(f"{name} cannot be built from the volume: {error!r}") from error
-            file.is_stub = False
+    async def build(self, number: int) -> AsyncGenerator[bytes, None]:
+        """Yield the parts of the file that a stub stands for. Raise CommandFailed if the volume cannot supply it."""
+        if (file := self._files.get(number)) is None:
+            raise CommandFailed(f"{self._path(number).name} was purged")
+        builder = FileBuilder(self._read_head(number), self._read_head(number + 1), file.start)
+        try:
+            async with self._building, aclosing(self._records.fork().pieces(file.start)) as pieces:
+                while not builder.is_complete:
+                    data = await _read_log(pieces)
+                    for at in range(0, len(data), PAGE):
+                        builder.receive_data(data[at : at + PAGE])
+                        yield bytes(builder.data_to_write())
+                        await asyncio.sleep(0)  # commits pass through this event loop
+        except (VolumeError, LogMalformed, TimeoutError) as error:
+            raise CommandFailed(f"{self._path(number).name} cannot be built from the volume: {error!r}") from error
+        yield bytes(builder.data_to_write())
 
-    async def _build(self, builder: FileBuilder, start: Lsn, target: BinaryIO) -> None:
-        clock = asyncio.get_running_loop().time
-        async with asyncio.timeout(SILENCE_S) as patience, aclosing(self._records.fork().pieces(start)) as pieces:
-            while not builder.is_complete:
-                data = (await anext(pieces)).data
-                for at in range(0, len(data), PAGE):
-                    builder.receive_data(data[at : at + PAGE])
-                    target.write(builder.data_to_write())
-                    patience.reschedule(clock() + SILENCE_S)
-                    await asyncio.sleep(0)  # commits pass through this event loop
-        target.write(builder.data_to_write())
+    def _release_expired(self, first: int, held: int) -> None:
+        """Make stubs of the files before number `first`, except for the newest `held` bytes."""
+        for number in range(first - 1, min(self._files) - 1, -1):
+            if self._files[number].is_own:
+                held -= self._path(number).stat().st_size
+                if held < 0:
+                    self._make_stub(number, self._read_head(number))
 
     def _find_files(self, position: Lsn) -> None:
         """Forget the files that mysqld has purged, and note those that it has begun since the last call."""
@@ -181,3 +183,10 @@ class BinlogFiles:
 
     def _path(self, number: int) -> Path:
         return self._data / f"{BINLOG}.{number:06}"
+
+
+async def _read_log(pieces: AsyncIterator[RecordPiece]) -> bytes:
+    async with asyncio.timeout(SILENCE_S):
+        while not (data := (await anext(pieces)).data):
+            pass
+    return data

@@ -1,7 +1,8 @@
 """Reads what a writer adds to its binlog, and frames its transactions for the volume.
 
 Invariants:
-- A transaction is begun only when the file has all of it. The size at a sync may lie inside the next group of commits.
+- After a sync, a transaction is begun only when the file has all of it. The size at a sync may lie inside the next
+  group of commits. Only a transaction that is so large that mysqld announces it is begun earlier.
 - All transactions have one UUID, and their numbers rise by one. A replica would skip a repeated number, and accept a
   missing one, without a word.
 """
@@ -28,19 +29,26 @@ class BinlogTail:
         self.statements = 0  # transactions so far that are not rows alone
         self._data, self._offset = data, offset
         self._synced = (number, offset)  # file and size of the last sync
+        self._is_early = False  # that was no sync: mysqld is in the middle of a large write
         self._file = self._open()
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """Return the file and the offset from which the binlog has yet to be read."""
+        return self.number, self._offset
 
     @property
     def unread(self) -> int:
         """Return about how many bytes wait."""
         return max(0, self._find_size() - self._offset)
 
-    def extend(self, number: int, size: int) -> None:
-        """Note that mysqld has synced a file."""
+    def extend(self, number: int, size: int, *, is_early: bool = False) -> None:
+        """Note that mysqld has synced a file. With `is_early`, it is still writing, and will finish its transaction."""
         self._synced = max(self._synced, (number, size))
+        self._is_early = is_early
 
     def read(self, framer: Framer) -> bool:
-        """Frame up to STEP bytes. Return whether all whole transactions are framed that were synced."""
+        """Frame up to STEP bytes. Return whether all is framed that can be until the file grows."""
         size = self._find_size()
         data = self._read(min(size - self._offset, STEP, framer.left or STEP))
         if framer.left:
@@ -49,11 +57,11 @@ class BinlogTail:
         else:
             taken = self._frame(memoryview(data), size - self._offset, framer)
         self._offset += taken
-        if framer.left or (taken and self._offset < size):
+        if taken and self._offset < size:
             return False
         if self.number == self._synced[0]:
             return True
-        if self._offset < size:
+        if framer.left or self._offset < size:
             raise ServerDied(f"file {self.number} of MySQL's binlog ends within a transaction")
         self.close()
         self.number, self._offset = self.number + 1, binlog.FIRST_EVENT
@@ -93,7 +101,10 @@ class BinlogTail:
                 continue
             if kind != binlog.GTID and kind not in binlog.BETWEEN_TRANSACTIONS:
                 raise ServerDied(f"MySQL's binlog has an event of type {kind} where a transaction should begin")
-            if at + size > len(data) or at + (gtid := binlog.parse_gtid(data[at:])).size > there:
+            if at + size > len(data):
+                break
+            gtid = binlog.parse_gtid(data[at:])
+            if at + gtid.size > there and not self._is_early:
                 break
             self._follow(gtid)
             events = data[at : at + gtid.size]

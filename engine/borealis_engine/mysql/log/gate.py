@@ -1,7 +1,10 @@
 """The agent's side of the gate: it takes a writer's binlog to the volume, and lets commits pass once they are durable.
 
 Invariant: a sync of the binlog gets its answer only when D covers every whole transaction that the file had at that
-call. No other answer is ever sent: whatever fails, the leadership ends and the server with it.
+call. Whatever fails, the leadership ends and the server with it.
+
+A large write sends *early* requests before its sync, which are answered once the file is read that far. They let no
+commit pass. So the part of the binlog that the gate has yet to read stays small, and all before it may leave the disk.
 
 mysqld gathers the next group of commits while one waits here, so there is no group commit of the agent's own. Small
 groups take the native library's path (mysql/fastpath/source_mysql.c). Each method takes the leader back before it
@@ -25,6 +28,7 @@ from borealis_engine.mysql.formats.records import Framer, Kind
 from borealis_engine.mysql.log.binlog_tail import BinlogTail
 
 REQUEST: Final = struct.Struct("=QQ")  # number and size of the binlog's file (preload/gate.c)
+EARLY: Final = 1 << 63  # in that number
 AHEAD: Final = 2 << 20  # bytes above D; more would only wait in the buffers of six connections
 AGAIN_S: Final = 0.05  # until the volume is asked again for room, unless D moves
 LONGEST_DELAY_S: Final = 1.0  # of one group of commits, while the writer is slowed
@@ -44,6 +48,7 @@ class Gate(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._request = b""  # as far as it has come
         self._reading = False  # a sync waits, and not all of its transactions are framed
+        self._is_early = False  # that request is an early one
         self._awaited: Lsn | None = None  # their end once they are; None while no sync waits for D
         self._notes: list[tuple[Kind, bytes]] = []  # records of the agent that wait for the end of a transaction
         self._paused = False
@@ -165,7 +170,9 @@ class Gate(asyncio.Protocol):
     def _parse(self, data: bytes) -> None:
         self._request += data
         if len(self._request) >= REQUEST.size:
-            self._tail.extend(*REQUEST.unpack(self._request))
+            number, size = REQUEST.unpack(self._request)
+            self._is_early = number >= EARLY
+            self._tail.extend(number % EARLY, size, is_early=self._is_early)
             self._request, self._reading = b"", True
 
     def _pass_on(self) -> None:
@@ -182,7 +189,10 @@ class Gate(asyncio.Protocol):
             except ServerDied as error:
                 leadership.end(str(error), Cause.SERVER_DIED)
                 return
-            self._awaited = None if self._reading else framer.end
+            if not self._reading and self._is_early:
+                self._release()
+            elif not self._reading:
+                self._awaited = framer.whole
         if framer.out and (room := min(leadership.room, AHEAD - (self._offered - self._durable))) > 0:
             self._offer(bytes(memoryview(framer.out)[:room]))
         self._answer()

@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.host.errors import ServerDied, StatementFailed
+from borealis_engine.mysql.settings import BINLOG
 from borealis_engine.mysql.sql.session import Sessions
 
 log = logging.getLogger(__name__)
 EVERY_S: Final = 2.0
+SOONEST_S: Final = 0.1  # after the list of files has changed; each further pause is twice as long
 SLOW_LOG: Final = "mysql/slow_log.CSV"
 LONGEST_SLOW_LOG: Final = 64 << 20  # bytes
 
@@ -20,9 +22,14 @@ async def purge_logs(
     sessions: Sessions, data: Path, trim: Callable[[], str | None], show_retention: Callable[[], Awaitable[None]]
 ) -> None:
     """Delete old logs until cancelled. The functions are `BinlogFiles.trim` and `Variables.show_retention`."""
+    pause, listed_at = EVERY_S, 0
     while True:
-        await asyncio.sleep(EVERY_S)
+        await asyncio.sleep(pause)
+        pause = min(2 * pause, EVERY_S)
         try:
+            if (changed_at := (data / f"{BINLOG}.index").stat().st_mtime_ns) != listed_at:
+                pause = SOONEST_S
+                listed_at = changed_at
             await show_retention()
             if first := trim():
                 await sessions.rows("purge binary logs to %s", (first,))

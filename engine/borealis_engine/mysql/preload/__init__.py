@@ -2,7 +2,7 @@
 
 A file includes only lower layers, of which the last two are those of the other library:
 
-    gate | calls > rules > lease > preload
+    calls > gate | stubs > rules > lease > preload
 """
 
 from pathlib import Path

@@ -5,13 +5,14 @@
    2. mysqld waits for ever if the disk has no room for its binlog or relay log. It ends instead, and begins anew.
    3. The agent freezes a materializer for an image. That must not happen between a write and its note, so such calls
       are counted.
-   4. At its start mysqld reads the first page of each table through stdio, which no wrapper sees.
+   4. At its start mysqld reads the first page of each table and undo log through stdio, whose own reads no wrapper sees.
    5. A replica that is behind calls sched_yield in a loop until one of its workers is free. That takes a whole CPU,
       which the workers lack. A thread that spins so sleeps instead. */
 #include "rules.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <sched.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,6 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "gate.h"
 #include "lease.h"
 
 /* --- rules 1 and 2 */
@@ -49,8 +51,14 @@ static ssize_t require_room(int fd, ssize_t done) {
 
 SEND(send, (int fd, const void *data, size_t size, int flags), (fd, data, size, flags))
 SEND(sendmsg, (int fd, const struct msghdr *message, int flags), (fd, message, flags))
-SEND(write, (int fd, const void *data, size_t size), (fd, data, size))
 SEND(writev, (int fd, const struct iovec *data, int count), (fd, data, count))
+
+ssize_t write(int fd, const void *data, size_t size) {
+  NEXT(write);
+  ssize_t done = is_forbidden(fd) ? -1 : require_room(fd, next(fd, data, size));
+  if (done > 0) announce_write(fd, (size_t)done);
+  return done;
+}
 
 /* --- rule 3 */
 
@@ -76,17 +84,22 @@ COUNTED(int, unlink, (const char *path), (path))
 
 /* --- rule 4 */
 
+static ssize_t read_stream(void *file, char *data, size_t size) { return read(fileno(file), data, size); }
+
+static int seek_stream(void *file, off64_t *offset, int whence) {
+  *offset = lseek64(fileno(file), *offset, whence);
+  return *offset < 0 ? -1 : 0;
+}
+
+static int close_stream(void *file) { return fclose(file); }
+
 FILE *fopen64(const char *path, const char *mode) {
   NEXT(fopen64);
   FILE *file = next(path, mode);
-  const char *ending = strrchr(path, '.');
-  char first;
-  if (file && ending && !strcmp(ending, ".ibd") && pread64(fileno(file), &first, 1, 0) < 0) {
-    fclose(file);
-    errno = EIO;
-    return NULL;
-  }
-  return file;
+  if (!file || (fnmatch("*.ibd", path, 0) && fnmatch("*/undo_[0-9][0-9][0-9]", path, 0))) return file;
+  FILE *stream = fopencookie(file, mode, (cookie_io_functions_t){read_stream, NULL, seek_stream, close_stream});
+  if (!stream) fclose(file);
+  return stream;
 }
 
 /* --- rule 5 */

@@ -4,8 +4,10 @@
    That call tells the agent how far the file reaches, and returns when the agent answers. It cannot be cancelled and has
    no time-out. If the agent is gone, the server ends.
 
+   A large transaction may not fit on the disk. The agent therefore takes it while it is written, by early requests.
+
    Every other sync returns at once: a data directory is never opened again after its server has died. */
-#include "rules.h"
+#include "gate.h"
 
 #include <errno.h>
 #include <limits.h>
@@ -14,9 +16,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 
+#include "rules.h"
+
+#define EARLY (1ULL << 63)     /* in the number of a request that is no sync */
+#define EARLY_BYTES (8 << 20)  /* that a thread writes between two such requests */
 #define NO_AGENT "borealis: the agent does not confirm a commit, so the server ends\n"
 
 struct request {
@@ -36,15 +41,6 @@ static uint64_t find_number(int fd) {
   return *rest == 0 || *rest == ' ' ? number : 0; /* the kernel adds " (deleted)" */
 }
 
-static int connect_agent(void) {
-  struct sockaddr_un address = {.sun_family = AF_UNIX};
-  memcpy(address.sun_path, rules->gate, sizeof address.sun_path);
-  int line = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  while (line >= 0 && connect(line, (struct sockaddr *)&address, sizeof address))
-    if (errno != EINTR) return -1;
-  return line;
-}
-
 static void await_volume(int fd, uint64_t number) {
   static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER; /* a rotation may sync beside a group */
   static int line = -1;
@@ -52,7 +48,7 @@ static void await_volume(int fd, uint64_t number) {
   ssize_t done;
   char answer;
   pthread_mutex_lock(&one_at_a_time);
-  if (line < 0) line = connect_agent();
+  if (line < 0) line = connect_agent(rules->gate);
   if (line < 0 || fstat(fd, &info)) end_server(NO_AGENT);
   struct request request = {number, (uint64_t)info.st_size};
   do done = send(line, &request, sizeof request, MSG_NOSIGNAL);
@@ -64,8 +60,20 @@ static void await_volume(int fd, uint64_t number) {
   pthread_mutex_unlock(&one_at_a_time);
 }
 
+static int is_closed(void) { return rules && !__atomic_load_n(&rules->replica, __ATOMIC_ACQUIRE); }
+
+/* One thread writes a whole group of commits, so its count of all writes bounds those to the binlog. */
+void announce_write(int fd, size_t size) {
+  static __thread size_t written;
+  written += size;
+  if (written < EARLY_BYTES) return;
+  written = 0;
+  uint64_t number = is_closed() ? find_number(fd) : 0;
+  if (number) await_volume(fd, number | EARLY);
+}
+
 int fdatasync(int fd) {
-  uint64_t number = rules && !__atomic_load_n(&rules->replica, __ATOMIC_ACQUIRE) ? find_number(fd) : 0;
+  uint64_t number = is_closed() ? find_number(fd) : 0;
   if (number) await_volume(fd, number);
   return 0;
 }

@@ -1,17 +1,45 @@
-/* Maps the table of the rules, and ends a server that cannot keep them. */
+/* Maps the table of the rules, and has what several of them need. */
 #include "rules.h"
 
+#include <errno.h>
+#include <execinfo.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
+#include <sys/un.h>
 #include <unistd.h>
 
-#define MAGIC "borealis-mysql-2" /* the layout of the table: change it with rules.py */
+#define MAGIC "borealis-mysql-3" /* the layout of the table: change it with rules.py */
+
+enum { DEPTH = 24 }; /* of the stack that is searched */
 
 struct rules *rules;
 
 __attribute__((constructor)) static void map_rules(void) {
   rules = map_table("BOREALIS_MYSQL_RULES", MAGIC);
   if (rules) __atomic_fetch_add(&rules->users, 1, __ATOMIC_RELAXED);
+}
+
+int connect_agent(const char path[SOCKET_PATH_SIZE]) {
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
+  memcpy(address.sun_path, path, sizeof address.sun_path);
+  int line = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  while (line >= 0 && connect(line, (struct sockaddr *)&address, sizeof address)) {
+    if (errno == EINTR) continue;
+    close(line);
+    return -1;
+  }
+  return line;
+}
+
+int is_called_by(const char *const *callers) {
+  void *frames[DEPTH];
+  Dl_info found;
+  for (int frame = backtrace(frames, DEPTH); frame--;)
+    if (dladdr(frames[frame], &found) && found.dli_sname)
+      for (const char *const *caller = callers; *caller; caller++)
+        if (strstr(found.dli_sname, *caller)) return 1;
+  return 0;
 }
 
 /* No handler of mysqld runs, so no other thread answers a client. */

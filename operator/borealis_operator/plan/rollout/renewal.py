@@ -125,8 +125,10 @@ def _find_need(facts: Facts, pod: Pod, pages: KeptPages) -> DuePod | None:
 
 def _is_urgent(facts: Facts, pod: Pod) -> bool:
     """Return whether a pod cannot wait for the window. The writer does wait until its statements fail."""
-    least_fill = 1.0 if pod == facts.writer else NEAR_LIMIT
-    return _measure_fill(pod) >= least_fill and facts.now - pod.created >= YOUNGEST_S
+    if _measure_fill(pod) < NEAR_LIMIT or facts.now - pod.created < YOUNGEST_S:
+        return False
+    cache = pod.instance_status.cache if pod.instance_status else None
+    return pod != facts.writer or (cache is not None and cache.spilled >= cache.spill_limit)
 
 
 def _measure_fill(pod: Pod) -> float:
