@@ -2,7 +2,8 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final, Protocol
 
@@ -119,6 +120,28 @@ class ImageChoice:
         self.release()
         self._image = image
         self._pin(partial(self._images.list_images, reading=image.name))
+
+    @asynccontextmanager
+    async def moving_to(self, image: LaterImage) -> AsyncIterator[None]:
+        """Pin a newer image as well, during the block that re-bases the directory onto it.
+
+        If the block succeeds, only the newer image stays pinned, and otherwise only the older one. Raise
+        BlobUnavailable if no member knows the newer one.
+        """
+        read = partial(self._images.list_images, reading=image.name)
+        lists = await read()
+        if not any(held.manifest == image.name for each in lists.values() for held in each.images):
+            raise BlobUnavailable(f"no storage node lists image {image.name[:12]}")
+        pinning = start_task(repeat(read), "the pin of a newer image")
+        try:
+            yield
+        finally:
+            pinning.cancel()
+        needs_log = self._needs_log
+        self.release()
+        self._image = image
+        self._needs_log = needs_log
+        self._pin(partial(self._images.list_images, using=image.name) if needs_log else read)
 
     def release_pages(self) -> None:
         """Let the volume drop the image, because all its pages are here. It stays until `release_log` was called."""

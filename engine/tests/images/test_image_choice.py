@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -202,3 +203,28 @@ async def test_releasing_the_log_again_does_not_restart_the_pin() -> None:
         await asyncio.sleep(0)
     choice.release()
     assert images.used == ["new"]
+
+
+async def list_pinned(images: Images) -> set[str]:
+    images.used.clear()
+    await eventually(lambda: len(images.used) >= 20, every=0.001)
+    return set(images.used)
+
+
+async def test_both_images_are_pinned_until_a_directory_is_based_on_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "HOLD_S", 0.001)
+    images = Images(image("old", 300), image("new", 400))
+    choice = ImageChoice(images, initial, lazily=True)
+    await choice.choose(HISTORY, {"new"})
+    choice.release_log(needs_pages=True)
+    manifest = Manifest(point=POINT, tree=(), blobs={})
+    with pytest.raises(BlobUnavailable, match="dropped"):
+        await choice.moving_to(LaterImage("dropped", manifest, images.read)).__aenter__()
+    with suppress(OSError):
+        async with choice.moving_to(LaterImage("new", manifest, images.read)):
+            raise OSError
+    assert await list_pinned(images) == {"old"}
+    async with choice.moving_to(LaterImage("new", manifest, images.read)):
+        assert await list_pinned(images) == {"old", "new"}
+    assert await list_pinned(images) == {"new"}
+    choice.release()
