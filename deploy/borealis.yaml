@@ -550,6 +550,11 @@ spec:
               message: "spec.engineVersion: cannot be lower than status.engineVersion; set it to that, or go back to before an upgrade with `borealis upgrade --undo`"
             - rule: "!has(self.spec.customEndpoints) || self.spec.customEndpoints.all(each, size(self.metadata.name) + size(each.name) <= 55)"
               message: "spec.customEndpoints: a name and that of the DBCluster may have 55 characters together, because they make the name of a Service; use a shorter name"
+            # Two rules, for a new DBCluster and for a change. One that has a smaller size from an earlier release keeps it
+            - rule: "has(self.status) || !has(self.spec.instance) || !has(self.spec.instance.scratch) || !self.spec.instance.scratch.size.matches('^(([1-9][0-9]?|[1-4][0-9][0-9]|50[0-9]|51[01])([.][0-9]+)? ?Mi?|5([12][0-9]|3[0-6])([.][0-9]+)? ?M)B?$')"
+              message: &smallest-disk "spec.instance.scratch.size: must be at least 512Mi, for WAL and the files that every server needs; use a larger size"
+            - rule: "!has(self.spec.instance) || !has(self.spec.instance.scratch) || !self.spec.instance.scratch.size.matches('^(([1-9][0-9]?|[1-4][0-9][0-9]|50[0-9]|51[01])([.][0-9]+)? ?Mi?|5([12][0-9]|3[0-6])([.][0-9]+)? ?M)B?$') || (has(oldSelf.spec.instance) && has(oldSelf.spec.instance.scratch) && self.spec.instance.scratch.size == oldSelf.spec.instance.scratch.size)"
+              message: *smallest-disk
           properties:
             apiVersion:
               description: Version of this schema.
@@ -1668,13 +1673,13 @@ spec:
                               message: "is not a valid memory quantity; use a form such as 512Mi, 4Gi or 4GB"
                     scratch:
                       description: >-
-                        An ephemeral volume for the data directory of each instance. If omitted, the directory is on the disk of
+                        An ephemeral volume for each instance, on which it caches pages. If omitted, the cache is on the disk of
                         the Kubernetes node. A change causes a rolling restart.
                       type: object
                       required: [size]
                       properties:
                         size:
-                          description: Size of each volume, such as 100Gi. If the database is larger, pages are fetched on demand.
+                          description: Size of each volume, such as 100Gi; at least 512Mi. The database and each statement may be larger.
                           type: string
                           maxLength: 20
                           x-kubernetes-validations: &size
@@ -2941,7 +2946,7 @@ spec:
                 conditions:
                   description: >-
                     Ready, WriterAvailable, PagesAvailable, TasksRunning, StorageHealthy, StorageSpace, LogTrimmed,
-                    ThreeZones, PodsRunning, ParametersApplied, InstancesUpToDate, StorageUpToDate, PodsCompatible,
+                    CacheSufficient, ThreeZones, PodsRunning, ParametersApplied, InstancesUpToDate, StorageUpToDate, PodsCompatible,
                     DisruptionBudgetsReady, MasterUserSecretReady, Reconciled; AutoscalingActive with
                     spec.readerAutoscaling; LoginsReady with spec.enableIAMDatabaseAuthentication or spec.tls.required;
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;

@@ -8,7 +8,7 @@ import pytest
 import yaml
 from borealis_engine.testing.programs import find_programs
 from borealis_operator.api.cluster import ClusterKey
-from borealis_operator.reconcile.gauges import ClusterGauges
+from borealis_operator.reconcile.gauges import PREFIX, ClusterGauges
 
 from tests.prometheus import MONITORING
 
@@ -41,6 +41,10 @@ CASES = {  # by name of the cluster: its status for an hour, and the alert that 
     "peer-away": (status("primary", "PeerBehind"), "GlobalPeerBehind"),
     "held": (status("primary", "CommitsHeld"), "GlobalCommitsHeld"),
     "waits": (status("primary", "Replicating", ("GlobalRole", False, "Waiting")), "GlobalRequestWaits"),
+    "small-disk": (status("primary", "Replicating", ("CacheSufficient", False, "DiskTooSmall")), "CacheTooSmall"),
+    "spills-much": (status("primary", "Replicating", ("CacheSufficient", False, "SpillNearLimit")), "SpillLimit"),
+    "spills-no-more": (status("primary", "Replicating", ("CacheSufficient", False, "SpillRefused")), "SpillLimit"),
+    "misses": (status("primary", "Replicating"), "CacheTooSmall"),
     **{each: (status("secondary", each), "GlobalRebuildStuck") for each in ("Diverged", "Outdated", "Rebuilding")},
 }
 
@@ -54,6 +58,9 @@ def test_each_trouble_between_regions_raises_one_alert_and_a_sound_secondary_non
         for family in gauges.collect()
         for each in family.samples
     ]
+    for name, ratio in (("primary", 0.95), ("misses", 0.5)):
+        labels = {"dbcluster_namespace": "default", "dbcluster": name}
+        series.append({"series": name_series(f"{PREFIX}cache_hit_ratio", labels), "values": f"{ratio}+0x60"})
     firing = [
         {"labels": name_series("", {"dbcluster": name, "alertname": f"Borealis{alert}"}), "value": 1}
         for name, (_, alert) in CASES.items()

@@ -334,6 +334,14 @@ conditions:
         LibrariesMissing: An instance is running without a native library. The message names the pod and the library. Use the engine image of this release.
       unknown:
         NoEvidence: No instance or storage node is reachable.
+    CacheSufficient:
+      means: Each instance has at least the smallest disk, and can spill changed pages to the storage nodes. It is absent while no instance runs.
+      true:
+        Sufficient: No instance reports a problem.
+      false:
+        SpillRefused: An instance has reached its spill limit, or the storage nodes have no space for spilled pages. Statements that go on enlarging tables or temporary files fail.
+        SpillNearLimit: An instance has spilled 80 % of its limit. End the statement that writes most, or increase `spec.instance.scratch.size`.
+        DiskTooSmall: An instance has less than 512 MiB of disk space. The message says whether its volume, its Kubernetes node or a limit is the cause.
     StorageSpace:
       means: The storage nodes have free space.
       true:

@@ -13,6 +13,12 @@ borealis_global_state: '`primary` in one region, else `following`'
 borealis_global_term: the same in all regions
 borealis_instance_attached_lsn: constant; higher after each new start
 borealis_instance_attachments_total: constant
+borealis_instance_cache_hit_ratio: above 0.9, except for minutes after a start
+borealis_instance_cache_misses_total: constant if the database fits on the disk
+borealis_instance_cache_reads_total: rises with the reads that the server's buffers do not satisfy
+borealis_instance_cache_size_bytes: above the size of the frequently read pages. On an emptyDir it changes with what other pods use
+borealis_instance_cache_used_bytes: up to `cache_size_bytes`; a full cache is normal
+borealis_instance_cache_wait_seconds_total: constant, except during bulk loads that exceed the disk
 borealis_instance_commit_seconds: 'a few milliseconds: the disks'' sync and the network'
 borealis_instance_commits_held: '0'
 borealis_instance_commits_waiting: no more than clients that write
@@ -56,11 +62,18 @@ borealis_instance_slot_lag_bytes: near 0 while the consumer runs
 borealis_instance_slot_limit_bytes: three quarters of the space that the log could take, or `max_slot_wal_keep_size` if that is less
 borealis_instance_slot_retained_bytes: far below `slot_limit_bytes`
 borealis_instance_slots_lost: '0'
+borealis_instance_spill_limit_bytes: far above `spilled_bytes`
+borealis_instance_spill_refused: '0'
+borealis_instance_spilled_bytes: 0 if the database fits on the disk; otherwise it rises with writes and falls again
+borealis_instance_spilled_pages_total: constant if the database fits on the disk
 borealis_instance_tokens_accepted_total: rises with IAM logins
 borealis_instance_tls: '1'
 borealis_operator_actions_total: rises when something changes, is constant otherwise
 borealis_operator_cluster_backup_lag_seconds: below 10; absent without a backup, and before the first
 borealis_operator_cluster_blobs_missing: 0, except for minutes after a loss or a new storage node
+borealis_operator_cluster_cache_hit_ratio: above 0.9
+borealis_operator_cluster_cache_size_bytes: above the size of the frequently read pages
+borealis_operator_cluster_cache_wait_ratio: 0, except during bulk loads that exceed the disk
 borealis_operator_cluster_certificate_expiry_timestamp_seconds: 45 to 90 days ahead, with the default lifetime
 borealis_operator_cluster_condition: 1, except for `SnapshotsExist`, `ClonesExist`, `BackupIncomplete`, `ReplicationIncomplete` and `StorageReplacement`, and for `CopiesEqual` before the first comparison
 borealis_operator_cluster_epoch: rises by failovers only
@@ -76,6 +89,7 @@ borealis_operator_cluster_phase: '`available`; the others are `creating`, `faili
 borealis_operator_cluster_reader_lag_seconds: below 0.1; absent without readers
 borealis_operator_cluster_readers_ready: as many as wanted
 borealis_operator_cluster_readers_wanted: '`spec.readers`, and the DBInstances of users'
+borealis_operator_cluster_spilled_bytes: 0 if the database fits on the disks of the instances
 borealis_operator_cluster_storage_claimed_bytes: rises in steps as the volume grows
 borealis_operator_cluster_storage_members: 6, or 1 in a development cluster
 borealis_operator_cluster_storage_members_current: 6, or 1 in a development cluster

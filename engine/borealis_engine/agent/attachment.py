@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, TypeAlias
 
+from borealis_engine.agent.cache_report import CacheReport
 from borealis_engine.agent.counters import Counters
 from borealis_engine.agent.replay.crashes import ReplayCrashes
 from borealis_engine.agent.replay.following import Following
@@ -99,6 +100,7 @@ class Attachment:
         self._connections = Connections(members)  # for second opinions on D
         self.state = RoleState(on_change, self._note_ready)
         self.counters = Counters()
+        self.cache_report = CacheReport(setup.data)
         self.tuning = Tuning(engine, setup, settings or Settings(), purpose, self.counters.logins, on_change)
         self.counters.load.switch(on=self.tuning.wanted.insights)
         self.images = ImageClient(members, zone=identity.zone)
@@ -135,6 +137,7 @@ class Attachment:
             durable_lsn=durable,
             attached_lsn=replica.image.log_start if replica else 0,
             missing_pages=faults.left if faults else 0,
+            cache=self.cache_report.status,
             warming=bool(faults and faults.left) and self._has_clients and not self._warm,
             fetch_error=faults.error if faults else "",
             lag_seconds=None if seen.lag_seconds is None else round(seen.lag_seconds, 3),
@@ -180,7 +183,7 @@ class Attachment:
         pages = (faults.left, faults.error) if faults else None
         stopped = seen.standstill.reason, self.replay_error
         others = self._members.config.version, self.is_disk_full, self.replica and self.replica.server.consumers
-        return seen.progress, seen.lag_seconds, stopped, pages, others
+        return seen.progress, seen.lag_seconds, stopped, pages, others, self.cache_report.progress
 
     @property
     def is_disk_full(self) -> bool:

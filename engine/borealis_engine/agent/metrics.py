@@ -17,7 +17,7 @@ from borealis_engine.client.log.latency import BOUNDS_S, Latency
 from borealis_engine.contract.consumers import SlotStatus
 from borealis_engine.contract.load import TOP, Load
 from borealis_engine.contract.logins import IdentityKind
-from borealis_engine.contract.status import InstanceStatus, Role
+from borealis_engine.contract.status import CacheStatus, InstanceStatus, Role
 from borealis_engine.core.leading.fault_detection import MemberHealth
 from borealis_engine.logins.attempts import LoginCounters, Refusal
 from borealis_engine.service.accept_limiter import Drop
@@ -87,6 +87,22 @@ def _of_status(status: InstanceStatus) -> Iterator[Metric]:
         roles.add_metric([role.value], float(role is status.role))
     yield roles
     yield from _of_slots(status.consumers.slots if status.consumers else ())
+    yield from _of_cache(status.cache or CacheStatus())
+
+
+def _of_cache(cache: CacheStatus) -> Iterator[Metric]:
+    """Yield the metrics of the disk as a cache. The counters begin again with each data directory."""
+    yield _gauge("cache_size_bytes", "Disk space that pages may take; absent without a server.", cache.size or None)
+    yield _gauge("cache_used_bytes", "Disk space that pages take.", cache.used)
+    text = "Share of the last five minutes' file reads that needed no storage node; absent if there were few."
+    yield _gauge("cache_hit_ratio", text, cache.hit_ratio)
+    yield _counter("cache_reads", "File reads of the server.", cache.reads)
+    yield _counter("cache_misses", "File reads of the server that waited for a storage node.", cache.misses)
+    yield _counter("cache_wait_seconds", "Seconds for which writes have waited for disk space.", cache.waited_s)
+    yield _counter("spilled_pages", "Changed pages that were uploaded to free disk space.", cache.spilled_pages)
+    yield _gauge("spilled_bytes", "Size of one copy of the spilled pages on the storage nodes.", cache.spilled)
+    yield _gauge("spill_limit_bytes", "Spilled bytes above which statements fail.", cache.spill_limit or None)
+    yield _gauge("spill_refused", "1 while statements that enlarge files fail.", bool(cache.refusal))
 
 
 def _of_slots(slots: Sequence[SlotStatus]) -> Iterator[Metric]:

@@ -25,11 +25,13 @@ DATABASE: Final = "/database"  # PUT DatabaseSpec -> 200 once true in SQL on the
 SETTINGS: Final = "/settings"  # PUT Settings -> 200 once reloaded, 202 before PostgreSQL is up; instances only
 TOPOLOGY: Final = "/topology"  # PUT Topology -> 200; only for instances whose status has one
 TURN: Final = "/turn"  # PUT Turn -> 200; only for instances whose status has a turn
-CLAIM: Final = "/claim"  # PUT Claim -> 200: the node uses no more bytes than that; storage nodes only
+CLAIM: Final = "/claim"  # PUT Claim -> 200: it uses no more bytes than that; storage nodes, and pods with a `cache`
 FINISH: Final = "/finish"  # POST {} -> 202; the materializer ends the log and the backup; idempotent; 409 without one
 EVENTS_HEARTBEAT_S: Final = 0.5
 LOAD: Final = "/load"  # GET -> LoadReport. A probe path of instances; 404 from releases that sample no sessions
 GLOBAL: Final = "/global"  # GET -> GatewayStatus. A probe path of gateways
+
+SMALLEST_DISK: Final = 512 << 20  # bytes that an instance needs for its data directory
 
 # Environment of storage pods and instance pods.
 ENV_CLUSTER: Final = "BOREALIS_CLUSTER"  # DBCluster name
@@ -39,6 +41,7 @@ ENV_TLS_DIR: Final = "BOREALIS_TLS_DIR"  # holds ca.crt, tls.crt, tls.key
 ENV_VOLUME: Final = "BOREALIS_VOLUME"  # VolumeConfig as JSON, as known when the pod was made
 ENV_DATA_DIR: Final = "BOREALIS_DATA_DIR"  # PVC of a storage pod, emptyDir of an instance pod
 ENV_DATA_SHARED: Final = "BOREALIS_DATA_SHARED"  # "true": an instance's data lies on the disk of its Kubernetes node
+ENV_DATA_LIMIT: Final = "BOREALIS_DATA_LIMIT"  # with ENV_DATA_SHARED: limits.ephemeral-storage, by the downward API
 ENV_RUN_DIR: Final = "BOREALIS_RUN_DIR"  # unix sockets of an instance pod (short path)
 ENV_MEMBER_ID: Final = "BOREALIS_MEMBER_ID"  # storage pods
 ENV_FORMAT: Final = "BOREALIS_FORMAT"  # "true": an empty disk may become this member

@@ -222,6 +222,16 @@ class CacheStatus(JsonValue):
     spilled_pages: int = 0
     waited_s: float = 0.0  # for how long writes have waited for free space, all together
     refusal: str = ""  # why statements cannot enlarge files now; empty if they can
+    hit_ratio: float | None = None  # of the reads of the last minutes, 0 to 1; None: there were too few
+    wait_ratio: float = 0.0  # seconds that writes have waited for free space in each second of those minutes
+    evicting: bool = False  # pages were evicted in those minutes, so a larger disk would have more of them
+    shortage: str = ""  # why it has less than the smallest disk, and the remedy; empty if it has enough
+    claim: int = 0  # the last Claim that it has received; 0: none
+
+    @property
+    def is_near_limit(self) -> bool:
+        """Whether the instance has spilled four fifths of its limit."""
+        return 0 < 4 * self.spill_limit <= 5 * self.spilled
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -257,7 +267,7 @@ class InstanceStatus(JsonValue):
     full: str = ""  # why this writer is read-only: the storage nodes have too little room; empty if it is not
     attached_lsn: int = 0  # where the log begins that its PostgreSQL had to replay: at the image it was made from
     missing_pages: int = 0  # of its image, which are not on its disk yet
-    cache: CacheStatus | None = None  # None: it has no data directory, or its release does not report one
+    cache: CacheStatus | None = None  # None: its release reports none. Without a data directory, the figures are 0
     warming: bool = False  # it has not fetched the writer's hot pages yet
     promoted: PromotionTimes | None = None  # of a writer
     failure: WriterFailure | None = None  # None: it has not failed as the writer since a writer last ran well
@@ -339,12 +349,16 @@ class StorageStatus(JsonValue):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim(JsonValue):
-    """The number of bytes that a storage node may use.
+    """The number of bytes that a storage node or an instance may use.
 
-    Many storage classes do not enforce the size of a volume claim.
+    Many storage classes do not enforce the size of a volume claim, and a pod cannot see the sizeLimit of its emptyDir.
     """
 
     size: int  # bytes, above 0
+
+    def __post_init__(self) -> None:
+        if type(self.size) is not int or self.size <= 0:
+            raise ValueError("size must be a number of bytes above 0")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,48 +1,50 @@
-"""How much of an instance's disk its pages may take.
+"""How much of an instance's disk its files may take.
 
-An emptyDir lies on the disk of the Kubernetes node, and the kubelet evicts pods long before that is full. So a part of
-such a disk is `kept` free. That part only decides what the agent takes by choice. Nothing fails for lack of it, because
-the kubelet may have other thresholds, or none (kind, local mode).
+A volume belongs to the instance alone. Of the disk of a Kubernetes node, it gets a share (`node_disk`).
 """
 
 import os
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Final, Self
 
-from borealis_engine.contract.names import ENV_DATA_SHARED
+from borealis_engine.contract.names import ENV_DATA_DIR, ENV_DATA_LIMIT, ENV_DATA_SHARED, SMALLEST_DISK
+from borealis_engine.host.node_disk import NodeDisk
 
-# Percent of free space below which a kubelet evicts: imagefs.available and nodefs.available (pkg/kubelet/eviction)
-THRESHOLDS: Final = (15, 10)
-MARGIN: Final = 1  # percent
-LEAST: Final = 1 << 30  # bytes that the agent may take of a disk that is close to a threshold
-_most_free: dict[int, int] = {}  # by device, since this process began
+LEAST: Final = 1 << 30  # bytes that a backtrack may take of a disk that is close to a threshold
+_SMALLEST_FILE_SYSTEM: Final = SMALLEST_DISK * 85 // 100  # the journal and the inodes take the rest of a volume
+_TOO_SMALL: Final = f"its disk is smaller than {SMALLEST_DISK >> 20} MiB: increase spec.instance.scratch.size"
 
 
-def choose_kept(size: int, most_free: int) -> int:
-    """Return the bytes to keep free on a node's disk. A threshold that it has never been above is not in force."""
-    percent = next((each + MARGIN for each in THRESHOLDS if 100 * most_free > each * size), 0)
-    return max(0, min(size * percent // 100, most_free - LEAST))
+@cache
+def find_node_disk() -> NodeDisk | None:
+    """Return the disk that this process shares with its Kubernetes node; None if it has a volume of its own."""
+    if os.environ.get(ENV_DATA_SHARED) != "true":
+        return None
+    return NodeDisk(Path(os.environ[ENV_DATA_DIR]), int(os.environ.get(ENV_DATA_LIMIT) or 0))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiskSpace:
     """The file system of a data directory, as it is now. All sizes are in bytes."""
 
-    size: int
-    free: int
-    kept: int = 0  # what should stay free for the kubelet
+    size: int  # what the instance may take of it. On a node's disk, this changes with what others take
+    free: int  # of the whole file system, as statvfs(3) reports it
+    kept: int = 0  # what has to stay free, for the kubelet
+    shortage: str = ""  # why the instance has less than the smallest disk, and the remedy; empty if it has enough
 
     @classmethod
     def of(cls, data: Path) -> Self:
         """Look at the file system of a directory."""
         disk = os.statvfs(data)
-        size, free = disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize
-        if os.environ.get(ENV_DATA_SHARED) != "true":
-            return cls(size=size, free=free)
-        device = data.stat().st_dev
-        most = _most_free[device] = max(free, _most_free.get(device, 0))
-        return cls(size=size, free=free, kept=choose_kept(size, most))
+        size = disk.f_blocks * disk.f_frsize
+        free = disk.f_bavail * disk.f_frsize
+        node_disk = find_node_disk()
+        if node_disk is None:
+            return cls(size=size, free=free, shortage=_TOO_SMALL if size < _SMALLEST_FILE_SYSTEM else "")
+        share = node_disk.find_share(size, free)
+        return cls(size=share.size, free=free, kept=share.kept, shortage=share.shortage)
 
     @property
     def spare(self) -> int:

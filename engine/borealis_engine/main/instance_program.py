@@ -29,13 +29,14 @@ from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.engines import DEFAULT_ENGINE
 from borealis_engine.contract.serverless import ENV_SERVERLESS, CapacityRange
 from borealis_engine.contract.settings import Settings
-from borealis_engine.contract.status import InstanceStatus
+from borealis_engine.contract.status import Claim, InstanceStatus
 from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.control.server import Changes, Command, Reply, Surface, serve_control, serve_probes
 from borealis_engine.core.leading.fault_detection import MemberHealth, slow_members
 from borealis_engine.core.point import Point
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.account import choose_account
+from borealis_engine.host.disk_space import find_node_disk
 from borealis_engine.host.errors import InstanceError
 from borealis_engine.host.memory import memory_limit
 from borealis_engine.host.path_aliases import name_socket_folder
@@ -65,6 +66,7 @@ environment:
   {names.ENV_ZONE}        zone of this instance: it reads from storage nodes there first
   {names.ENV_DATA_DIR}    where data directories are made and thrown away
   {names.ENV_DATA_SHARED}  "true": that is on the node's disk, of which the kubelet wants 15 % free
+  {names.ENV_DATA_LIMIT}  bytes that the pod may use of the node's disk; default: no limit
   {names.ENV_RUN_DIR}     unix sockets
   {names.ENV_TLS_DIR}     holds ca.crt, tls.crt and tls.key (role {names.ROLE_INSTANCE})
   {names.ENV_SERVER_TLS_DIR}  holds tls.crt and tls.key that the server shows to clients; default: no TLS
@@ -250,6 +252,17 @@ async def tune(instance: InstanceRole, body: bytes) -> Reply:
     return Reply(status=200 if done else 202)
 
 
+async def limit_disk(body: bytes) -> Reply:
+    """Carry out the command that reports the sizeLimit of the pod's emptyDir. Statuses: 200 done, 400 malformed."""
+    try:
+        claim = Claim.from_json(body)
+    except (AttributeError, TypeError, ValueError) as error:
+        return Reply(status=400, body={"error": f"not a Claim: {error}"})
+    if node_disk := find_node_disk():
+        node_disk.size_limit = claim.size
+    return Reply(status=200)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstanceProgram(Generic[R]):
     """A program that runs one database server on the volume."""
@@ -306,7 +319,7 @@ class InstanceProgram(Generic[R]):
             configure=role.configure,
             configuration=lambda: members.config,
             ready=lambda: instance.attachment.state.takes_connections,
-            commands=self.commands(instance),
+            commands={**self.commands(instance), ("PUT", names.CLAIM): limit_disk},
             reports=list_reports(logs),
             metrics=make_registry(lambda: role.status, counters, lambda: instance.member_health),
             public={names.LOAD: lambda: counters.load.report(time.monotonic())},

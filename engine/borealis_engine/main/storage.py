@@ -134,8 +134,6 @@ async def _hold_to(storage: StorageNode, body: bytes) -> Reply:
         claim = Claim.from_json(body)
     except (AttributeError, TypeError, ValueError) as error:
         return Reply(status=400, body={"error": f"not a Claim: {error}"})
-    if type(claim.size) is not int or claim.size <= 0:
-        return Reply(status=400, body={"error": "size must be a number of bytes above 0"})
     storage.hold_to(claim)
     return Reply(status=200)
 

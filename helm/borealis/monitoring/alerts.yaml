@@ -111,6 +111,26 @@ groups:
           summary: "A background task of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has failed"
           description: A task in a pod has exited, hangs or fails repeatedly. Condition TasksRunning names the task and the cause.
           runbook_url: RUNBOOKS/BorealisTaskFailed.md
+      - alert: BorealisCacheTooSmall
+        expr: >-
+          borealis_operator_cluster_cache_hit_ratio < 0.9
+          or borealis_operator_cluster_cache_wait_ratio > 0.25
+          or min without (condition, reason) (borealis_operator_cluster_condition{condition="CacheSufficient",reason="DiskTooSmall"}) == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Larger instance disks would speed up {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }}"
+          description: For 30 minutes, reads or writes of an instance have often waited for storage nodes, or it has had less than the smallest disk.
+          runbook_url: RUNBOOKS/BorealisCacheTooSmall.md
+      - alert: BorealisSpillLimit
+        expr: >-
+          min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="CacheSufficient",reason=~"SpillRefused|SpillNearLimit"}) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "An instance of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} is at or near its spill limit"
+          description: At the limit, statements that go on enlarging tables or temporary files fail. Condition CacheSufficient names the instance.
+          runbook_url: RUNBOOKS/BorealisSpillLimit.md
       - alert: BorealisParametersRefused
         expr: >-
           borealis_operator_cluster_condition{condition="ParametersApplied",reason=~"ParameterRefused|ParameterReserved|ParameterHeld"} == 0

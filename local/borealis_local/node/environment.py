@@ -6,6 +6,7 @@ Secrets are never rewritten.
 """
 
 import base64
+import math
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ from typing import Any, Final
 
 from borealis_engine.contract import names
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES
+from borealis_engine.contract.quantities import parse_quantity
 
 from borealis_local.engines import explain_missing
 from borealis_local.errors import PodError
@@ -82,7 +84,7 @@ def container_variables(container: Object, pod: Object, *, lookup: Lookup, paths
         env |= _all_of(source, lookup)
     for entry in container.get("env", ()):
         if "valueFrom" in entry:
-            value = _value_from(entry["valueFrom"], pod, lookup)
+            value = _value_from(entry["valueFrom"], container, pod, lookup)
         else:
             value = expand(paths.text(entry.get("value") or ""), env)
         if value is not None:
@@ -107,11 +109,15 @@ def contents(kind: str, obj: Object) -> dict[str, str]:
     return {k: base64.b64decode(v).decode() for k, v in data.items()} if kind == "Secret" else dict(data)
 
 
-def _value_from(source: Object, pod: Object, lookup: Lookup) -> str | None:
+def _value_from(source: Object, container: Object, pod: Object, lookup: Lookup) -> str | None:
     if "fieldRef" in source:
         return pod_field(pod, source["fieldRef"]["fieldPath"])
     if "resourceFieldRef" in source:
-        return "0"
+        kind, _, resource = source["resourceFieldRef"]["resource"].partition(".")
+        amount = ((container.get("resources") or {}).get(kind) or {}).get(resource) or 0
+        return str(
+            math.ceil(parse_quantity(amount) / (parse_quantity(source["resourceFieldRef"].get("divisor", 1)) or 1))
+        )
     kind, key = ("Secret", "secretKeyRef") if "secretKeyRef" in source else ("ConfigMap", "configMapKeyRef")
     reference = source[key]
     found = lookup(kind, reference["name"])

@@ -6,6 +6,7 @@ SIGKILL after the grace period) before it is done, so a worker that has ended ha
 
 import asyncio
 import logging
+import shutil
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -217,7 +218,9 @@ class PodWorker:
             paths = MountPathRewriter(volumes.container_mounts(spec, self._volumes))
             lookup: Lookup = self._find
             pod = {**self.pod, "status": {"podIP": self.address, "hostIP": "127.0.0.1"}}
-            todo = container_command(spec, pod, base=self._context.runtime.base_env, lookup=lookup, paths=paths)
+            todo = container_command(
+                self._with_disk_limit(spec), pod, base=self._context.runtime.base_env, lookup=lookup, paths=paths
+            )
             if not state.restarts:
                 await asyncio.to_thread(require_programs, todo)
         except PodError as error:
@@ -230,6 +233,12 @@ class PodWorker:
             todo, directory=directory, log=self.log_path(spec["name"]), disks=mounted
         )
         return await self._watch_until_end(spec, state, run, todo, paths)
+
+    def _with_disk_limit(self, spec: Object) -> Object:
+        """Return a container as the downward API sees it: without a limit, it may use the whole disk of its node."""
+        resources = spec.get("resources") or {}
+        limits = {"ephemeral-storage": shutil.disk_usage(self._directory).total, **(resources.get("limits") or {})}
+        return {**spec, "resources": {**resources, "limits": limits}}
 
     async def _watch_until_end(
         self, spec: Object, state: ContainerState, run: RunningContainer, todo: Command, paths: MountPathRewriter

@@ -45,6 +45,7 @@ PHASES: Final[dict[str, str]] = {  # in the headline
 }
 PROXY_STATES: Final = {"Ready": "ready", "Degraded": "one pod is ready", "Secondary": "runs only in the primary"}
 BEHIND: Final = 1 << 20  # bytes; a current copy under load lacks less all the time
+GOOD_HIT_RATIO: Final = 0.9  # as in the alert BorealisCacheTooSmall
 PAGE_NODES: Final = 4  # of a zone that are listed by name while they are well
 
 
@@ -202,6 +203,7 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
     if overview.epoch and (overview.volume_size or overview.storage_used or overview.durable_lsn):
         used = overview.storage_used and f"fullest disk {overview.storage_used}"
         yield "Volume", fact(overview.volume_size, used, overview.durable_lsn and f"durable LSN {overview.durable_lsn}")
+    yield from ((label, fact(*parts)) for label, *parts in _list_caches(overview))
     if overview.pause:
         yield (
             "Serverless",
@@ -226,6 +228,18 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
     if overview.maintenance_window:
         yield "Window", fact(overview.maintenance_window, "UTC")
     yield from (("Pending", fact(each.description, _describe_turn(each))) for each in overview.pending_maintenance)
+
+
+def _list_caches(overview: Overview) -> Iterator[tuple[str, ...]]:
+    """Yield a line for the writer's cache, and for each other one that has spilled pages or misses many reads."""
+    for place, (name, cache) in enumerate(overview.caches):
+        misses_often = cache.hit_ratio is not None and cache.hit_ratio < GOOD_HIT_RATIO
+        if place and not cache.spilled_bytes and not misses_often:
+            continue
+        size = f"{_render_size(cache.used_bytes)} of {_render_size(cache.size_bytes)}"
+        hits = "" if cache.hit_ratio is None else f"{cache.hit_ratio:.0%} hits"
+        spilled = f"{_render_size(cache.spilled_bytes)} spilled" if cache.spilled_bytes else ""
+        yield "" if place else "Cache", size, name.removeprefix(f"{overview.name}-"), hits, spilled
 
 
 def _list_operations(overview: Overview) -> Iterator[tuple[str, ...]]:

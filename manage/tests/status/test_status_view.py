@@ -43,6 +43,19 @@ def test_a_healthy_cluster(shop):
     assert view(shop) == expected
 
 
+def test_the_writers_cache_is_shown_and_that_of_a_reader_if_it_is_notable(shop):
+    for number, (hit_ratio, spilled) in enumerate(((0.97, 3 << 30), (0.99, 0), (0.5, 0)), 1):
+        figures = {"cache_size_bytes": 400 << 20, "cache_used_bytes": 390 << 20}
+        figures |= {"cache_hit_ratio": hit_ratio, "spilled_bytes": spilled}
+        shop.gauges[f"shop-instance-{number}-abcde"] |= {f"borealis_instance_{k}": v for k, v in figures.items()}
+    expected = """
+  Cache      390 MiB of 400 MiB (instance-1, 97% hits, 3.0 GiB spilled)
+             390 MiB of 400 MiB (instance-3, 50% hits)
+  Backtrack"""
+    assert expected in view(shop)
+    assert assemble(shop.observation()).to_object()["zones"][1]["instances"][0]["cache"]["hitRatio"] == 0.99
+
+
 def test_a_stopped_cluster_has_no_fault_but_a_lost_disk(shop):
     shop.status |= {"status": "stopped", "writer": "", "readers": 0, "storage": "0/6"}
     shop.condition("Ready", "Stopped", "spec.stopped is true")

@@ -291,6 +291,8 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
             status.failure,
             status.suspended,
             copy,
+            status.cache
+            and (status.cache.refusal, status.cache.is_near_limit, status.cache.shortage, status.cache.claim),
             backup,
             regions,
             version,

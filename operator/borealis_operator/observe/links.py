@@ -147,7 +147,7 @@ class AgentLinks:
         await self._command("PUT", uid, VOLUME, config.to_json(), COMMAND_S)
 
     async def set_claim(self, uid: str, claim: Claim) -> None:
-        """Tell a storage node how many bytes it may use."""
+        """Tell a storage node or an instance how many bytes it may use."""
         await self._command("PUT", uid, CLAIM, claim.to_json(), COMMAND_S)
 
     async def promote(self, uid: str, *, succeeds: int = 0) -> None:

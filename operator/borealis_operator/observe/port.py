@@ -101,7 +101,7 @@ class Agents(Protocol):
         ...
 
     async def set_claim(self, uid: str, claim: Claim) -> None:
-        """Tell a storage node how many bytes it may use."""
+        """Tell a storage node or an instance how many bytes it may use."""
         ...
 
     async def promote(self, uid: str, *, succeeds: int = 0) -> None:

@@ -192,10 +192,13 @@ class FakeWorld:
         self.statuses[uid] = status
 
     async def set_claim(self, uid: str, claim: Claim) -> None:
-        """Tell a storage node how many bytes it may use."""
+        """Tell a storage node or an instance how many bytes it may use."""
         status = self._hear(uid)
-        assert isinstance(status, StorageStatus)
-        self.statuses[uid] = replace(status, claim=claim.size)
+        if isinstance(status, InstanceStatus) and status.cache:
+            self.statuses[uid] = replace(status, cache=replace(status.cache, claim=claim.size))
+        else:
+            assert isinstance(status, StorageStatus)
+            self.statuses[uid] = replace(status, claim=claim.size)
 
     async def promote(self, uid: str, *, succeeds: int = 0) -> None:
         """Elect an instance; it is the writer after the next `run`. One that `succeeds` a writer waits for that one."""

@@ -121,7 +121,7 @@ class PushVolume:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SetClaim:
-    """Tell a storage node how many bytes its claim has."""
+    """Tell a storage node how many bytes its claim has, or an instance how many its emptyDir may have."""
 
     pod: Pod
     size: int

@@ -235,6 +235,9 @@ def render_database_container(
         **({} if scratch.size else {names.ENV_DATA_SHARED: "true"}),
     }
     container = render_container(cluster, name, command, env)
+    if not scratch.size:  # admission may add a limit. Without one, the kubelet gives the node's allocatable amount
+        limit = {"resourceFieldRef": {"resource": "limits.ephemeral-storage"}}
+        container["env"].append({"name": names.ENV_DATA_LIMIT, "valueFrom": limit})
     container["volumeMounts"] += [
         {"name": "run", "mountPath": RUN_PATH},
         {"name": "shm", "mountPath": SHM_PATH},

@@ -22,6 +22,17 @@ class Health(StrEnum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class CacheSummary:
+    """The disk of an instance, as a cache of pages."""
+
+    size_bytes: int
+    used_bytes: int
+    hit_ratio: float | None  # of the last five minutes, 0 to 1
+    spilled_bytes: int  # one copy
+    spill_limit_bytes: int | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class InstanceSummary:
     """A writer or a reader."""
 
@@ -33,6 +44,7 @@ class InstanceSummary:
     health: Health
     lag_seconds: float | None  # age of the oldest durable byte that a reader has not replayed
     message: str  # why it does not serve
+    cache: CacheSummary | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -166,6 +178,13 @@ class Overview:
     pending_maintenance: tuple[PendingRestart, ...]
     findings: tuple[Finding, ...]  # the worst first
     notes: tuple[str, ...]  # what could not be read, and why
+
+    @property
+    def caches(self) -> tuple[tuple[str, CacheSummary], ...]:
+        """The caches that are known, each with the name of its instance. The writer comes first."""
+        instances = (each for zone in self.zones for each in zone.instances)
+        ordered = sorted(instances, key=lambda each: (each.state != "writer", len(each.name), each.name))
+        return tuple((each.name, each.cache) for each in ordered if each.cache)
 
     def to_object(self) -> dict[str, Any]:
         """Return the overview as plain data for JSON or YAML."""

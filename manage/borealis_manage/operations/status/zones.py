@@ -16,8 +16,15 @@ from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES
 
 from borealis_manage.kube.client import Object
 from borealis_manage.operations import clusters, pods
-from borealis_manage.operations.status.observation import SILENT, Observation
-from borealis_manage.operations.status.overview import STOPPED, Health, InstanceSummary, StorageNodeSummary, Zone
+from borealis_manage.operations.status.observation import SILENT, Gauges, Observation
+from borealis_manage.operations.status.overview import (
+    STOPPED,
+    CacheSummary,
+    Health,
+    InstanceSummary,
+    StorageNodeSummary,
+    Zone,
+)
 
 NOT_READY: Final = "not-ready"
 UNREADY_S: Final = 15.0  # a working operator has reported the pod long before
@@ -132,6 +139,19 @@ def _summarize_instance(seen: Observation, instance: Object) -> InstanceSummary:
         health=health,
         lag_seconds=seen.gauges.get(name, {}).get("borealis_instance_lag_seconds"),
         message=message,
+        cache=_summarize_cache(seen.gauges.get(name, {})),
+    )
+
+
+def _summarize_cache(gauges: Gauges) -> CacheSummary | None:
+    if "borealis_instance_cache_size_bytes" not in gauges:
+        return None
+    return CacheSummary(
+        size_bytes=int(gauges["borealis_instance_cache_size_bytes"]),
+        used_bytes=int(gauges.get("borealis_instance_cache_used_bytes", 0)),
+        hit_ratio=gauges.get("borealis_instance_cache_hit_ratio"),
+        spilled_bytes=int(gauges.get("borealis_instance_spilled_bytes", 0)),
+        spill_limit_bytes=int(gauges.get("borealis_instance_spill_limit_bytes", 0)) or None,
     )
 
 

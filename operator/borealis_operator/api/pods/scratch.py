@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from borealis_engine.contract.quantities import parse_quantity
+from borealis_engine.contract.quantities import parse_bytes, parse_quantity
 
 from borealis_operator.api.errors import ConfigInvalid
 from borealis_operator.api.fields import Raw, quantity, section, subsection, text
@@ -36,11 +36,19 @@ def parse_scratch(spec: Raw) -> Scratch:
 
 def read_scratch(pod: Raw) -> Scratch:
     """Return what a live instance pod was made with."""
-    volumes = section(pod, "spec").get("volumes") or ()
-    data: Raw = next((volume for volume in volumes if volume.get("name") == DATA), {})
-    claim = section(data, "ephemeral", "volumeClaimTemplate", "spec")
+    claim = section(_find_volume(pod), "ephemeral", "volumeClaimTemplate", "spec")
     size = str(section(claim, "resources", "requests").get("storage") or "")
     return Scratch(size=size, class_name=str(claim.get("storageClassName") or ""))
+
+
+def read_size_limit(pod: Raw) -> int:
+    """Return the bytes of the sizeLimit that admission has given the emptyDir of a live pod; 0 if it has none."""
+    return parse_bytes(str(section(_find_volume(pod), "emptyDir").get("sizeLimit") or 0))
+
+
+def _find_volume(pod: Raw) -> Raw:
+    volumes = section(pod, "spec").get("volumes") or ()
+    return next((volume for volume in volumes if volume.get("name") == DATA), {})
 
 
 def has_scratch(pod: Raw, asked: Scratch) -> bool:

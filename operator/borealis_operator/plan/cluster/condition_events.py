@@ -13,6 +13,7 @@ from borealis_operator.plan.cluster.tasks import TASKS_RUNNING
 from borealis_operator.plan.compatibility import COMPATIBLE
 from borealis_operator.plan.conditions import NO_EVIDENCE, Condition
 from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, VERIFIED
+from borealis_operator.plan.instances.cache import CACHE_SUFFICIENT
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, EXPORT_PENDING, LOGS_EXPORTED
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE
@@ -26,6 +27,7 @@ GOOD: Final[Mapping[str, str]] = {
     COMPATIBLE: "True",
     UPGRADE_HEALTHY: "True",
     TASKS_RUNNING: "True",
+    CACHE_SUFFICIENT: "True",
     KEY_AVAILABLE: "True",
     KEY_CREDENTIALS: "True",
     PAGES_AVAILABLE: "True",
@@ -49,6 +51,7 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     "PodsRunning": "PodsRunning",
     COMPATIBLE: COMPATIBLE,
     TASKS_RUNNING: TASKS_RUNNING,
+    CACHE_SUFFICIENT: CACHE_SUFFICIENT,
     KEY_AVAILABLE: KEY_AVAILABLE,
     PAGES_AVAILABLE: PAGES_AVAILABLE,
     REPLAY_RUNNING: REPLAY_RUNNING,

@@ -5,7 +5,9 @@ from dataclasses import dataclass
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.autoscaling import MAX_READERS
+from borealis_operator.api.names import INSTANCE
 from borealis_operator.plan.assessment import Assessment
+from borealis_operator.plan.instances.cache import list_caches
 from borealis_operator.plan.instances.instance_set import count_added
 from borealis_operator.plan.storage.disks import read_disks
 
@@ -24,6 +26,10 @@ class Measures:
     blobs_missing: int  # parts of images that storage nodes still fetch
     image_timestamp_seconds: float | None  # when the newest image was made, in seconds since 1970
     backup_lag_seconds: float | None  # age of the newest time to which the backup can restore
+    cache_size_bytes: int | None  # the smallest of the instances that serve clients, as are the next two
+    cache_hit_ratio: float | None  # the lowest of those that evict pages; 1 if none does
+    cache_wait_ratio: float | None  # the highest
+    spilled_bytes: int | None  # one copy, of all pods
 
 
 def measure_cluster(a: Assessment) -> Measures:
@@ -36,6 +42,9 @@ def measure_cluster(a: Assessment) -> Measures:
     config, pages = a.storage.configuration.config, a.storage.pages
     disks = read_disks(a.facts, config) if config else ()
     added, backup = count_added(a.facts.instances), a.instances.backup
+    caches = list(list_caches(a.facts))
+    serving = [cache for pod, cache in caches if pod.component == INSTANCE and cache.size]
+    hit_ratios = [cache.hit_ratio for cache in serving if cache.evicting and cache.hit_ratio is not None]
     return Measures(
         readers_wanted=max(0, min(a.facts.cluster.spec.wanted_readers, MAX_READERS - added)) + added,
         reader_lag_seconds=max(lags, default=None),
@@ -47,4 +56,8 @@ def measure_cluster(a: Assessment) -> Measures:
         blobs_missing=pages.missing,
         image_timestamp_seconds=pages.newest.made_at if pages.newest else None,
         backup_lag_seconds=max(a.facts.now - backup.latest, 0.0) if backup and backup.latest else None,
+        cache_size_bytes=min((cache.size for cache in serving), default=None),
+        cache_hit_ratio=min(hit_ratios, default=1.0) if serving else None,
+        cache_wait_ratio=max((cache.wait_ratio for cache in serving), default=None),
+        spilled_bytes=sum(cache.spilled for _, cache in caches) if caches else None,
     )

@@ -44,6 +44,7 @@ from borealis_operator.plan.instances.backup import (
     render_backup_status,
     render_restorable_times,
 )
+from borealis_operator.plan.instances.cache import CACHE_SUFFICIENT, cache_conditions
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, REPLAY_RUNNING
 from borealis_operator.plan.instances.log_export import AUDIT_READY, LOGS_EXPORTED, log_conditions
 from borealis_operator.plan.instances.report import PAGES_AVAILABLE, WRITER_AVAILABLE, instance_conditions
@@ -113,6 +114,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     "PodsRunning",
     BUDGETS_READY,
     TASKS_RUNNING,
+    CACHE_SUFFICIENT,
     "StorageSpace",
     "LogTrimmed",
     READY,
@@ -227,6 +229,7 @@ def _conditions(a: Assessment, trouble: OperatorError | None, activity: Activity
     yield compatibility_condition(a.facts)
     yield from budget_conditions(a)
     yield tasks_condition(a.facts)
+    yield from cache_conditions(a.facts)
     yield from deletion_conditions(a.facts)
     yield from clone_conditions(a.facts)
     yield reconciled_condition(trouble)

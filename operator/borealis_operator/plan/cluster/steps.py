@@ -35,6 +35,7 @@ from borealis_operator.plan.cluster.turns import revoke_turns, turn_steps
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.idle import end_pods
 from borealis_operator.plan.instances.autoscaling import autoscaler_steps
+from borealis_operator.plan.instances.cache import size_limit_steps
 from borealis_operator.plan.instances.failover import Promote
 from borealis_operator.plan.instances.materializer import materializer_steps
 from borealis_operator.plan.instances.report import instance_events
@@ -164,6 +165,7 @@ REPORT: Final = (  # planned once the work has been executed; its refusal goes i
     ),
     Step("the log that Snapshots need", Need.STORAGE, lambda p: log_start_steps(p.facts), due=never),
     Step("the parameters", Need.SERVERS, lambda p: push_settings(p.facts, p.instances.settings), due=never),
+    Step("the limits of emptyDirs", Need.NOTHING, lambda p: size_limit_steps(p.facts)),
     Step("roles and databases", Need.WRITER, lambda p: database_steps(p.access), due=due.list_database_work),
     Step("the turns", Need.WRITER, lambda p: turn_steps(p.assessment), due=never),
     Step("the topology", Need.WRITER, lambda p: topology_steps(p.access)),

@@ -9,6 +9,7 @@ import pytest
 import yaml
 from borealis_engine.contract import extensions
 from borealis_engine.contract.engines import MYSQL, POSTGRESQL, EngineProfile
+from borealis_engine.contract.names import SMALLEST_DISK
 from borealis_engine.contract.settings import list_spellings
 from borealis_local.machinery import schema
 from borealis_operator.api.cluster import ClusterSpec, StorageSpec, parse_cluster
@@ -472,6 +473,22 @@ def test_what_cannot_change_says_so(old: dict[str, Any], new: dict[str, Any], fi
 )
 def test_what_can_change_may(change: dict[str, Any]) -> None:
     assert admit(manifest(change), manifest({})) == []
+
+
+@pytest.mark.parametrize("size", ["1Mi", "99.5MiB", "256Mi", "511Mi", "512M", "536 MB"])
+def test_a_disk_below_the_smallest_is_refused_unless_the_cluster_has_it(size: str) -> None:
+    small = {"instance": {"scratch": {"size": size}}}
+    (cause,) = admit(manifest(small))
+    assert f"spec.instance.scratch.size: must be at least {SMALLEST_DISK >> 20}Mi" in cause
+    running = {"status": {"epoch": 2}}
+    for before in ({}, {"instance": {"scratch": {"size": "300Mi"}}}, {"instance": {"scratch": {"size": "1Gi"}}}):
+        assert admit(manifest(small) | running, manifest(before) | running) == [cause]
+    assert admit(manifest({**small, "readers": 3}) | running, manifest(small) | running) == []
+
+
+@pytest.mark.parametrize("size", ["512Mi", "537MB", "600M", "1000Mi", "1G", "1.5Ti"])
+def test_a_disk_from_the_smallest_on_is_admitted(size: str) -> None:
+    assert admit(manifest({"instance": {"scratch": {"size": size}}})) == []
 
 
 def test_a_backup_may_end() -> None:

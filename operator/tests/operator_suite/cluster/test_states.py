@@ -57,6 +57,7 @@ StorageUpToDate        T       T         T       T         T           T      - 
 PodsRunning            T       T         T       T         T           T      -       T       -
 DisruptionBudgetsReady T       T         T       T         T           T      -       -       -
 TasksRunning           T       T         T       T         T           ?      -       T       -
+CacheSufficient        -       -         -       -         -           -      -       -       -
 StorageSpace           T       T         T       T         T           ?      -       -       -
 LogTrimmed             T       T         T       T         T           ?      -       -       -
 BackupReady            T       T         T       T         T           T      -       T       -

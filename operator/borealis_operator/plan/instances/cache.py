@@ -1,0 +1,58 @@
+"""The caches on the disks of instances and materializers: condition `CacheSufficient`, and the limits of emptyDirs.
+
+The condition's message has no figure that changes with the load, because each change would be a write of the status.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from borealis_engine.contract.status import CacheStatus
+
+from borealis_operator.api.pods.scratch import read_size_limit
+from borealis_operator.plan.actions import Action, SetClaim
+from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.facts import Facts, Pod
+
+CACHE_SUFFICIENT: Final = "CacheSufficient"
+SHOWN: Final = 3  # pods in the message
+_REMEDY: Final = "end the statement or transaction that writes most, or increase spec.instance.scratch.size"
+
+
+def list_caches(facts: Facts) -> Iterator[tuple[Pod, CacheStatus]]:
+    """Yield the pods that report a cache and are not terminating, by name."""
+    for pod in sorted(facts.pods, key=lambda pod: pod.name):
+        if pod.instance_status and pod.instance_status.cache and not pod.terminating:
+            yield pod, pod.instance_status.cache
+
+
+def cache_conditions(facts: Facts) -> Iterator[Condition]:
+    """Yield the worst problem of any cache; nothing while no pod reports one."""
+    caches = list(list_caches(facts))
+    refused = [f"{pod.name}: {cache.refusal}" for pod, cache in caches if cache.refusal]
+    near = [f"{pod.name} is close to its spill limit" for pod, cache in caches if cache.is_near_limit]
+    short = [f"{pod.name}: {cache.shortage}" for pod, cache in caches if cache.shortage]
+    if refused:
+        message = f"statements that enlarge tables or temporary files fail on {_join(refused)}; {_REMEDY}"
+        yield condition(CACHE_SUFFICIENT, False, "SpillRefused", message)
+    elif near:
+        message = f"{_join(near)}, above which statements that enlarge tables or temporary files fail; {_REMEDY}"
+        yield condition(CACHE_SUFFICIENT, False, "SpillNearLimit", message)
+    elif short:
+        yield condition(CACHE_SUFFICIENT, False, "DiskTooSmall", _join(short))
+    elif caches:
+        yield condition(
+            CACHE_SUFFICIENT, True, "Sufficient", "each instance has enough disk space, and can spill pages"
+        )
+
+
+def _join(problems: list[str]) -> str:
+    more = [f"and {len(problems) - SHOWN} more"] if len(problems) > SHOWN else []
+    return "; ".join([*problems[:SHOWN], *more])
+
+
+def size_limit_steps(facts: Facts) -> Iterator[Action]:
+    """Tell each pod the sizeLimit of its emptyDir, above which the kubelet would evict it."""
+    for pod, cache in list_caches(facts):
+        limit = read_size_limit(facts.live("Pod", pod.name) or {})
+        if limit and cache.claim != limit:
+            yield SetClaim(pod=pod, size=limit)
