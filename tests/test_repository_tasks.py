@@ -15,6 +15,7 @@ TAKEN = {
     "service/http.py": (1, "a failed handshake closes its connection, and is counted"),
     "main/storage.py": (1, "any end stops the process"),
     "host/directories.py": (1, "wait_empty awaits it"),
+    "host/node_disk.py": (1, "the thread logs its error, and a later call starts another"),
     "client/creation.py": (1, "make awaits it"),
     "images/image_reader.py": (1, "the caller awaits all"),
     "images/lazy/native_pages.py": (1, "the thread reports its end"),

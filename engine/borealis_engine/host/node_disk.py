@@ -5,6 +5,8 @@ share keeps clear of both. It shrinks when others fill the disk, but never below
 kubelet's threshold may be lower than its default, and a database must not stop for a guess.
 """
 
+import logging
+import math
 import os
 import threading
 import time
@@ -16,6 +18,7 @@ from typing import Final
 
 from borealis_engine.contract.names import SMALLEST_DISK
 
+log = logging.getLogger(__name__)
 THRESHOLD: Final = 15  # percent: the default of imagefs.available, above nodefs.available (pkg/kubelet/eviction)
 OTHER_FILES: Final = 64 << 20  # bytes of a pod's limit that are left for its container log and /tmp
 _STALE_S: Final = 10.0
@@ -96,7 +99,7 @@ class NodeDisk:
         self._folder = folder
         self._allowed = allowed
         self._measured: tuple[int, int] | None = None  # the free and the used bytes at one time
-        self._measured_at = 0.0
+        self._measured_at = -math.inf
         self._took_s = 0.0
         self._measuring = threading.Lock()
 
@@ -108,7 +111,7 @@ class NodeDisk:
             pause = _BUSY_FACTOR * self._took_s
         else:
             pause = max(_IDLE_FACTOR * self._took_s, _STALE_S)
-        is_due = self._measured is None or time.monotonic() - self._measured_at > pause
+        is_due = time.monotonic() - self._measured_at > pause
         if is_due and self._measuring.acquire(blocking=False):
             threading.Thread(target=self._measure, name="disk usage", daemon=True).start()
         return share
@@ -121,6 +124,8 @@ class NodeDisk:
                 used = measure_usage(self._folder)
                 after = os.statvfs(self._folder)
                 self._measured = ((before.f_bavail + after.f_bavail) * after.f_frsize // 2, used)
+        except OSError as error:
+            log.warning("the disk usage cannot be measured, and the last measurement stands: %s", error)
         finally:
             self._measured_at = time.monotonic()
             self._took_s = self._measured_at - began

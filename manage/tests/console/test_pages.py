@@ -11,6 +11,7 @@ from borealis_manage.console.samples import KEPT_S, Samples
 from borealis_manage.operations import logs, pods
 from borealis_manage.operations.status import vitals
 from borealis_manage.operations.status.assembly import assemble
+from borealis_manage.operations.status.overview import CacheSummary, Overview
 
 from tests.console import list_paths, read_text
 
@@ -40,6 +41,15 @@ def test_the_overview_of_a_primary_has_the_lag_of_each_region_that_answers(brows
     page = browser.open(shop).text
     assert "<td>following</td><td>42 s</td>" in page
     assert "<td>unreachable</td><td></td>" in page
+
+
+def test_the_overview_has_the_cache_of_each_instance(browser, shop, monkeypatch):
+    cache = CacheSummary(
+        size_bytes=2 << 30, used_bytes=1 << 30, hit_ratio=0.975, spilled_bytes=3 << 30, spill_limit_bytes=8 << 30
+    )
+    monkeypatch.setattr(Overview, "caches", (("shop-instance-1", cache),))
+    page = " ".join(browser.open(shop).text.split())
+    assert "instance-1</th><td>1.0 GiB of 2.0 GiB</td> <td>97.5%</td> <td>3.0 GiB of 8.0 GiB</td>" in page
 
 
 def test_the_list_has_the_worst_first_and_one_odd_cluster_spoils_only_its_row(browser, home, shop, monkeypatch):
