@@ -6,9 +6,12 @@ Only rollouts ask this module. Repairs and failovers never wait for a window.
 from collections.abc import Iterable
 from typing import Final
 
+from borealis_engine.contract.dbcluster.conditions import ConditionType
+from borealis_engine.contract.dbcluster.phases import Phase
 from borealis_engine.contract.dbcluster.upgrade import UPGRADE, UpgradeStep
 from borealis_engine.contract.versions import Level
 
+from borealis_operator.api.fields import timestamp
 from borealis_operator.api.names import UPGRADER
 from borealis_operator.api.pods.maintenance import read_image
 from borealis_operator.api.upgrade import read_upgrade_state
@@ -18,6 +21,8 @@ from borealis_operator.render.objects import rfc3339
 SCHEDULED: Final = "Scheduled"  # the reason of a rollout's condition while the window holds it back
 RENEWED: Final = "InstancesRenewed"  # a condition that exists only while it is False
 UPGRADE_HEALTHY: Final = "UpgradeHealthy"  # a condition that exists only while it is False
+OUTAGE_S: Final = 60.0  # a cluster that has had no writer for so long is not just failing over
+AWAITING_WRITER: Final = (Phase.FAILING_OVER, Phase.STARTING, Phase.RESUMING)
 
 
 def find_opening(facts: Facts) -> float | None:
@@ -50,6 +55,19 @@ def is_upgrade_wanted(facts: Facts) -> bool:
         and (writer is None or writer.protocol < choose_writer_level(facts))
     )
     return cluster.spec.auto_upgrade or cluster.applies_maintenance or is_needed
+
+
+def is_upgrade_the_remedy(facts: Facts) -> bool:
+    """Return whether pods are to take a new image, and the cluster has had no writer for long.
+
+    The old release may be the reason, so the upgrade must not wait for a writer.
+    """
+    status = facts.cluster.status
+    available = status.condition(ConditionType.WRITER_AVAILABLE)
+    if facts.leader is not None or facts.is_secondary or status.phase not in AWAITING_WRITER or not available.is_false:
+        return False
+    is_lasting = facts.now - timestamp(available.last_transition_time) >= OUTAGE_S
+    return is_lasting and bool(describe_upgrade(facts, *facts.pods))
 
 
 def choose_writer_level(facts: Facts) -> Level:

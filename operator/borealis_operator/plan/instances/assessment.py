@@ -17,9 +17,9 @@ from borealis_operator.plan.instances.settings import choose_size, render_settin
 from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
 from borealis_operator.plan.restarts import await_volume
 from borealis_operator.plan.rollout.instances import Rollout, plan_rollout
+from borealis_operator.plan.rollout.readiness import describe_lag
 from borealis_operator.plan.rollout.renewal import plan_renewal
 from borealis_operator.plan.storage.assessment import StorageAssessment
-from borealis_operator.plan.storage.eviction import allow_storage_evictions
 from borealis_operator.render.secrets import render_extensions
 
 
@@ -77,7 +77,7 @@ def assess_instances(storage: StorageAssessment) -> InstancesAssessment:
         extensions=render_extensions(facts.cluster),
         runs_jobs=spec.runs_jobs,
     )
-    turn = await_volume(facts, behind=allow_storage_evictions(storage).waits_for)
+    turn = await_volume(facts, behind=describe_lag(storage))
     rollout = plan_rollout(facts, settings, entitlements, agenda=storage.agenda, heard=storage.heard, turn=turn)
     planned = plan_instances(
         facts.cluster.name,

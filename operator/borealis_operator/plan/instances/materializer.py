@@ -28,7 +28,7 @@ from borealis_operator.plan.instances.placement import choose_instance_zone, div
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
 from borealis_operator.plan.instances.quota import find_wrong_fields
 from borealis_operator.plan.restarts import await_storage, describe_hold, describe_upgrade, image_of
-from borealis_operator.plan.storage.eviction import allow_storage_evictions
+from borealis_operator.plan.rollout.readiness import describe_lag
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.placement import PodPosition
 from borealis_operator.render.pods import render_materializer_pod
@@ -95,7 +95,7 @@ def _judge(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
 
 def defer_image(a: InstancesAssessment, pod: Pod, request: PodRequest) -> PodRequest:
     """Return the request with the pod's own image, while an upgrade waits for the window or for the storage nodes."""
-    facts, behind = a.facts, allow_storage_evictions(a.storage).waits_for
+    facts, behind = a.facts, describe_lag(a.storage)
     waits = describe_upgrade(facts, pod) and (describe_hold(facts) or await_storage(facts, behind=behind))
     return replace(request, image=image_of(facts, pod)) if waits else request
 

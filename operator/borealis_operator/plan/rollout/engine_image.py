@@ -15,7 +15,7 @@ from borealis_operator.plan.actions import Announce, Delete, InOrder
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
-from borealis_operator.plan.restarts import UPGRADE_HEALTHY, find_outdated, image_of
+from borealis_operator.plan.restarts import UPGRADE_HEALTHY, find_outdated, image_of, is_upgrade_the_remedy
 from borealis_operator.plan.rollout.instances import find_freeze
 from borealis_operator.plan.running import OF_CONTAINERS, find_ailment
 
@@ -44,6 +44,7 @@ def upgrade_conditions(facts: Facts) -> Iterator[Condition]:
     if proven in ("", spec.image):
         return
     down = [pod for pod in facts.pods if image_of(facts, pod) == spec.image and not pod.terminating and not _is_up(pod)]
+    down = [pod for pod in down if not _may_need_newer_storage(facts, pod)]
     reported = bool(facts.cluster.status.condition(UPGRADE_HEALTHY))
     if failed := sorted(pod.name for pod in down if reported or _has_failed(facts, pod)):
         key = name_image(spec.engine_version, spec.image_variant)
@@ -53,6 +54,14 @@ def upgrade_conditions(facts: Facts) -> Iterator[Condition]:
             "`helm rollback` does: that pod is then replaced at once"
         )
         yield condition(UPGRADE_HEALTHY, False, "UpgradeStalled", message)
+
+
+def _may_need_newer_storage(facts: Facts, pod: Pod) -> bool:
+    """Return whether an agent runs, and may be waiting for space because older storage nodes take no spilled pages."""
+    status = pod.instance_status
+    if status is None or not find_outdated(facts, facts.storage_pods):
+        return False
+    return is_upgrade_the_remedy(facts) or bool(status.cache and (status.cache.refusal or status.cache.waited_s))
 
 
 def _is_up(pod: Pod) -> bool:

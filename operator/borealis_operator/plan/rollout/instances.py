@@ -30,9 +30,9 @@ from borealis_operator.plan.instances.quota import Entitlement, find_wrong_field
 from borealis_operator.plan.instances.settings import restart_names
 from borealis_operator.plan.instances.sizing import Size
 from borealis_operator.plan.instances.switchover import is_restarted_by_switchover
-from borealis_operator.plan.lifecycle.agenda import Agenda
+from borealis_operator.plan.lifecycle.agenda import Agenda, Removed
 from borealis_operator.plan.lifecycle.only_copy import find_only_copy, find_removed_by_restart
-from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_upgrade
+from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_upgrade, is_upgrade_the_remedy
 from borealis_operator.render.pods import request_instance_pod
 
 UP_TO_DATE: Final = "InstancesUpToDate"
@@ -88,6 +88,8 @@ def plan_rollout(
     unstarted = () if find_freeze(facts) else tuple(each for each in due if each.pod.phase == "Pending")
     if due and (hold := describe_hold(facts)):
         return Rollout(due=(), held=due, begun=False, obstacle=hold, unstarted=unstarted, relieved=relieved)
+    if not wait and heard >= facts.write_quorum:
+        unstarted += tuple(each for each in _find_stuck(facts, due) if each not in unstarted)
     return Rollout(due=due, begun=begun, obstacle=obstacle, unstarted=unstarted, relieved=relieved)
 
 
@@ -101,6 +103,24 @@ def list_in_restart_order(facts: Facts) -> list[Pod]:
 def find_restart_obstacle(facts: Facts, entitlements: Sequence[Entitlement], *, heard: int, has_due: bool) -> str:
     """Say what must come before the next restart, or after the last one unless `has_due`; empty if nothing must."""
     return _find_obstacle(facts, entitlements, heard) or (_find_outage(facts) if has_due else "")
+
+
+def _find_stuck(facts: Facts, due: Sequence[DuePod]) -> Iterator[DuePod]:
+    """Yield the pods of an old image that serve no client, if there is no writer and the storage nodes are upgraded.
+
+    A silent pod may still serve, and one that is being promoted may end the outage.
+    """
+    if not is_upgrade_the_remedy(facts) or describe_upgrade(facts, *facts.storage_pods):
+        return
+    if find_freeze(facts) or find_incompatible(facts):
+        return
+    if find_only_copy(facts, Removed.INSTANCES, kind=Operation.INSTANCE_ROLLOUT):
+        return
+    for each in due:
+        status = each.pod.instance_status
+        is_idle = status is not None and not status.ready and status.role not in (Role.WRITER, Role.PROMOTING)
+        if is_idle and describe_upgrade(facts, each.pod):
+            yield each
 
 
 def _find_change(facts: Facts, pod: Pod, wanted: Settings, entitlement: Entitlement) -> DuePod | None:

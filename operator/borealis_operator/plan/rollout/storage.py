@@ -1,7 +1,8 @@
 """Plan the rolling restart of storage nodes for the spec or a new image. `plan.storage.steps` makes the new pods.
 
 The invariant: a pod that serves is deleted only while all other storage nodes are current and have their pages. So a
-change with which a pod does not come up costs one copy and stops there.
+change with which a pod does not come up costs one copy and stops there. `readiness` has the rule for an upgrade
+without a writer.
 """
 
 from collections.abc import Iterator
@@ -14,8 +15,15 @@ from borealis_operator.plan.actions import Announce, Delete, InOrder
 from borealis_operator.plan.compatibility import INCOMPATIBLE, find_incompatible
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Pod
-from borealis_operator.plan.restarts import SCHEDULED, describe_hold, describe_stall, describe_upgrade
+from borealis_operator.plan.restarts import (
+    SCHEDULED,
+    describe_hold,
+    describe_stall,
+    describe_upgrade,
+    is_upgrade_the_remedy,
+)
 from borealis_operator.plan.rollout.instances import find_freeze
+from borealis_operator.plan.rollout.readiness import describe_lag
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.eviction import allow_storage_evictions
 from borealis_operator.plan.storage.member_health import Fate
@@ -79,9 +87,10 @@ def _find_unrest(a: StorageAssessment) -> str:
     """Say why the volume cannot spare a storage node; empty if it can."""
     if find_incompatible(a.facts):
         return INCOMPATIBLE
-    if behind := allow_storage_evictions(a).waits_for:
+    if behind := describe_lag(a):
         return f"waits because {behind}"
-    return "waits for a writer" if a.facts.cluster.status.epoch and a.facts.leader is None else ""
+    lacks_writer = a.facts.cluster.status.epoch and a.facts.leader is None
+    return "waits for a writer" if lacks_writer and not is_upgrade_the_remedy(a.facts) else ""
 
 
 def _find_cordon(a: StorageAssessment, pod: Pod) -> str:

@@ -1,0 +1,28 @@
+"""Decide whether the volume is whole enough for the next planned restart of any pod."""
+
+from borealis_engine.contract.status import StorageState
+
+from borealis_operator.plan.restarts import is_upgrade_the_remedy
+from borealis_operator.plan.storage.assessment import StorageAssessment
+from borealis_operator.plan.storage.eviction import allow_storage_evictions
+from borealis_operator.plan.storage.member_health import find_lacking
+
+
+def describe_lag(a: StorageAssessment) -> str:
+    """Say which storage nodes have to catch up before the next restart; empty if none has to.
+
+    Only a writer can find a restarted member current. So while an upgrade cannot wait for one, it is enough that each
+    storage node is in service and has its pages. A restart keeps the disk, and there are no commits to hold up.
+    """
+    if not a.members or not is_upgrade_the_remedy(a.facts):
+        return allow_storage_evictions(a).waits_for
+    nodes = [*a.members, *filter(None, [a.joining]), *a.page_nodes]
+    lasting = {pod.name for pod in a.facts.storage_pods if not pod.terminating}
+    serving = [
+        node
+        for node in nodes
+        if node.member.name in lasting and (node.good or node.state == StorageState.CATCHING_UP.value)
+    ]
+    lacking = find_lacking(nodes)
+    behind = sorted(node.member.name for node in nodes if node not in serving or node in lacking)
+    return f"{', '.join(behind)} {'is' if len(behind) == 1 else 'are'} not in service yet" if behind else ""
