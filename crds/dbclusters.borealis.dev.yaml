@@ -1477,6 +1477,14 @@ spec:
                       format: int32
                       enum: [3, 6]
                       default: 3
+                    spillLimit:
+                      description: >-
+                        Maximum size of the changed pages and temporary files that one instance spills to the storage nodes,
+                        after compression, such as 500Gi. Above it, statements that enlarge files fail. Defaults to 100Gi, or
+                        to four times spec.instance.scratch.size if that is more. A change takes effect without a restart.
+                      type: string
+                      maxLength: 20
+                      x-kubernetes-validations: *size
                     replayTarget:
                       description: >-
                         Target duration of replay when an instance starts, such as 5s or 1m. A shorter target makes page images
@@ -2307,6 +2315,9 @@ spec:
                       type: string
                     stored:
                       description: Size of all copies on all storage nodes.
+                      type: string
+                    spilled:
+                      description: The part of stored that consists of pages which instances have spilled. It is absent if there are none.
                       type: string
                     log:
                       description: >-

@@ -8,22 +8,26 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import psycopg
 import pytest
+from borealis_engine.client.errors import BlobAbsent, SpillRefused
+from borealis_engine.client.members import Members
+from borealis_engine.client.spill import SpillClient
 from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.contract.versions import Level
 from borealis_engine.postgres.testing import place
-from borealis_engine.testing import StorageNodes
+from borealis_engine.testing import StorageNodes, WriterDriver
 from borealis_engine.testing.agents import Agent, ask
 from borealis_engine.testing.clones import RestoredNodes
 from borealis_engine.testing.forked import Program
 from borealis_engine.testing.programs import find_programs
+from borealis_engine.testing.spill import cut_piece, find_private_files
 from borealis_local import sessions
 from borealis_local.engines import engine_majors
 from borealis_local.local_cluster import COMMAND_S, LocalCluster
@@ -192,6 +196,38 @@ async def test_a_volume_goes_from_an_earlier_release_to_this_one_and_back(
             assert await read_rows(third) == [*range(1, 41)]
     assert await restore(folder / "by-this", old_backup, old, tree=ROOT) == [*range(1, 39)]
     assert await restore(folder / "by-the-last", new_backup, old, tree=tree) == [*range(1, 40)]
+
+
+@pytest.mark.parametrize("release", [V0_3])
+async def test_pages_are_spilled_to_upgraded_storage_nodes_only_and_a_rollback_opens_their_disks(folder, old) -> None:
+    nodes, blob = StorageNodes(folder), os.urandom(1 << 20)
+    storage = [member.name for member in nodes.config.members]
+    old.update(storage)
+    async with nodes, WriterDriver(nodes) as writer:
+
+        async def restart_under_load(*numbers: int) -> None:
+            await nodes.stop(*numbers)
+            await nodes.start(*numbers, format_disk=False)
+            end = await writer.append(b"commit")
+            for number in numbers:
+                await nodes.reaches(number, flush=end)
+
+        await writer.wait_elected()
+        members = Members(tls=nodes.tls(names.ROLE_INSTANCE), identity="instance", config=nodes.config)
+        async with aclosing(SpillClient(members, zone="zone-a")) as client:
+            with pytest.raises(SpillRefused, match="it runs an earlier release"):
+                await client.put(blob)
+            old.difference_update(storage[1:3])
+            await restart_under_load(1, 2)
+            await client.put(blob)
+            assert await client.read(cut_piece(blob)) == blob[:8192]
+            assert [len(find_private_files(nodes.data(number))) for number in EVERY] == [0, 1, 1, 0, 0, 0]
+            old.update(storage)
+            await restart_under_load(1, 2)
+            assert await levels(nodes) == [Level.MAJOR_UPGRADE] * 6
+            with pytest.raises(BlobAbsent):
+                await client.read(cut_piece(blob))
+        assert [number for number in EVERY if re.search("of the log protocol|unknown message", nodes.log(number))] == []
 
 
 def run_python(release: str, code: str, *arguments: str) -> subprocess.CompletedProcess:

@@ -17,6 +17,12 @@ deletions:
       cause: The node is lost, or unreachable for `spec.storage.replacementDelay`
       safeguard: Its successor has become a member of the volume. Only a copy is deleted
       source: [operator/plan/storage/membership.py:clear_up]
+    - action: The pages that an instance has spilled to the storage nodes
+      cause: The instance releases them or ends, it has been unreachable for 15 minutes, or the WAL or a page image needs their space
+      safeguard: They are derived from the WAL. An instance that still needs them restarts, and no commit is lost
+      source:
+        - engine/store/spill.py:_remove
+        - engine/store/spill.py:remove_private_blobs
     - action: The disk of a page node
       cause: Lowering or removing `spec.storage.maxNodesPerZone`, or draining its claim
       safeguard: The other storage nodes have all its pages. Only a copy is deleted
@@ -153,6 +159,8 @@ harmless:
     - engine/store/images.py:abandon
     - engine/store/recovery.py:open_journal
     - engine/store/repair.py:repair_file
+    - engine/store/spill.py:__init__
+    - engine/store/spill.py:discard
     - engine/store/summaries.py:remove
   They drop a role or slot that the agent has created for itself:
     - engine/mysql/sql/schema.py:FIRST_STATEMENTS

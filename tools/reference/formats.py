@@ -37,7 +37,7 @@ FEATURES: Final = {
     Level.REASON_CODES: "reason codes, and a region that takes over keeps the master password",
     Level.RECOVERY: "resynchronization, and backtracks without a writer",
     Level.MAJOR_UPGRADE: "major version upgrades",
-    Level.SAFEGUARDS: "a rehearsal of the drain of replication slots before a major upgrade",
+    Level.SAFEGUARDS: "a rehearsal of the drain of replication slots before a major upgrade, and spilled pages",
 }
 
 

@@ -125,6 +125,8 @@ borealis_storage_promised_epoch: that of the epoch
 borealis_storage_pulled_bytes_total: constant
 borealis_storage_refused_total: constant, except for `lease` and `epoch` in an election
 borealis_storage_repaired_total: constant
+borealis_storage_spill_dropped_bytes_total: constant. `expired` grows after an instance was killed, and `spare` or `revoked` if the claims cannot grow
+borealis_storage_spilled_bytes: 0 while the changes of each instance fit on its disk
 borealis_storage_scrub_timestamp_seconds: not older than an hour and the time of a round
 borealis_storage_scrubbed_bytes_total: rises while a round runs, at 8 MB/s at most
 borealis_storage_stalled_seconds: below 1 an hour; more means too few CPUs

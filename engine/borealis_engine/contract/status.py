@@ -335,6 +335,7 @@ class StorageStatus(JsonValue):
     images: tuple[ImageStatus, ...] = ()  # oldest first
     page_bytes: int = 0  # of `bytes_used`: blobs
     spilled_bytes: int = 0  # of `bytes_used`: the private blobs of instances, which yield to the log and to images
+    spill_headroom: int = 0  # free bytes below which it refuses private blobs; 0 while no instance spills here
     pages_missing: int = 0  # blobs that belong on this node and are not here yet
     pages_leaving: int = 0  # blobs that are here and belong on other nodes now
     bytes_borrowed: int = 0  # of blobs that would belong on this node, and are read from the volume's origin

@@ -39,7 +39,7 @@ MEMBERS = 6
 WRITE_QUORUM = 4  # of six members; see `VolumeConfig.write_quorum`
 PAGE_COPIES = 3
 REPLAY_TARGET_S = 5.0
-SPILL_LIMIT: Final = 256 << 30  # bytes
+SPILL_LIMIT: Final = 100 << 30  # bytes
 # An encrypted volume's JSON has its uid under another key. A release that cannot encrypt ignores fields that it does
 # not know, and would write plain text; without the uid it refuses the configuration.
 _UID: Final = "clusterUid"

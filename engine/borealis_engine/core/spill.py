@@ -17,8 +17,10 @@ COPIES: Final = 2
 LEASE_NAME: Final = re.compile("[0-9A-Za-z_-]{1,64}")  # it is part of a file name
 LEASE_S: Final = 900.0  # of a node's running time, for which it keeps the blobs of a lease that is not renewed
 ABANDONED_S: Final = 180.0  # without a renewal, after which a node that is short of space does not wait for LEASE_S
-YIELD_RESERVES: Final = 3  # page images leave two reserves free
-REFUSE_RESERVES: Final = 5
+# The marks are multiples of a node's reserve, or of this share of a large disk
+UNIT_SHARE: Final = 0.02
+YIELD_UNITS: Final = 3  # page images leave two reserves free, and the operator makes a volume read-only at 95 %
+REFUSE_UNITS: Final = 5
 # Seconds of log at the fastest recent rate that have to fit as well. The writer turns read-only at 1.5 s.
 LOG_AHEAD_S: Final = 2.5
 
@@ -34,12 +36,16 @@ class Loss(StrEnum):
 
 def choose_yield_mark(size: int, log_rate: float) -> int:
     """Return the free bytes below which a disk of `size` bytes deletes private blobs. `log_rate` is bytes a second."""
-    return YIELD_RESERVES * choose_reserve(size) + int(LOG_AHEAD_S * log_rate)
+    return YIELD_UNITS * _choose_unit(size) + int(LOG_AHEAD_S * log_rate)
 
 
 def choose_refusal_mark(size: int, log_rate: float) -> int:
     """Return the free bytes that a new private blob has to leave on a disk of `size` bytes."""
-    return REFUSE_RESERVES * choose_reserve(size) + int(LOG_AHEAD_S * log_rate)
+    return REFUSE_UNITS * _choose_unit(size) + int(LOG_AHEAD_S * log_rate)
+
+
+def _choose_unit(size: int) -> int:
+    return max(choose_reserve(size), int(UNIT_SHARE * size))
 
 
 def count_copies(config: VolumeConfig) -> int:

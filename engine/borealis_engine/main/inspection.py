@@ -16,7 +16,7 @@ from borealis_engine.contract.tables import align, describe_size, describe_time
 from borealis_engine.contract.volume import format_lsn
 from borealis_engine.core.messages import EpochStart
 from borealis_engine.main.printing import complain, indent, print_lines
-from borealis_engine.store import blobs, images, journal_file
+from borealis_engine.store import blobs, images, journal_file, spill
 from borealis_engine.store.disk import ReadOnlyDisk
 from borealis_engine.store.errors import DiskFailed, DiskForeign, DiskUnreadable
 from borealis_engine.store.findings import Finding
@@ -122,7 +122,9 @@ class ProgressLine:
 
     def __init__(self, root: Path, *, digests: bool, clock: Callable[[], float] = time.monotonic) -> None:
         self._root = root
-        self._folders = (journal_file.FOLDER, images.FOLDER, blobs.FOLDER) if digests else (journal_file.FOLDER,)
+        self._folders = [journal_file.FOLDER]
+        if digests:
+            self._folders += [images.FOLDER, blobs.FOLDER, spill.FOLDER]
         self._clock = clock
         self._next = clock() + PROGRESS_S
         self._read: dict[str, int] = {}
@@ -133,8 +135,16 @@ class ProgressLine:
         if (now := self._clock()) >= self._next:
             self._next = now + PROGRESS_S
             files = (path for folder in self._folders for path in (self._root / folder).rglob("*") if path.is_file())
-            total = sum(path.stat().st_size for path in files)
+            total = sum(map(_measure, files))
             complain(f"read {describe_size(sum(self._read.values()))} of {describe_size(total)}, now {name}")
+
+
+def _measure(path: Path) -> int:
+    """Return the bytes of a file, or 0 if a running node has just removed it."""
+    try:
+        return path.stat().st_size
+    except FileNotFoundError:
+        return 0
 
 
 def describe(finding: Finding) -> str:
@@ -164,6 +174,7 @@ def as_json(report: Report) -> dict[str, object]:
         "journal": [_file_json(file) for file in report.files],
         "images": [_image_json(image) for image in report.images],
         "pages": _pages_json(report.pages),
+        "spilled": asdict(report.spill),
         "findings": [asdict(f) | {"lsn": None if f.lsn is None else format_lsn(f.lsn)} for f in report.findings],
         "damaged": report.damaged,
     }
@@ -257,6 +268,9 @@ def _tables(report: Report) -> Iterator[str]:
     for image in report.images:
         yield f"  {image.name}  {describe_size(image.size)}, {'complete' if image.complete else 'not complete'}"
     yield from _pages(report.pages)
+    if report.spill.blobs:
+        spilled = report.spill
+        yield f"spilled     {spilled.blobs} blobs, {describe_size(spilled.size)}, leases: {spilled.leases}"
 
 
 def _pages(pages: PagesReport) -> Iterator[str]:

@@ -32,6 +32,7 @@ from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.errors import DiskCorrupt, DiskFailed, DiskForeign, DiskFull, DiskLost, Exhausted
 from borealis_engine.store.member import VOLUME, Store, open_store
 from borealis_engine.store.rebuild import rebuild_if_due
+from borealis_engine.store.spill import remove_private_blobs
 from borealis_engine.transport.tasks import describe_faults
 from borealis_engine.transport.tls import Tls
 
@@ -110,6 +111,8 @@ class StorageNode:
             return None, str(error)
         except (DiskCorrupt, DiskFailed, Exhausted, OSError) as error:
             self._failure = error
+            if isinstance(error, DiskFull) and (count := remove_private_blobs(self._disk)):
+                log.warning("deleted %d blobs of spilled pages: the disk is too full to be opened", count)
             return None, f"{type(error).__name__}: {error}"
         if store.repaired:
             log.warning("rewrote the identity from the configuration and the journal: %s", store.repaired)
@@ -226,6 +229,7 @@ class StorageNode:
             images=self.shell.pages.inventory.describe_images() if self.shell.pages else (),
             page_bytes=store.blobs.bytes_used if store else 0,
             spilled_bytes=store.spill.bytes_used if store else 0,
+            spill_headroom=self.shell.spill.headroom if self.shell.spill else 0,
             pages_missing=len(pages.missing) if pages else 0,
             pages_leaving=len(pages.leaving) if pages else 0,
             bytes_borrowed=pages.borrowed if pages else 0,
@@ -289,7 +293,9 @@ class StorageNode:
 
     def progress(self) -> object:
         """Return what the streams' next heartbeat must show if it has changed."""
-        return self.node.durable, self.node.readable, self._troubles()
+        store, spill = self.shell.store, self.shell.spill
+        spilled = (store.spill.bytes_used, spill.headroom > 0) if store and spill else None
+        return self.node.durable, self.node.readable, self._troubles(), spilled
 
 
 def recall(store: Store, given: VolumeConfig) -> VolumeConfig:

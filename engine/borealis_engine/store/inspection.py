@@ -20,7 +20,7 @@ from borealis_engine.store.findings import Finding, damage, normal
 from borealis_engine.store.frames import Frame, batches, find_later, scan
 from borealis_engine.store.journal_file import JournalFile, file_name, open_file
 from borealis_engine.store.member import FORMAT, IDENTITY, UNCHECKED, VOLUME, MemberIdentity, read_identity, read_volume
-from borealis_engine.store.page_inspection import UPLOAD, PagesReport, inspect_pages
+from borealis_engine.store.page_inspection import UPLOAD, PagesReport, SpillReport, inspect_pages, inspect_spill
 from borealis_engine.store.records import LOGGED
 from borealis_engine.store.recovery import Found, admit, is_torn, replay
 from borealis_engine.store.summaries import Summaries
@@ -77,6 +77,7 @@ class Report:
     files: Sequence[FileReport]
     images: Sequence[ImageReport]
     pages: PagesReport
+    spill: SpillReport
     findings: Sequence[Finding]
 
     @property
@@ -112,6 +113,7 @@ def inspect_disk(disk: Disk, *, digests: bool) -> Report:
         files=journal.files,
         images=_images(disk, journal.state, findings, digests=digests),
         pages=inspect_pages(disk, findings, digests=digests),
+        spill=inspect_spill(disk, findings, digests=digests),
         findings=findings,
     )
 

@@ -25,9 +25,11 @@ from borealis_engine.store.disk import Disk
 from borealis_engine.store.errors import BlobUnknown, DiskCorrupt, reading
 from borealis_engine.store.findings import Finding, damage, normal
 from borealis_engine.store.notes import read_note
+from borealis_engine.store.spill import list_private_blobs
 
 FETCH_BLOB: Final = "a running node fetches this blob again from other nodes automatically"
 SAY_AGAIN: Final = "the image counts as not complete here until its maker says again that it is"
+SPILL_TORN: Final = "it holds spilled pages, which a power loss may tear, and its instance reads the other copy"
 UPLOAD: Final = "an upload that has not ended, normal after a crash and while the node runs; removed at the next start"
 
 
@@ -59,6 +61,15 @@ class PagesReport:
     unnamed: int | None
     unnamed_size: int | None
     published: Sequence[PublishedReport]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SpillReport:
+    """The private blobs of a disk, and their bytes. Each lease belongs to one data directory of an instance."""
+
+    leases: int
+    blobs: int
+    size: int
 
 
 def inspect_pages(disk: Disk, findings: list[Finding], *, digests: bool) -> PagesReport:
@@ -122,11 +133,29 @@ def _published(
 
 def _verify(disk: Disk, blob: str, size: int, findings: list[Finding]) -> None:
     """Verify a blob that is no readable manifest; those were verified when they were read."""
-    place, digest, offset = file_of(blob, size), hashlib.sha256(), 0
+    place = file_of(blob, size)
     if any(finding.file == place for finding in findings):
         return
+    if fault := _find_fault(disk, place, blob, size):
+        findings.append(damage(place, fault, remedy=FETCH_BLOB))
+
+
+def inspect_spill(disk: Disk, findings: list[Finding], *, digests: bool) -> SpillReport:
+    """Count the private blobs, and with `digests` verify them. They are never synced, so a crash explains any fault."""
+    blobs = list(list_private_blobs(disk))
+    for blob in blobs if digests else ():
+        if fault := _find_fault(disk, blob.file, blob.name, blob.size):
+            findings.append(normal(blob.file, f"{fault}; {SPILL_TORN}"))
+    leases = {blob.lease for blob in blobs}
+    return SpillReport(leases=len(leases), blobs=len(blobs), size=sum(blob.size for blob in blobs))
+
+
+def _find_fault(disk: Disk, place: str, blob: str, size: int) -> str:
+    """Say what is wrong with the file of a blob; empty if it is sound, or was dropped since its folder was listed."""
+    digest = hashlib.sha256()
+    offset = 0
     try:
-        with suppress(FileNotFoundError):  # dropped since the folder was listed
+        with suppress(FileNotFoundError):
             file = disk.open(place)
             try:
                 with reading(f"blob {blob}"):
@@ -138,4 +167,5 @@ def _verify(disk: Disk, blob: str, size: int, findings: list[Finding]) -> None:
             if (digest.hexdigest(), offset) != (blob, size):
                 raise DiskCorrupt(f"blob {blob} is damaged")
     except DiskCorrupt as error:
-        findings.append(damage(place, f"{error}: its bytes are not those that it is named for", remedy=FETCH_BLOB))
+        return f"{error}: its bytes are not those that it is named for"
+    return ""

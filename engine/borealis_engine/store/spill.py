@@ -185,6 +185,15 @@ class PrivateUpload:
                 self._blobs.discard(self.blob, self._temporary)
 
 
+def remove_private_blobs(disk: Disk) -> int:
+    """Remove all private blobs of a disk that is not open, and return their number."""
+    names = disk.list(FOLDER)
+    with disk_errors("removing the spilled pages"):
+        for name in names:
+            disk.remove(f"{FOLDER}/{name}")
+    return len(names)
+
+
 def list_private_blobs(disk: Disk) -> Iterator[PrivateBlob]:
     """Yield the private blobs of a disk. Files with other names are left out."""
     for name in disk.list(FOLDER):

@@ -5,11 +5,12 @@ import secrets
 import shutil
 import time
 from collections import Counter
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import replace
 
 import pytest
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable, SpillRefused
+from borealis_engine.client.images import ImageClient
 from borealis_engine.client.members import Members
 from borealis_engine.client.spill import SpillClient
 from borealis_engine.client.spilling import copying, reading, renewal
@@ -17,7 +18,8 @@ from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.core.messages import GetSpill
 from borealis_engine.core.spill import order_hosts
 from borealis_engine.store.spill import FOLDER
-from borealis_engine.testing import StorageNodes
+from borealis_engine.testing import StorageNodes, WriterDriver
+from borealis_engine.testing.pages import fake_image
 from borealis_engine.testing.spill import cut_piece, find_private_files
 from borealis_engine.testing.waiting import SCALE, eventually
 from borealis_engine.transport.dial import Conversation
@@ -222,6 +224,38 @@ async def test_full_nodes_give_up_second_copies_and_then_refuse(nodes, client):
     for number in range(6):
         await nodes.hold(number, 1 << 30)
     await until_copies(nodes, blobs)
+
+
+async def fill_with_spilled_pages(nodes, client):
+    """Give each node 200 MiB more than it uses, and spill until all of them refuse."""
+    for number in range(6):
+        await nodes.hold(number, (await nodes.status(number)).bytes_used + 200 * MIB)
+    with suppress(SpillRefused):
+        while True:
+            await client.put(secrets.token_bytes(8 * MIB))
+    assert all([(await nodes.status(number)).spilled_bytes >= 24 * MIB for number in range(6)])
+
+
+async def test_the_log_gets_all_the_space_that_it_would_have_without_spilled_pages(nodes, client):
+    async with WriterDriver(nodes) as writer:
+        await writer.wait_elected()
+        await fill_with_spilled_pages(nodes, client)
+        async with asyncio.timeout(90 * SCALE):
+            for _ in range(136):  # all but the reserve, and more than spilled pages leave
+                await writer.append(bytes(MIB))
+        for number in range(6):
+            status = await nodes.shows(number, lambda status: not status.spilled_bytes)
+            assert (status.message, nodes.log(number).count("out of service")) == ("", 0)
+
+
+async def test_an_image_fits_that_would_fit_without_spilled_pages(nodes, members, client, tmp_path):
+    await fill_with_spilled_pages(nodes, client)
+    for number in range(6):  # only spilled pages stand between the image and the space that is left for the log
+        await nodes.hold(number, (await nodes.status(number)).bytes_used + 97 * MIB)
+    image, refusals = fake_image(tmp_path, 40 * MIB), []
+    async with aclosing(ImageClient(members, zone=ZONE)) as maker, asyncio.timeout(60 * SCALE):
+        await maker.publish(image.manifest, image.fresh, on_full=lambda: refusals.append(1))
+    assert not refusals
 
 
 async def test_nodes_that_are_all_down_are_unavailable_and_not_refusing(nodes, client, monkeypatch):

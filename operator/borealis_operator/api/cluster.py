@@ -73,6 +73,7 @@ from borealis_operator.api.tls.spec import TlsSpec, parse_tls
 DEFAULT_READERS: Final = 1
 DEFAULT_SIZE: Final = "10Gi"
 DEFAULT_DELAY: Final = "5m"
+SPILL_LIMIT_FIELD: Final = "spec.storage.spillLimit"
 DEFAULT_REPLAY: Final = "5s"
 NODES_PER_ZONE: Final = 2  # members of the volume
 MAX_NODES_PER_ZONE: Final = 100
@@ -115,6 +116,7 @@ class StorageSpec:
     max_size: str  # up to which claims grow, a Kubernetes quantity; empty: without limit
     max_nodes: int  # of each zone, those for pages alone included
     page_copies: int  # 3 or 6; counts when the volume is made
+    spill_limit: str = ""  # of each instance, a Kubernetes quantity; empty: the default
     replay_target_s: float  # for so long an instance that starts may replay log
     replacement_delay_s: float  # for so long the operator waits for a storage node that may come back
     resources: Resources  # of each storage node
@@ -388,6 +390,7 @@ def _storage(spec: Raw) -> StorageSpec:
             high=MAX_NODES_PER_ZONE,
         ),
         page_copies=copies,
+        spill_limit=quantity(storage, "spillLimit", SPILL_LIMIT_FIELD, zero=False),
         replay_target_s=duration(storage, "replayTarget", "spec.storage.replayTarget", default=DEFAULT_REPLAY),
         replacement_delay_s=duration(
             storage, "replacementDelay", "spec.storage.replacementDelay", default=DEFAULT_DELAY

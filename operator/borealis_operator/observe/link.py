@@ -311,6 +311,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
             status.message,
             status.certificates,
             loan,
+            status.bytes_free < 2 * status.spill_headroom,  # an instance can fill the rest before the next pass is due
         )
     if isinstance(status, ProxyStatus):
         return (status.ready, status.fault, status.settings, status.certificates)

@@ -76,6 +76,7 @@ class SpillAnswers:
         if is_stored:
             del self._transfers[conn]
             blob = transfer.upload.blob
+            self._keeper.renew(blob.lease)  # it may have ended during the upload, and has to expire again
             self._blobs.mark(blob.lease, blob.name, spare=transfer.spare)
             stream.send(m.BlobStored(blob=blob.name))
 

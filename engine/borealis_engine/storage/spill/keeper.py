@@ -53,6 +53,13 @@ class SpillKeeper:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="spill")
         self._job: Future[None] | None = None
 
+    @property
+    def headroom(self) -> int:
+        """The free bytes below which private blobs are refused; 0 while no lease has or wants any here."""
+        if not self._renewed:
+            return 0
+        return choose_refusal_mark(self._store.bytes_used + self._shell.space.free, self._rate.fastest)
+
     def beat(self) -> None:
         """Begin to delete what has expired, or has to yield its space."""
         node = self._shell.node
@@ -72,6 +79,7 @@ class SpillKeeper:
 
     def end_lease(self, lease: str) -> int:
         """Delete the blobs of a lease, and return their bytes."""
+        self._renewed.pop(lease, None)
         return sum(self._blobs.drop(lease, blob.name) for blob in self._blobs.list_blobs(lease))
 
     def admit(self, blob: PrivateBlob, *, spare: bool) -> PrivateUpload:
@@ -124,7 +132,6 @@ class SpillKeeper:
             self._note_loss(Loss.SPARE, self._blobs.drop(blob.lease, blob.name))
 
     def _expire(self, lease: str) -> None:
-        self._renewed.pop(lease, None)
         if freed := self._note_loss(Loss.EXPIRED, self.end_lease(lease)):
             log.info("deleted the %d bytes of spilled pages of lease %s, which was not renewed", freed, lease)
 

@@ -25,6 +25,7 @@ from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_
 from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
 from borealis_operator.plan.storage.replacement import MembershipDecision
 from borealis_operator.plan.storage.space import Space
+from borealis_operator.plan.storage.spill import choose_spill_limit
 from borealis_operator.plan.storage.window import undo_pins, version_pins, window_pins
 from borealis_operator.plan.storage.zones import find_candidates
 from borealis_operator.render.objects import render_volume
@@ -106,6 +107,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
     held = wanted_backup_pins(facts.snapshots, facts.needed_snapshots, config) if spec.backup else ()
     return VolumeSettings(
         replay_target_s=spec.storage.replay_target_s,
+        spill_limit=choose_spill_limit(facts, config),
         pins=(
             *wanted_pins(facts.snapshots, config),
             *window_pins(facts, config, space),

@@ -11,6 +11,7 @@ from borealis_operator.api.claim import Claim
 from borealis_operator.plan.facts import Facts
 
 PATIENCE_S: Final = 600.0  # for one expansion; after that it counts as failed
+HEADROOM_WEIGHT: Final = 5 / 6  # claims grow at 75 %, so a tenth of a claim before it refuses spilled pages
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,8 +25,14 @@ class Disk:
 
     @property
     def used(self) -> int:
-        """Bytes that log and pages take; 0 while the node does not answer."""
+        """Bytes that log, page images and spilled pages take; 0 while the node does not answer."""
         return self.status.bytes_used if self.status else 0
+
+    @property
+    def demand(self) -> int:
+        """Bytes by which growth is decided. A small claim refuses spilled pages before `used` would make it grow."""
+        headroom = self.status.spill_headroom if self.status else 0
+        return max(self.used, int((self.used + headroom) * HEADROOM_WEIGHT))
 
     @property
     def growing(self) -> bool:
@@ -45,9 +52,9 @@ def read_disks(facts: Facts, config: VolumeConfig) -> tuple[Disk, ...]:
 
 
 def share_used(disks: Iterable[Disk]) -> float:
-    """Return which part of some claims is used, in sum."""
+    """Return which part of some claims is in demand, in sum."""
     disks = list(disks)
-    return sum(disk.used for disk in disks) / max(sum(disk.claim.bytes for disk in disks), 1)
+    return sum(disk.demand for disk in disks) / max(sum(disk.claim.bytes for disk in disks), 1)
 
 
 def _describe_failure(name: str, claim: Claim, now: float) -> str:

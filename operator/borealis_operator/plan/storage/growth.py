@@ -63,11 +63,13 @@ def decide_growth(facts: Facts) -> Growth:
     if hindrance := failure if len(failures) > spared else _describe_limit(asked, limit):
         size = asked if limit is None else min(asked, limit)
         return replace(_decide_nodes(facts, config, disks, hindrance), size=size, failure=failure)
-    fullest = max(disks, key=lambda disk: disk.used)
-    if fullest.used < GROW_AT * asked:
+    fullest = max(disks, key=lambda disk: disk.demand)
+    if fullest.demand < GROW_AT * asked:
         return Growth(size=asked, failure=failure, under_way=any(disk.growing for disk in disks))
     reason = f"{fullest.node.name} has used {fullest.used / asked:.0%} of {format_bytes(asked)}"
-    size = choose_size(asked, fullest.used, limit=limit)
+    if fullest.status and fullest.status.spill_headroom:
+        reason += ", and instances spill pages to it"
+    size = choose_size(asked, fullest.demand, limit=limit)
     return Growth(size=size, reason=reason, failure=failure, under_way=True)
 
 
@@ -147,7 +149,8 @@ def _describe_few_nodes(facts: Facts, config: VolumeConfig, disks: Sequence[Disk
     if all(count_nodes(config, zone) >= limit for zone in {member.zone for member in config.members}):
         return f"spec.storage.maxNodesPerZone ({limit}) is reached"
     backlog = judge_pages(facts).backlog  # the next image frees it, but needs space for its pages first
-    retained = sum(max(0, disk.used - disk.status.page_bytes - backlog) for disk in disks if disk.status)
+    logs = (disk.used - disk.status.page_bytes - disk.status.spilled_bytes for disk in disks if disk.status)
+    retained = sum(max(0, log - backlog) for log in logs)
     if 2 * retained > sum(disk.used for disk in disks):
         return "the transaction log fills them, not pages (status.volume shows what retains it)"
     return ""

@@ -120,12 +120,12 @@ def has_room_without(facts: Facts, config: VolumeConfig, node: Member) -> bool:
     if own is None or any(disk.status is None for disk in others):
         return False
     next_image = judge_pages(facts).backlog * config.zone_copies
-    needed = sum(disk.used for disk in others) + own.page_bytes + next_image
+    needed = sum(disk.demand for disk in others) + own.page_bytes + own.spilled_bytes + next_image
     return needed < GROW_AT * sum(disk.claim.bytes for disk in others)
 
 
 def is_dispensable(facts: Facts, config: VolumeConfig, node: MemberHealth) -> bool:
-    """Whether a leaving page node holds nothing that the others need.
+    """Whether a leaving page node holds nothing that the others or an instance need.
 
     Every other node must have all blobs that belong on it. One that is lost, or silent for long, has nothing to give.
     """
@@ -135,7 +135,8 @@ def is_dispensable(facts: Facts, config: VolumeConfig, node: MemberHealth) -> bo
         return False
     if not node.good and is_due(node, facts.cluster.spec.storage.replacement_delay_s):
         return True
-    return node.status is not None and has_counted(node.status, config) and not node.status.pages_leaving
+    status = node.status
+    return status is not None and has_counted(status, config) and not status.pages_leaving and not status.spilled_bytes
 
 
 def _weigh(facts: Facts, config: VolumeConfig, growth: Growth, *, anew: bool) -> VolumeConfig:

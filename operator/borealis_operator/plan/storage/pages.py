@@ -22,6 +22,7 @@ class KeptPages:
     log_start: int  # where the log begins that some member still has
     images: tuple[ImageStatus, ...]  # that count, oldest first
     stored: int = 0  # on all storage nodes together
+    spilled: int = 0  # of `stored`: the private blobs of instances
     copy: int = 0  # one copy of all pages
     borrowed: int = 0  # one copy of the pages that lie on a clone's origins alone
     missing: int = 0  # blobs that belong on some node and are not there yet
@@ -78,6 +79,7 @@ def judge_pages(facts: Facts) -> KeptPages:
         log_start=min(starts.values(), default=0),
         images=tuple(sorted(counting, key=lambda image: image.redo_lsn)),
         stored=sum(status.bytes_used for status in heard),
+        spilled=sum(status.spilled_bytes for status in heard),
         copy=sum(status.page_bytes for status in heard) // copies,
         borrowed=sum(status.bytes_borrowed for status in heard) // copies,
         missing=sum(status.pages_missing for status in heard),

@@ -39,18 +39,19 @@ def render_volume_status(facts: Facts, pages: KeptPages) -> dict[str, Any]:
         **(sizes if pages.heard_all else {name: before.get(name, value) for name, value in sizes.items()}),
         **({"imageTime": rfc3339(newest.made_at)} if newest else {}),
         # None removes a field
-        **{name: value or None for name, value in _describe_past(facts, pages).items() if value or name in before},
+        **{name: value or None for name, value in _describe_optional(facts, pages).items() if value or name in before},
     }
 
 
-def _describe_past(facts: Facts, pages: KeptPages) -> dict[str, str]:
-    """Say how far back the volume reaches, and what it shares with other clusters; empty where there is nothing."""
+def _describe_optional(facts: Facts, pages: KeptPages) -> dict[str, str]:
+    """Say how far back the volume reaches, what is spilled, and what it borrows; empty where there is nothing."""
     earliest = find_earliest(facts) if facts.cluster.spec.window_s else None
     written = facts.cluster.status.volume.latest_restorable_time
     latest = written if facts.has_stopped_replay else rfc3339(facts.now)
     return {
         "earliestRestorableTime": rfc3339(earliest) if earliest else "",
         "latestRestorableTime": latest if earliest else "",
+        "spilled": format_size(pages.spilled) if pages.spilled else "",
         "borrowed": format_size(pages.borrowed) if pages.borrowed else "",
     }
 

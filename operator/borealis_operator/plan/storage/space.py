@@ -33,6 +33,7 @@ class Fullness:
 
     name: str
     share: float  # used bytes, divided by its limit: its claim or its disk, whichever is smaller
+    lasting: float  # the same without spilled pages, which yield to the log and to images
     acks: bool  # it takes part in commits
 
 
@@ -70,8 +71,8 @@ def judge_space(facts: Facts) -> Space:
     members = tuple(_measure(facts, facts.member_pods))
     names = {node.name for node in facts.volume.config.page_nodes} if facts.volume else set()
     page_nodes = tuple(_measure(facts, [pod for pod in facts.storage_pods if pod.name in names]))
-    full = sum(1 for member in members if member.share >= limit)
-    roomy = sum(1 for member in members if member.share < limit and member.acks)
+    full = sum(1 for member in members if member.lasting >= limit)
+    roomy = sum(1 for member in members if member.lasting < limit and member.acks)
     unheard = sum(1 for pod in facts.member_pods if pod.ip and pod.runs_unheard)
     needed = facts.write_quorum
     unknown = full + roomy < needed or roomy < needed <= roomy + unheard
@@ -100,7 +101,7 @@ def space_condition(space: Space, writer: Pod | None) -> Condition:
         message = f"{writer.name} has made the database read-only in time: {status.full}; {_outlook(space)}"
         return condition(SPACE, False, "Full", message)
     limit = NEARLY_FULL if space.before in ("", "Enough", NO_EVIDENCE) else NEARLY_FULL_BACK
-    if any(node.share >= limit for node in space.nodes):
+    if any(node.lasting >= limit for node in space.nodes):
         names = _names(space.nodes, limit)
         message = f"storage nodes are nearly full: {names}; {_outlook(space)}; it becomes read-only at {FULL:.0%}"
         return condition(SPACE, False, "NearlyFull", message)
@@ -128,7 +129,8 @@ def _measure(facts: Facts, pods: Iterable[Pod]) -> Iterator[Fullness]:
         disk = status.bytes_used + status.bytes_free if status else 0
         if status and disk > 0:
             limit = min(disk, _claimed(facts, pod) or disk)
-            yield Fullness(name=pod.name, share=status.bytes_used / limit, acks=status.state in ACKS)
+            lasting = (status.bytes_used - status.spilled_bytes) / limit
+            yield Fullness(name=pod.name, share=status.bytes_used / limit, lasting=lasting, acks=status.state in ACKS)
 
 
 def _claimed(facts: Facts, pod: Pod) -> int:

@@ -75,7 +75,7 @@ def version_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin,
 
 def is_short(space: Space) -> bool:
     """Whether commits or images are about to stop. Two members may be full, and so may the page nodes of one zone."""
-    members, pages = ([node for node in nodes if node.share >= SHORT] for nodes in (space.members, space.page_nodes))
+    members, pages = ([node for node in nodes if node.lasting >= SHORT] for nodes in (space.members, space.page_nodes))
     return len(members) > space.spare or len(pages) > 1
 
 
