@@ -101,7 +101,7 @@ class PrivateBlobs:
             return upload
 
     def adopt(self, blob: PrivateBlob, temporary: str) -> None:
-        """Give a finished upload its name. `PrivateUpload.add` calls this."""
+        """Rename a finished upload to its blob. `PrivateUpload.add` calls this."""
         with self._lock:
             self._remove(blob.lease, blob.name)
             self._disk.rename(temporary, blob.file)

@@ -227,7 +227,7 @@ async def test_full_nodes_give_up_second_copies_and_then_refuse(nodes, client):
 
 
 async def fill_with_spilled_pages(nodes, client):
-    """Give each node 200 MiB more than it uses, and spill until all of them refuse."""
+    """Leave each node 200 MiB of free space, and spill until all of them refuse."""
     for number in range(6):
         await nodes.hold(number, (await nodes.status(number)).bytes_used + 200 * MIB)
     with suppress(SpillRefused):

@@ -14,7 +14,7 @@ from typing import Final
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.errors import BlobUnavailable, SpillRefused
 from borealis_engine.client.hedging import Hearing, ask_in_turn
-from borealis_engine.client.spilling.ledger import Ledger, Role
+from borealis_engine.client.spilling.ledger import CopyRole, Ledger
 from borealis_engine.client.spilling.reading import SpillReader
 from borealis_engine.client.spilling.requests import NodeOutdated, converse_about_spill, is_refusal, put_spill
 from borealis_engine.contract.volume import Member
@@ -68,11 +68,11 @@ class Copier:
                 backoff.reset()
 
     async def _check(self, blob: str) -> bool:
-        """Give a blob the right number of copies. Return False if that has to be tried again."""
+        """Add or release copies of a blob until their number is right. Return False if that has failed."""
         self._ledger.unchecked.discard(blob)
         data: bytes | None = None
         while self._lacks_copy(blob):
-            if all(role is Role.DAMAGED for role in self._ledger.list_copies(blob).values()):
+            if all(role is CopyRole.DAMAGED for role in self._ledger.list_copies(blob).values()):
                 return True  # released or lost: no attempt would help
             data = data or await self._reader.read_blob(blob)
             with self._note_upload(blob):
@@ -112,7 +112,7 @@ class Copier:
             async with converse_about_spill(self._connections, member) as conversation:
                 await put_spill(conversation, request, data)
             self._usual_s += (hearing.silent_s - self._usual_s) / 4
-            ledger.add_copy(blob, member.id, Role.SPARE if spare else Role.NEEDED)
+            ledger.add_copy(blob, member.id, CopyRole.SPARE if spare else CopyRole.NEEDED)
             return True
 
         def failed(member: Member, error: NetError) -> None:
@@ -126,7 +126,7 @@ class Copier:
 
     def _list_targets(self, blob: str, *, spare: bool) -> list[Member]:
         """Return the nodes to which a copy is offered. Those that failed lately come last, and get no spare one."""
-        sound = {id for id, role in self._ledger.list_copies(blob).items() if role is not Role.DAMAGED}
+        sound = {id for id, role in self._ledger.list_copies(blob).items() if role is not CopyRole.DAMAGED}
         nodes = [node for node in order_hosts(blob, self._connections.config, zone=self._zone) if node.id not in sound]
         failing = [node for node in nodes if self._connections.failed_lately(node)]
         working = [node for node in nodes if node not in failing]

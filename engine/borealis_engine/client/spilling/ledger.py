@@ -6,7 +6,7 @@ copy on a dependable node has exactly one such copy that is not spare.
 
 import itertools
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
@@ -14,7 +14,7 @@ from borealis_engine.contract.volume import MemberId
 from borealis_engine.core.messages import MAX_SPILL_NAMES, RenewSpill
 
 
-class Role(Enum):
+class CopyRole(Enum):
     """What a copy is to its blob."""
 
     NEEDED = auto()
@@ -27,8 +27,8 @@ class Role(Enum):
 class Host:
     """One storage node, as far as this lease has used it."""
 
-    copies: dict[str, Role] = field(default_factory=dict)  # by the blob's name
-    untold: dict[str, Role] = field(default_factory=dict)  # changes that the next renewal carries
+    copies: dict[str, CopyRole] = field(default_factory=dict)  # by the blob's name
+    untold: dict[str, CopyRole] = field(default_factory=dict)  # changes that the next renewal carries
     is_dependable: bool = True  # False while it is being emptied or replaced, or has been unreachable for long
 
 
@@ -43,17 +43,17 @@ class Ledger:
         self.unchecked = set[str]()  # blobs that may have too few copies, or too many
         self._on_change = on_change
 
-    def list_copies(self, blob: str) -> dict[MemberId, Role]:
+    def list_copies(self, blob: str) -> dict[MemberId, CopyRole]:
         """Return all copies of a blob."""
         return {id: host.copies[blob] for id, host in self.hosts.items() if blob in host.copies}
 
     def list_dependable(self, blob: str) -> list[MemberId]:
         """Return the dependable nodes that have a sound copy of a blob. One whose copy is needed comes first."""
         copies = self.list_copies(blob)
-        sound = (id for id, role in copies.items() if role is not Role.DAMAGED and self.hosts[id].is_dependable)
-        return sorted(sound, key=lambda id: copies[id] is not Role.NEEDED)
+        sound = (id for id, role in copies.items() if role is not CopyRole.DAMAGED and self.hosts[id].is_dependable)
+        return sorted(sound, key=lambda id: copies[id] is not CopyRole.NEEDED)
 
-    def add_copy(self, blob: str, id: MemberId, role: Role) -> None:
+    def add_copy(self, blob: str, id: MemberId, role: CopyRole) -> None:
         """Note that a node has stored a blob in that role."""
         host = self.hosts.setdefault(id, Host())
         host.untold.pop(blob, None)
@@ -72,14 +72,14 @@ class Ledger:
     def distrust_copy(self, blob: str, id: MemberId) -> None:
         """Note that a node has sent wrong bytes of a blob."""
         if id in self.hosts and blob in self.hosts[id].copies:
-            self._set_role(blob, id, Role.DAMAGED)
+            self._set_role(blob, id, CopyRole.DAMAGED)
             self.review(blob)
 
     def release_copy(self, blob: str, id: MemberId) -> None:
         """Have a node delete its copy of a blob, if it has one."""
         host = self.hosts.setdefault(id, Host())
         host.copies.pop(blob, None)
-        host.untold[blob] = Role.RELEASED
+        host.untold[blob] = CopyRole.RELEASED
         self._on_change(id)
 
     def release(self, blob: str) -> None:
@@ -95,19 +95,23 @@ class Ledger:
             self._assign_roles(blob)
             self.unchecked.add(blob)
 
-    def take_renewal(self, id: MemberId) -> RenewSpill:
-        """Return the next renewal for a node. If it is not answered, `repeat_roles` has to follow a listing."""
-        untold = self.hosts[id].untold
-        told = {blob: untold.pop(blob) for blob in list(itertools.islice(untold, MAX_SPILL_NAMES))}
+    def take_renewal(self, id: MemberId, uploading: Container[str]) -> RenewSpill:
+        """Return the next renewal for a node. If it is not answered, `repeat_roles` has to follow a listing.
 
-        def select(*roles: Role) -> tuple[str, ...]:
+        The release of a blob that is being uploaded again waits, because it could delete the new copy.
+        """
+        untold = self.hosts[id].untold
+        due = (blob for blob, role in untold.items() if role is not CopyRole.RELEASED or blob not in uploading)
+        told = {blob: untold.pop(blob) for blob in list(itertools.islice(due, MAX_SPILL_NAMES))}
+
+        def select(*roles: CopyRole) -> tuple[str, ...]:
             return tuple(blob for blob, role in told.items() if role in roles)
 
         return RenewSpill(
             lease=self.lease,
-            released=select(Role.RELEASED),
-            spare=select(Role.SPARE, Role.DAMAGED),
-            needed=select(Role.NEEDED),
+            released=select(CopyRole.RELEASED),
+            spare=select(CopyRole.SPARE, CopyRole.DAMAGED),
+            needed=select(CopyRole.NEEDED),
         )
 
     def repeat_roles(self, id: MemberId) -> None:
@@ -126,7 +130,7 @@ class Ledger:
             raw = json.loads(text)
             lease = raw["lease"]
             sizes = {blob: int(size) for blob, size in raw["sizes"].items()}
-            copies = {id: {blob: Role[role] for blob, role in held.items()} for id, held in raw["copies"].items()}
+            copies = {id: {blob: CopyRole[role] for blob, role in held.items()} for id, held in raw["copies"].items()}
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             raise ValueError(f"not a record of spilled pages: {error!r}") from error
         if lease != self.lease:
@@ -139,9 +143,9 @@ class Ledger:
 
     def _assign_roles(self, blob: str) -> None:
         for place, id in enumerate(self.list_dependable(blob)):
-            self._set_role(blob, id, Role.SPARE if place else Role.NEEDED)
+            self._set_role(blob, id, CopyRole.SPARE if place else CopyRole.NEEDED)
 
-    def _set_role(self, blob: str, id: MemberId, role: Role) -> None:
+    def _set_role(self, blob: str, id: MemberId, role: CopyRole) -> None:
         host = self.hosts[id]
         if host.copies[blob] is not role:
             host.copies[blob] = role

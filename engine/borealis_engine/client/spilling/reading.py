@@ -17,7 +17,7 @@ from borealis_engine.client.batching import Batches
 from borealis_engine.client.connections import KEPT, Connections
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.client.hedging import Hearing, ask_in_turn
-from borealis_engine.client.spilling.ledger import Ledger, Role
+from borealis_engine.client.spilling.ledger import CopyRole, Ledger
 from borealis_engine.client.spilling.requests import NodeOutdated, converse_about_spill, get_spill, is_refusal
 from borealis_engine.contract.volume import Member
 from borealis_engine.core.messages import GetSpill, Reason
@@ -141,7 +141,7 @@ class SpillReader:
         def rank(member: Member) -> tuple[bool, ...]:
             role = copies[member.id]
             is_far = member.zone != self._zone
-            return role is Role.DAMAGED, self._connections.failed_lately(member), is_far, role is Role.SPARE
+            return role is CopyRole.DAMAGED, self._connections.failed_lately(member), is_far, role is CopyRole.SPARE
 
         return sorted((node for node in self._connections.config.storage_nodes if node.id in copies), key=rank)
 

@@ -64,7 +64,7 @@ class Renewal:
     async def _attempt(self, member: Member) -> None:
         try:
             async with converse_about_spill(self._connections, member) as conversation:
-                stamp = await renew_spill(conversation, self._ledger.take_renewal(self._id))
+                stamp = await renew_spill(conversation, self._ledger.take_renewal(self._id, self._uploading))
                 if stamp != self._stamp or time.monotonic() - self._listed_at > LIST_S:
                     await self._compare(conversation)
                     self._stamp = stamp

@@ -17,9 +17,9 @@ from borealis_operator.plan.instances.settings import choose_size, render_settin
 from borealis_operator.plan.instances.switchover import Postponement, Switchover, decide_switchover
 from borealis_operator.plan.restarts import await_volume
 from borealis_operator.plan.rollout.instances import Rollout, plan_rollout
-from borealis_operator.plan.rollout.readiness import describe_lag
 from borealis_operator.plan.rollout.renewal import plan_renewal
 from borealis_operator.plan.storage.assessment import StorageAssessment
+from borealis_operator.plan.storage.readiness import describe_lag
 from borealis_operator.render.secrets import render_extensions
 
 

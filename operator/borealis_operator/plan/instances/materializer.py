@@ -28,7 +28,7 @@ from borealis_operator.plan.instances.placement import choose_instance_zone, div
 from borealis_operator.plan.instances.pod_replacement import find_certain_loss, pod_suffix
 from borealis_operator.plan.instances.quota import find_wrong_fields
 from borealis_operator.plan.restarts import await_storage, describe_hold, describe_upgrade, image_of
-from borealis_operator.plan.rollout.readiness import describe_lag
+from borealis_operator.plan.storage.readiness import describe_lag
 from borealis_operator.plan.storage.zones import is_stand_in
 from borealis_operator.render.placement import PodPosition
 from borealis_operator.render.pods import render_materializer_pod

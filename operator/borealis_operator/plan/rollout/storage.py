@@ -1,8 +1,8 @@
 """Plan the rolling restart of storage nodes for the spec or a new image. `plan.storage.steps` makes the new pods.
 
 The invariant: a pod that serves is deleted only while all other storage nodes are current and have their pages. So a
-change with which a pod does not come up costs one copy and stops there. `readiness` has the rule for an upgrade
-without a writer.
+change with which a pod does not come up costs one copy and stops there. `plan.storage.readiness` has the rule for
+an upgrade without a writer.
 """
 
 from collections.abc import Iterator
@@ -23,10 +23,10 @@ from borealis_operator.plan.restarts import (
     is_upgrade_the_remedy,
 )
 from borealis_operator.plan.rollout.instances import find_freeze
-from borealis_operator.plan.rollout.readiness import describe_lag
 from borealis_operator.plan.storage.assessment import StorageAssessment
 from borealis_operator.plan.storage.eviction import allow_storage_evictions
 from borealis_operator.plan.storage.member_health import Fate
+from borealis_operator.plan.storage.readiness import describe_lag
 from borealis_operator.render.pods import request_storage_pod
 
 STORAGE_UP_TO_DATE: Final = "StorageUpToDate"
