@@ -3,7 +3,8 @@
 A node drops a blob that no image names some minutes after its maker last asked for it. So the stream asks for all its
 blobs again and again. If one is lost all the same, the publication fails with BlobsLost.
 
-Invariant: an upload ends only once two zones have the blob, and the third one has it too unless its node takes nothing.
+Invariant: an upload ends only once two zones have the blob, and the third one has it too unless its node has failed.
+That node fetches the blob from the others once it knows the manifest.
 """
 
 import asyncio
@@ -112,11 +113,12 @@ class BlobStream:
                 deliveries[member.id].member = member  # its address may be another
             late = [deliveries[member.id] for member in nodes if member.id not in holders]
             zones = {member.zone for member in nodes if member.id in holders}
-            if not late or (len(zones) >= count_needed_zones(config) and all(each.is_stalled for each in late)):
+            is_awaited = any(not each.trouble and not each.is_stalled for each in late)
+            if not late or (len(zones) >= count_needed_zones(config) and not is_awaited):
                 self._away.update(each.member.id for each in late)
                 return
             tasks = [each.task for each in late if each.task is not None]
-            done, _ = await asyncio.wait(tasks, timeout=RETRY_LAST_S, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(tasks, timeout=RETRY_FIRST_S, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 task.result()  # an error that no other attempt would repair, such as a missing file
 
@@ -128,6 +130,9 @@ class BlobStream:
             size = file.seek(0, os.SEEK_END)
             while True:
                 try:
+                    if delivery.is_stalled:  # a node that answers again is waited for again
+                        await remind(self._connections, delivery.member, [blob])
+                        delivery.advance("answer", 1)
                     await deliver_blob(self._connections, delivery, blob, size, partial(read_file, file))
                     break
                 except NetError as error:

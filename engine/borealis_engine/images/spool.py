@@ -16,7 +16,7 @@ from borealis_engine.core.placement import LEAST_BLOB
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import CaptureFailed
 
-DISK_SHARE: Final = 4  # the spool takes at most this fraction of the free space
+DISK_SHARE: Final = 4  # the spool takes this fraction of the free space, or one blob if that is more
 LEAST_BLOBS: Final = 3  # that fit into it: one is written while another is uploaded
 
 

@@ -6,13 +6,15 @@ They travel without encryption at rest. So each region has its own keys, and non
 import asyncio
 import json
 import os
+from collections import defaultdict
 from collections.abc import AsyncGenerator, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 from typing import Final, NamedTuple, Self
 
 from borealis_engine.client.errors import BlobAbsent
 from borealis_engine.client.images import ImageClient
+from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Stretch, read_tree
 from borealis_engine.images.lazy.page_reader import PageReader
 from borealis_engine.proto.manifest import parse_manifest
@@ -73,27 +75,23 @@ class ImageListing:
             for number in range(count_extents(size))
         ]
 
-    def create(self, data: Path) -> None:
-        """Create the directories and the empty files in an empty directory."""
-        for directory in sorted(self.directories):
-            (data / directory).mkdir(mode=0o700)
-        for path in self.files:
-            (data / path).touch(mode=0o600)
+    def select(self, rules: FileRules) -> frozenset[str]:
+        """Return the directories and files that belong in an image. Configuration files, for example, do not."""
+        entries = defaultdict[str, set[str]](set)
+        for path in (*self.directories, *self.files):
+            folder, _, name = path.rpartition("/")
+            entries[folder].add(name)
+        selected = set[str]()
+        for folder in sorted(entries):  # each one after its parent
+            if not folder or folder in selected:
+                selected.update(str(PurePosixPath(folder, name)) for name in rules.select(folder, entries[folder]))
+        return frozenset(selected)
 
 
 def _lies_in(text: str, folders: Container[str]) -> bool:
     path = PurePosixPath(text)
     is_plain = str(path) == text and b"\0" not in os.fsencode(text)
     return is_plain and path.name not in ("", "..") and str(path.parent) in folders
-
-
-def write_extent(data: Path, place: ExtentPlace, content: bytes) -> None:
-    """Write one extent into its file. Raise LinkBroken if it has another size than listed."""
-    if len(content) != place.size:
-        raise LinkBroken(f"the primary sends {len(content)} bytes for {place.size} of {place.path}")
-    with (data / place.path).open("r+b") as file:
-        file.seek(place.number * EXTENT, os.SEEK_SET)
-        file.write(content)
 
 
 async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGenerator[GatewayFrame, None]:

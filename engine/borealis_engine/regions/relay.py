@@ -79,7 +79,8 @@ class Relay:
 
     async def run(self) -> None:
         """Lead whenever no writer may, until cancelled."""
-        await keep_trying(self._lead, self._note_failure, AGAIN_S)
+        async with aclosing(self._seeding):
+            await keep_trying(self._lead, self._note_failure, AGAIN_S)
 
     def _become(self, state: RelayState, message: str = "") -> None:
         if (state, message) != (self.state, self._message):

@@ -1,6 +1,7 @@
 """Gives an empty volume its beginning: image 0 from the primary's log, and a copy of the primary's newest image.
 
 The volume is created first, and log is relayed while the files are copied. So the primary keeps no log for a long copy.
+The files go straight into blobs, so the gateway's disk need not hold the database.
 
 Invariant: the image is published only once the log up to its end is durable here, under this volume's keys and epochs.
 That log is the one from which the image was made, although another region may have become the primary meanwhile.
@@ -12,12 +13,14 @@ import hashlib
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar, TypeVarTuple
+from typing import Any, Final, TypeVar, TypeVarTuple
 
 from borealis_engine.agent.progress import ProgressText
+from borealis_engine.client.blob_stream import BlobStream
 from borealis_engine.client.creation import open_image
 from borealis_engine.client.errors import ImageNotMade, ImageVoid
 from borealis_engine.contract.regions import PeerRegion, Tip
@@ -25,27 +28,24 @@ from borealis_engine.contract.volume import WRITE_QUORUM, Lsn
 from borealis_engine.core.lineage import find_next, find_owner, find_tip
 from borealis_engine.core.messages import EpochStart
 from borealis_engine.core.placement import largest_blob
-from borealis_engine.host.account import make_private
 from borealis_engine.host.directories import discard
-from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.host.errors import CaptureFailed
-from borealis_engine.images.capture import Capture, Captured
 from borealis_engine.images.image_choice import newest_usable
 from borealis_engine.images.initial_image import encrypt_image
 from borealis_engine.proto.image import Image, ImageDescription, assemble_image
 from borealis_engine.proto.manifest import ImagePoint
 from borealis_engine.regions.errors import ImageWithdrawn, LinkBroken
 from borealis_engine.regions.frames import ImageOffer
-from borealis_engine.regions.image_stream import ExtentPlace, ImageListing, write_extent
+from borealis_engine.regions.image_stream import ImageListing
 from borealis_engine.regions.link import PeerLinks
 from borealis_engine.regions.own_volume import OwnVolume
+from borealis_engine.regions.received_image import DISK_FULL, HARMLESS, ReceivedImage
 from borealis_engine.regions.relay_leader import RelayLeader
 from borealis_engine.sql_engine.engine import SqlEngine
-from borealis_engine.sql_engine.setup import MIB, InstanceSetup
+from borealis_engine.sql_engine.setup import InstanceSetup
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
-ENLARGE: Final = "enlarge spec.instance.scratch"
+NO_SPACE: Final = "the storage nodes have no room for the image: see spec.storage.size"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -56,10 +56,15 @@ class _Download:
     point: ImagePoint
     tip: Tip  # of the log from which it was made
     folder: Path
-    extents: list[ExtentPlace] | None = None  # None until the listing has come
-    count: int = 0  # of the extents that are written
-    size: int = 0  # their bytes
-    capturing: asyncio.Future[Captured] | None = None
+    stream: BlobStream
+    image: ReceivedImage | None = None  # None until the listing has come
+    job: asyncio.Future[Any] | None = None  # the last step of `image`, which outlives a cancelled caller
+
+    @property
+    def is_spoiled(self) -> bool:
+        """Return whether a step has failed, so that the image cannot be completed."""
+        error = self.job.exception() if self.job and self.job.done() else None
+        return error is not None and not isinstance(error, HARMLESS)
 
 
 class Seeding:
@@ -116,26 +121,30 @@ class Seeding:
             if not find_tip(self._own.history, download.point.end).matches(download.tip):
                 raise ImageWithdrawn(f"the log of region {peer.name} does not lead to the image; a newer one is chosen")
             await self._publish(download)
-        except (ImageWithdrawn, ImageVoid, CaptureFailed):
-            await self._drop()
-            raise
-        except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+        except Exception as error:
+            if download.is_spoiled or isinstance(error, ImageWithdrawn | ImageVoid):
+                await self._drop()
+            if not isinstance(error, OSError) or error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
-            raise ImageNotMade(f"the disk of the gateway's pod is full: {ENLARGE}") from error
+            raise ImageNotMade(DISK_FULL) from error
         self.is_done = True
+        await self._drop()
+
+    async def aclose(self) -> None:
+        """Give up a copy that is under way."""
         await self._drop()
 
     async def _publish(self, download: _Download) -> None:
         self._tell("bringing the image to the storage nodes")
-        download.capturing = download.capturing or self._start_job(self._capture, download)
-        try:
-            captured = await asyncio.shield(download.capturing)
-        except Exception:
-            download.capturing = None
-            raise
-        full = "the storage nodes have no room for the image: see spec.storage.size"
-        await self._own.images.publish(captured.manifest, captured.blobs, on_full=lambda: self._tell(full))
+        assert download.image is not None
+        owner = find_owner(self._own.history, download.point.end)
+        assert owner is not None
+        captured = await self._run_job(download, download.image.finish, replace(download.point, epoch=owner.epoch))
+        await self._own.images.publish(captured.manifest, captured.blobs, on_full=partial(self._tell, NO_SPACE))
+
+    async def _run_job(self, download: _Download, job: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+        download.job = running = self._start_job(job, *arguments)
+        return await asyncio.shield(running)
 
     def _start_job(self, job: Callable[[*Arguments], T], *arguments: *Arguments) -> asyncio.Future[T]:
         return asyncio.wrap_future(self._disk.submit(job, *arguments))
@@ -157,53 +166,53 @@ class Seeding:
                     return step.entry, bytes(first[: end - start] if end > start else first)
 
     async def _begin(self, offer: ImageOffer) -> None:
-        """Begin the download of an image of pages. Raise ImageNotMade if the disk is too small."""
+        """Begin the download of an image of pages."""
         await self._drop()
         if (point := offer.point) is None:
             return
-        needed, free = 2 * point.size, DiskSpace.of(self._setup.data).free  # the files, and their blobs
-        if free < needed:
-            raise ImageNotMade(
-                f"the copy of the database needs up to {needed // MIB} MiB in the gateway's pod, which has "
-                f"{free // MIB} MiB: {ENLARGE}"
-            )
-        self._download = _Download(name=offer.name, point=point, tip=offer.tip, folder=self._setup.fresh("seed"))
+        folder = self._setup.fresh("seed")
+        stream = self._own.images.open_stream()
+        self._download = _Download(name=offer.name, point=point, tip=offer.tip, folder=folder, stream=stream)
 
     async def _drop(self) -> None:
         download, self._download = self._download, None
         if download is not None:
-            await asyncio.shield(self._start_job(discard, download.folder))
+            deleting = self._start_job(_delete, download)
+            await download.stream.aclose()  # ends a job that waits for the storage nodes
+            await asyncio.shield(deleting)
 
     async def _copy(self, peer: PeerRegion, download: _Download) -> None:
-        if download.extents is not None and download.count == len(download.extents):
+        if download.job is not None:
+            with suppress(*HARMLESS):  # that extent comes again
+                await asyncio.shield(download.job)
+        if download.image is not None and download.image.is_complete:
             return
-        data, progress = download.folder / "data", ProgressText(time.monotonic())
-        async with aclosing(self._links.follow_files(peer, download.name, download.count)) as bodies:
+        first = download.image.count if download.image else 0
+        progress = ProgressText(time.monotonic())
+        async with aclosing(self._links.follow_files(peer, download.name, first)) as bodies:
             listing = await anext(bodies)
-            if download.extents is None:
-                download.extents = await self._start_job(_lay_out, download, listing)
-            for place in download.extents[download.count :]:
-                await self._start_job(write_extent, data, place, await anext(bodies))
-                download.count, download.size = download.count + 1, download.size + place.size
-                done = progress.describe(download.size, download.point.size, time.monotonic())
+            if (image := download.image) is None:
+                image = await self._run_job(download, self._take_listing, download, listing)
+            while not image.is_complete:
+                await self._run_job(download, image.add_extent, await anext(bodies))
+                done = progress.describe(image.size, download.point.size, time.monotonic())
                 self._tell(f"copying the image of region {peer.name}: {done}")
 
-    def _capture(self, download: _Download) -> Captured:
-        own, folder = self._own, download.folder
-        owner = find_owner(own.history, download.point.end)
-        assert owner is not None
-        capture = Capture(folder / "data", folder / "spool", self._engine.files, keys=own.members.keys)
-        point = replace(download.point, epoch=owner.epoch)
-        return capture.capture(point, largest_blob=largest_blob(own.members.config), tidy=False)
+    def _take_listing(self, download: _Download, body: bytes) -> ReceivedImage:
+        members = self._own.members
+        listing = ImageListing.parse(body, limit=download.point.size)
+        send = partial(download.stream.send, on_full=partial(self._tell, NO_SPACE))
+        largest = largest_blob(members.config)
+        download.image = ReceivedImage(
+            listing, self._engine.files, download.folder, members.keys, largest_blob=largest, send=send
+        )
+        return download.image
 
 
-def _lay_out(download: _Download, body: bytes) -> list[ExtentPlace]:
-    folder, listing = download.folder, ImageListing.parse(body, limit=download.point.size)
-    discard(folder)
-    make_private(folder, None)
-    make_private(folder / "data", None)
-    listing.create(folder / "data")
-    return listing.list_extents()
+def _delete(download: _Download) -> None:
+    if download.image is not None:
+        download.image.close()
+    discard(download.folder)
 
 
 def _assemble(point: ImagePoint, first: bytes) -> Image:

@@ -15,13 +15,17 @@ from borealis_engine.contract.names import GATEWAY_PORT
 from borealis_engine.contract.regions import Mandate, PeerRegion, RegionReport, RelayState, Tip
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.messages import EpochStart
+from borealis_engine.images.image_reader import read_tree
+from borealis_engine.images.spool import discard_blob
+from borealis_engine.images.testing import TOY, MemoryImages
 from borealis_engine.proto.history import write_history
-from borealis_engine.proto.manifest import ImagePoint
+from borealis_engine.proto.manifest import ImagePoint, parse_manifest
 from borealis_engine.proto.pages import EXTENT
 from borealis_engine.regions.errors import ImageWithdrawn, LinkBroken, LogDropped
 from borealis_engine.regions.frames import FrameKind, GatewayFrame, ImageOffer, render_frame
-from borealis_engine.regions.image_stream import ImageListing, write_extent
+from borealis_engine.regions.image_stream import ImageListing
 from borealis_engine.regions.link import PeerLinks
+from borealis_engine.regions.received_image import ReceivedImage
 from borealis_engine.regions.trust import GatewayTrust
 from borealis_engine.service.http import listening
 
@@ -174,8 +178,20 @@ def test_a_malformed_listing_is_refused(body: bytes) -> None:
 def test_an_extent_of_another_size_is_not_written(tmp_path: Path) -> None:
     listing = ImageListing(directories=["d", "d/e"], files={"d/e/x": 3, "y": 0})
     assert ImageListing.parse(listing.render(), limit=3) == listing
-    listing.create(tmp_path)
-    (place,) = listing.list_extents()
+    image = ReceivedImage(listing, TOY, tmp_path, None, largest_blob=1 << 22, send=discard_blob)
     with pytest.raises(LinkBroken, match="4 bytes for 3"):
-        write_extent(tmp_path, place, b"four")
-    assert (tmp_path / "d/e/x").read_bytes() == b""
+        image.add_extent(b"four")
+    assert (image.count, image.is_complete) == (0, False)
+    image.close()
+
+
+async def test_files_that_belong_in_no_image_are_left_out(tmp_path: Path) -> None:
+    files = {"journal/first": 1, "a.tmp/inner": 2, "tables/b.tmp": 3, "tables/c": 4}
+    listing = ImageListing(directories=["journal", "a.tmp", "tables"], files=files)
+    image, images = ReceivedImage(listing, TOY, tmp_path, None, largest_blob=1 << 22, send=discard_blob), MemoryImages()
+    for size in files.values():
+        image.add_extent(bytes(size))
+    captured = image.finish(POINT)
+    await images.publish(captured.manifest, captured.blobs)
+    tree = await read_tree(parse_manifest(captured.manifest), images.read)
+    assert (tree.directories, set(tree.files)) == ({"journal", "tables"}, {"tables/c"})

@@ -12,18 +12,22 @@ from typing import Any
 import pytest
 from borealis_engine.agent import recovery_point
 from borealis_engine.agent.recovery_point import RecoveryPoint
+from borealis_engine.client import publication
 from borealis_engine.client.log import leadership
 from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.regions import GatewayStatus, Mandate, PeerStatus, RelayState, Tip
 from borealis_engine.control.server import Surface, serve_control
 from borealis_engine.core.lineage import find_tip
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.images.blob_writer import BlobWriter
 from borealis_engine.images.capture import compare
 from borealis_engine.images.image_choice import newest_usable
 from borealis_engine.images.testing import TOY
 from borealis_engine.proto.manifest import Manifest, parse_manifest
 from borealis_engine.proto.pages import EXTENT, PAGE
-from borealis_engine.regions import log_stream, relay, seeding
+from borealis_engine.regions import log_stream, received_image, relay
 from borealis_engine.regions.errors import LinkBroken
+from borealis_engine.regions.received_image import ReceivedImage
 from borealis_engine.regions.relay_leader import RelayLeader
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -92,16 +96,18 @@ async def test_the_copy_of_an_image_goes_on_after_a_break_and_a_full_disk(
 ) -> None:
     files = {"empty": b"", "odd": os.urandom(PAGE + 5), "tables/a": os.urandom(EXTENT + 3 * PAGE)}
     files |= {"tables/b": os.urandom(2 << 20), "tables/deep/zeros": bytes(4 * PAGE)}
-    link, written, write = Link(eu, break_after=EXTENT + (1 << 20)), list[Any](), seeding.write_extent
+    link, written, add_extent = Link(eu, break_after=EXTENT + (1 << 20)), list[Any](), ReceivedImage.add_extent
     full = True
 
-    def write_extent(data: Path, place: Any, content: bytes) -> None:
-        if full and place.path.endswith("zeros"):
-            raise OSError(errno.ENOSPC, "No space left on device")
-        write(data, place, content)
+    def add_unless_full(image: ReceivedImage, content: bytes) -> None:
+        place = image.places[image.count]
+        with monkeypatch.context() as patched:
+            if full and place.path.endswith("zeros"):
+                patched.setattr(received_image, "LEAST_FREE", 1 << 62)
+            add_extent(image, content)
         written.append(place)
 
-    monkeypatch.setattr(seeding, "write_extent", write_extent)
+    monkeypatch.setattr(ReceivedImage, "add_extent", add_unless_full)
     monkeypatch.setattr(relay, "LATER_S", 0.2)
     await us.change(peers=(link.peer,))
     async with link.open(), eu.running(), eu.writing() as writer:
@@ -122,6 +128,40 @@ async def test_the_copy_of_an_image_goes_on_after_a_break_and_a_full_disk(
             first = theirs.point.log_start
             assert us.gateway.own.history[0].start == first > START
             assert await us.read_log(first, writer.end) == await eu.read_log(first, writer.end)
+
+
+@pytest.mark.parametrize("fails", [False, True], ids=["at once", "after a failed write"])
+async def test_a_secondary_is_seeded_through_a_disk_that_is_smaller_than_the_database(
+    eu: Region, us: Region, monkeypatch: pytest.MonkeyPatch, fails: bool
+) -> None:
+    files = {f"tables/{number}": os.urandom(3 << 20) for number in range(16)} | {"tables/long": os.urandom(3 * EXTENT)}
+    size, used, measure, write = 40 << 20, list[int](), DiskSpace.of, BlobWriter.write
+
+    def measure_small(folder: Path) -> DiskSpace:
+        if not folder.is_relative_to(us.scratch):
+            return measure(folder)
+        used.append(sum(path.stat().st_size for path in us.scratch.rglob("*") if path.is_file()))
+        return DiskSpace(size=size, free=size - used[-1])
+
+    def fail_once(blobs: BlobWriter, data: bytes) -> Any:
+        if len(used) < 20:
+            return write(blobs, data)
+        monkeypatch.setattr(BlobWriter, "write", write)
+        blobs._file.write(data[:100])
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(DiskSpace, "of", measure_small)
+    monkeypatch.setattr(publication, "PATIENCE_S", 0.5)  # one zone is not started
+    monkeypatch.setattr(relay, "LATER_S", 0.2)
+    async with eu.running(), eu.writing() as writer:
+        data = await writer.publish(files, redo=await writer.commit())
+        if fails:
+            monkeypatch.setattr(BlobWriter, "write", fail_once)
+        async with us.running():
+            assert (await us.follows(writer.end)).seeded
+            assert BlobWriter.write is write
+            assert await find_differences(us, data) == ()
+            assert 0 < max(used) <= size // 4 + EXTENT
 
 
 async def test_an_image_of_a_lost_primary_is_not_published_with_the_log_of_another(

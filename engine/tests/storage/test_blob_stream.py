@@ -41,9 +41,8 @@ async def test_an_image_is_published_without_the_files_of_streamed_blobs(nodes, 
             assert await client.publish(image.manifest, {}) == image.name
 
 
-async def test_a_lost_zone_is_waited_for_once_and_gets_the_blobs_from_the_others(nodes, client, tmp_path, monkeypatch):
-    monkeypatch.setattr(publication, "PATIENCE_S", 2.0)
-    image, lost = fake_image(tmp_path, *[1_000] * 60), in_zones(nodes, "zone-c")  # 2 s for each exceed the deadline
+async def test_a_lost_zone_is_not_waited_for_and_gets_the_blobs_from_the_others(nodes, client, tmp_path):
+    image, lost = fake_image(tmp_path, *[1_000] * 60), in_zones(nodes, "zone-c")  # a wait for each would time out
     await nodes.kill(*lost)
     async with aclosing(client.open_stream()) as stream:
         await send_all(stream, image)

@@ -1,0 +1,97 @@
+"""Turns the extents of another region's image into blobs as they arrive, so that its files never lie on a disk."""
+
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from borealis_engine.client.errors import ImageNotMade
+from borealis_engine.encryption.ring import KeyRing
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.images.blob_cipher import BlobEncryptor, seal_manifest
+from borealis_engine.images.blob_writer import BlobWriter
+from borealis_engine.images.capture import Captured
+from borealis_engine.images.file_rules import FileRules
+from borealis_engine.images.spool import SendBlob, Spool
+from borealis_engine.images.tree_editor import TreeEditor
+from borealis_engine.proto.manifest import ImagePoint, Manifest, render_manifest
+from borealis_engine.proto.pages import EXTENT, PAGE, Layer, keep_plain, pack_pages
+from borealis_engine.proto.tree import Extent, FileTree, count_extents
+from borealis_engine.regions.errors import LinkBroken
+from borealis_engine.regions.image_stream import ImageListing
+
+HARMLESS: Final = (LinkBroken, ImageNotMade)  # after these errors, the same extent may be added again
+LEAST_FREE: Final = 2 * EXTENT  # bytes; a write that fails would cost the whole copy
+DISK_FULL: Final = "the disk of the gateway's pod is full: enlarge spec.instance.scratch"
+
+
+class ReceivedImage:
+    """One image in the making. Its methods block. After an error that is not `HARMLESS`, it cannot be completed."""
+
+    def __init__(
+        self,
+        listing: ImageListing,
+        rules: FileRules,
+        spool: Path,
+        keys: KeyRing | None,
+        *,
+        largest_blob: int,
+        send: SendBlob,
+    ) -> None:
+        """`spool` is a directory for blobs, and `send` is that of `BlobWriter`. With `keys` the image is encrypted."""
+        self.places = listing.list_extents()
+        self.count = 0  # of the `places` that have arrived
+        self.size = 0  # their bytes
+        selected = listing.select(rules)
+        self._sizes = {path: size for path, size in listing.files.items() if path in selected}
+        self._keys = keys
+        self._spool = Spool(spool)
+        encryptor = None if keys is None else BlobEncryptor(keys)
+        self._blobs = BlobWriter(self._spool, self._spool.limit_blob(largest_blob), encryptor, send)
+        self._editor = TreeEditor(FileTree(), selected.intersection(listing.directories), (), self._blobs)
+        self._extents: list[Extent] = []  # of the file that is arriving
+        self._tree: FileTree | None = None  # None until `finish`
+        for path, size in self._sizes.items():
+            if not size:
+                self._editor.put_file(path, 0, ())
+
+    @property
+    def is_complete(self) -> bool:
+        """Return whether all extents have arrived."""
+        return self.count == len(self.places)
+
+    def add_extent(self, content: bytes) -> None:
+        """Take the next extent. Raise LinkBroken if its size is not the listed one, ImageNotMade on a full disk."""
+        path, number, size = self.places[self.count]
+        if len(content) != size:
+            raise LinkBroken(f"the primary sends {len(content)} bytes for {size} of {path}")
+        if DiskSpace.of(self._spool.folder).free < LEAST_FREE:
+            raise ImageNotMade(DISK_FULL)
+        if path in self._sizes:
+            self._write_extent(path, number, content)
+        self.count += 1
+        self.size += size
+
+    def finish(self, point: ImagePoint) -> Captured:
+        """Return the complete image. This may be repeated."""
+        assert self.is_complete
+        self._tree = self._tree or self._editor.finish()
+        sizes = self._blobs.blobs
+        manifest = Manifest(point=replace(point, size=sum(self._sizes.values())), tree=self._tree.buckets, blobs=sizes)
+        if self._keys is not None and self._blobs.encryptor is not None:
+            manifest = seal_manifest(manifest, dict.fromkeys(sizes, self._blobs.encryptor.name), self._keys)
+        return Captured(manifest=render_manifest(manifest), blobs=dict(self._spool.files), sizes=sizes)
+
+    def close(self) -> None:
+        """Delete the blobs that are here."""
+        self._blobs.abandon()
+
+    def _write_extent(self, path: str, number: int, content: bytes) -> None:
+        encryptor = self._blobs.encryptor
+        pages = content + bytes(-len(content) % PAGE)
+        data, table_crc = pack_pages(pages, partial(encryptor.seal_chunk, path, number) if encryptor else keep_plain)
+        layer = Layer(piece=self._blobs.write(data), table_crc=table_crc, pages=(1 << len(pages) // PAGE) - 1)
+        self._extents.append((layer,))
+        if len(self._extents) == count_extents(self._sizes[path]):
+            self._editor.put_file(path, self._sizes[path], self._extents)
+            self._extents = []
