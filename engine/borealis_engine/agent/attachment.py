@@ -19,6 +19,7 @@ from borealis_engine.agent.counters import Counters
 from borealis_engine.agent.replay.crashes import ReplayCrashes
 from borealis_engine.agent.replay.following import Following
 from borealis_engine.agent.replay.limits import LimitWatch
+from borealis_engine.agent.replay.log_pin import LogPin
 from borealis_engine.agent.replay.standstill import STILL_S
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.role_state import RoleState
@@ -249,6 +250,8 @@ class Attachment:
             self.limits.refuse(replica, too_low)
         self.state.begin_step()
         self.accompany(_watch_for_branch(self, replica), *([self.limits.watch(replica)] if self._has_clients else []))
+        if self._has_clients:  # the materializer's own last image keeps its log
+            self.accompany(LogPin(self.images, replica.records, lambda: self._members.config).run())
         self.accompany(self.tuning.logins.watch_roles(replica.server), self._report_stale_plans(replica))
         await self.tuning.apply(replica.server)  # applies settings that arrived during the start
         name = "0" if isinstance(image, InitialImage) else image.name[:12]

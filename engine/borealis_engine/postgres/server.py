@@ -18,8 +18,10 @@ from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host import shared_lease
 from borealis_engine.host.account import own
+from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import AttachFailed, CommandFailed, ServerDied, StartFailed
 from borealis_engine.host.process import STOP_GRACE_S
+from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.images.still_point import StillPoint
 from borealis_engine.postgres import directory, recovery
@@ -35,7 +37,9 @@ from borealis_engine.postgres.log.feed import FeedServer
 from borealis_engine.postgres.log.promotion import PostgresPromotion
 from borealis_engine.postgres.log.replay import observe_replay
 from borealis_engine.postgres.log.restartpoint import quiesced
+from borealis_engine.postgres.log.segments import Segments
 from borealis_engine.postgres.log.standby_feedback import tell_feedback
+from borealis_engine.postgres.log.wal_cache import WalCache, choose_share
 from borealis_engine.postgres.postmaster import START_S, Postmaster, clear_sockets, explain_shortage, is_ready
 from borealis_engine.postgres.preload import LIBRARY
 from borealis_engine.postgres.serverlog import STALE_PLAN, CrashReport, RedoFailure
@@ -93,7 +97,7 @@ class PostgresServer:
         self._binaries, self._setup, self._data, self._consistent = binaries, setup, data, image.end
         self._postmaster: Postmaster | None = None  # None until `start`
         self._promotion: PostgresPromotion | None = None  # likewise
-        self._bounding: asyncio.Task[None] | None = None  # bounds the replication slots while PostgreSQL runs
+        self._watches: list[asyncio.Task[None]] = []  # bound the WAL and the replication slots while PostgreSQL runs
         self._stack = AsyncExitStack()  # closes the feed
 
     @property
@@ -144,6 +148,9 @@ class PostgresServer:
         setup, records = self._setup, self.feed.records
         clear_sockets(setup.run)
         self.file.current = self._limits.choose(self.file.current)
+        # A restartpoint is to be complete before the WAL since the last one is evicted
+        log_limit = min(self.file.current.log_limit, choose_share(DiskSpace.of(self._data), used=0) // 2)
+        self.file.current = replace(self.file.current, log_limit=log_limit)
         libraries = (
             choose_audit_library(self._binaries, setup),
             *list_replay_libraries(find_installation(self._binaries)),
@@ -169,6 +176,8 @@ class PostgresServer:
         setup, tail, loop = self._setup, deque[str](maxlen=LAST_LINES), asyncio.get_running_loop()
         first, redo_failure = self.file.current, RedoFailure()
         crash = CrashReport()
+        segments = Segments(self.sql_address, self.feed.records, self._data, setup.account)
+        wal = WalCache(self._data, setup.run, self.feed.records, segments, lambda: self.process.halt(STOP_GRACE_S))
         arguments = command_line(self._binaries.major, has_clients=bool(setup.place.addresses), is_hot=first.is_hot)
 
         def pass_on(text: str) -> None:
@@ -176,6 +185,7 @@ class PostgresServer:
             redo_failure.read(text)
             self.replay_failure = redo_failure.reason
             crash.read(text)
+            wal.full_disk.read(text)
             self.crash_report = crash.text
             if self._promotion is None or not self._promotion.begun:
                 self._limits.note_text(text)
@@ -193,7 +203,11 @@ class PostgresServer:
             await self._stack.enter_async_context(self.feed.serve(setup.run))
             if lasting := _prepare_slots(self, setup, self._data, environment):
                 await self._stack.enter_async_context(lasting.serve())
-            self._spawn(arguments, {**environment, **(lasting.library.environment if lasting else {})}, pass_on)
+                segments.find_landing = lasting.find_landing
+                environment = {**environment, **lasting.library.environment}
+            await self._stack.enter_async_context(wal.serve())
+            self._spawn(arguments, {**environment, **wal.environment}, pass_on)
+            self._watches.append(start_task(wal.run(), "the watch over pg_wal"))
             await _await_session(self, self._data, self._consistent, while_closed)
             self.slots.lasting = lasting if lasting and lasting.library.is_preloaded else None
         except ServerDied as error:
@@ -202,7 +216,7 @@ class PostgresServer:
             if _give_up_if_lacking(self):
                 raise AttachFailed(self.feed.records.gone) from error
             raise StartFailed(str(error), "; ".join(tuple(tail))) from error
-        self._bounding = start_task(self.slots.keep_bounded(), "the watch over replication slots")
+        self._watches.append(start_task(self.slots.keep_bounded(), "the watch over replication slots"))
 
     async def stop(self, grace: float = STOP_GRACE_S) -> None:
         """Stop PostgreSQL by an immediate shutdown."""
@@ -211,8 +225,7 @@ class PostgresServer:
 
     async def aclose(self) -> None:
         """Stop PostgreSQL, and close the feed."""
-        if self._bounding is not None:
-            await stop_tasks(self._bounding)
+        await stop_tasks(*self._watches)
         await self.stop()
         await self._stack.aclose()
 
@@ -282,11 +295,11 @@ class PostgresServer:
         return await recovery.shut_down(self.process, self._data)
 
     def _spawn(self, arguments: Sequence[str], variables: Mapping[str, str], on_text: Callable[[str], object]) -> None:
-        """Start the postmaster. One that has a lease may become the writer, so it loads the library with its rules."""
+        """Start the postmaster. One that has a lease may become the writer, so the library enforces a writer's rules."""
         loop, setup, given_up = asyncio.get_running_loop(), self._setup, asyncio.Event()
         rules = WriterRules(setup.run) if shared_lease.VARIABLE in variables else None
         is_recovering = self.file.current.purpose is Purpose.RECOVERY and LIBRARY.exists()  # for `with_transaction_id`
-        if rules or is_recovering or slot_library.VARIABLE in variables:
+        if rules or is_recovering or (is_available() and LIBRARY.exists()) or slot_library.VARIABLE in variables:
             variables = preload({**variables, **(rules.environment if rules else {})})
         program = self._binaries.path("postgres")
         on_given_up, on_end = partial(loop.call_soon_threadsafe, given_up.set), ExitStack()

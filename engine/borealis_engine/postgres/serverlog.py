@@ -10,6 +10,7 @@ PostgreSQL's own, or may split such a line. The guard then only checks once more
 """
 
 import re
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -26,6 +27,9 @@ _OF_THE_MACHINE: Final = ("53", "57", "58030")  # SQLSTATEs: insufficient resour
 _STARTUP_ENDED: Final = re.compile(r"LOG:  \w+: startup process \(PID \d+\) (exited with exit code 1|.* signal 6:)")
 # A PANIC, and the postmaster's message about a child whose end stops the server (LogChildExit, postmaster.c)
 _CRASH: Final = re.compile(r"PANIC:  |LOG:  \w+: .* \(PID \d+\) was terminated by signal ")
+_NO_SPACE: Final = re.compile(r'(?m)^FATAL:  53100: could not \w+ (to )?file "pg_wal/')  # XLogFileInit, xlog.c
+FULL_S: Final = 10.0  # seconds for which the WAL receiver may keep failing for lack of space
+RETRY_S: Final = 2.0  # it tries far more often
 _PASSWORD: Final = re.compile(
     r"""(?xi)
     ( password \s+ (?=e?'|\$\w*\$) | password \s*=\s*  # what stays: in SQL, in a connection string, in a URI
@@ -89,6 +93,25 @@ class CrashReport:
                 self.text = self.text or line
             elif _STARTUP_ENDED.match(line):
                 self.text = self.text or self._fatal
+
+
+class FullDisk:
+    """Notices that the WAL receiver fails again and again for lack of space. PostgreSQL would retry for ever."""
+
+    def __init__(self) -> None:
+        self._first = self._last = float("-inf")  # the failures of the last series, by the monotonic clock
+
+    def read(self, text: str) -> None:
+        """Take the next lines of the log."""
+        if "53100" in text and _NO_SPACE.search(text):
+            now = time.monotonic()
+            if now - self._last > RETRY_S:
+                self._first = now
+            self._last = now
+
+    def has_lasted(self, now: float) -> bool:
+        """Return whether the failures go on, and began more than FULL_S ago."""
+        return now - self._last <= RETRY_S and self._last - self._first > FULL_S
 
 
 class ServerLog(TextLog):

@@ -60,7 +60,8 @@ class PostgresWriter:
     @property
     def pin(self) -> Pin | None:
         """Return the oldest WAL that a logical slot needs."""
-        return self._slots.pin if self._slots else None
+        pins = (self._slots.pin, self._slots.unstored) if self._slots else ()
+        return min(filter(None, pins), key=lambda pin: pin.lsn, default=None)
 
     def stream_log(self, *, lease: float, preloaded: bool) -> None:
         """Let the log writer ask for WAL, and start the guard.

@@ -52,7 +52,8 @@ class Following:
         """Take the progress at a time of the monotonic clock. Raise AttachFailed if the server does not follow."""
         records.learn_lent()  # else the server may seem to have replayed log above D
         self.progress = progress
-        lag = self._lag.observe(target=records.whole, replay=progress.replay, now=now)
+        target = records.durable if records.is_held else records.whole
+        lag = self._lag.observe(target=target, replay=progress.replay, now=now)
         self.lag_seconds = None if now - records.heard_at > SILENCE_S else lag
         if self._watch is None and self._begun is not None and self.last_commit is not None:
             epoch, durable = max(self._begun, self.last_commit)

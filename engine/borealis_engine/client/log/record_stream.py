@@ -28,7 +28,7 @@ DOUBT_S: Final = 2.0
 
 
 class RecordStream:
-    """Reads the log for one reader. The public fields hold what it has learnt of the volume, and are never reset."""
+    """Reads the log for one reader. The public fields hold what it has learnt of the volume and of the reader."""
 
     def __init__(self, source: LogSource, log: LogFormat, *, history: History, durable: Lsn) -> None:
         self.log = log
@@ -40,6 +40,8 @@ class RecordStream:
         self.scanned = Lsn(0)  # end of the log that was scanned for records
         self.heard_at = time.monotonic()  # when a storage node last sent anything (monotonic clock)
         self.gone = ""  # why the reader can never follow again: its log was given up, or left by a backtrack
+        self.is_held = False  # the reader takes no more log until it has replayed some, for lack of disk space
+        self.needed_from = Lsn(0)  # the reader will read log from here on that is not on its disk; 0 if none
         # Says cheaply whether a member knows more than an (epoch, D). Without it, each second opinion is a new feed
         self.knows_more: Callable[[Member, tuple[Epoch, Lsn]], Awaitable[bool]] | None = None
         self._source = source

@@ -65,6 +65,11 @@ def find_checkpoint(control: bytes) -> Lsn:
     return Lsn(place)
 
 
+def find_redo(control: bytes) -> Lsn:
+    """Return the redo point of the last checkpoint or restartpoint."""
+    return Lsn(_CONTROL.unpack_from(control)[5])
+
+
 def find_timeline(control: bytes) -> int:
     """Return the timeline of the last checkpoint or restartpoint."""
     return int(_CONTROL.unpack_from(control)[6])

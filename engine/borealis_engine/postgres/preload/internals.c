@@ -1,10 +1,11 @@
 /* Reads variables of PostgreSQL 15 to 18 without its headers, so that one build fits all of them. */
 #include "internals.h"
 
-#include <inttypes.h>
+#include <signal.h>
 #include <stdbool.h>
-#include <stdio.h>
+#include <string.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 /* The assumptions. Tests build the library with wrong ones. */
 #ifndef CONFIRMED_AT
@@ -51,11 +52,20 @@ extern bool IsUnderPostmaster __attribute__((weak));
 extern volatile uint32_t InterruptHoldoffCount __attribute__((weak));
 bool superuser(void) __attribute__((weak));
 uint32_t GetTopTransactionId(void) __attribute__((weak));
+extern int MyBackendType __attribute__((weak));
+const char *GetBackendTypeDesc(int type) __attribute__((weak));
+extern volatile sig_atomic_t ShutdownRequestPending __attribute__((weak));
+extern pid_t PostmasterPid __attribute__((weak));
 
 int process_id(void) { return &MyProcPid ? MyProcPid : 0; }
 int client_socket(void) { return &MyProcPort && MyProcPort ? MyProcPort[SOCKET_AT] : -1; }
 uint64_t transaction_end(void) { return &XactLastRecEnd ? XactLastRecEnd : 0; }
 uint64_t log_buffer_size(void) { return &XLOGbuffers ? (uint64_t)XLOGbuffers * PAGE : 0; }
+uint64_t segment_size(void) { return &wal_segment_size ? (uint64_t)wal_segment_size : 0; }
+int is_process(const char *type) { return GetBackendTypeDesc && !strcmp(GetBackendTypeDesc(MyBackendType), type); }
+
+/* The WAL receiver notes SIGTERM in the first variable up to PostgreSQL 17, and then in the second. */
+int is_shutting_down(void) { return ShutdownRequestPending || ProcDiePending || getppid() != PostmasterPid; }
 
 /* The place of `waitLSN` differs between versions, so it is searched. No other process waits for the same record. */
 int waits_for_standby(void) {
@@ -131,10 +141,9 @@ uint64_t *hold_wal(size_t size) {
   return last_removed;
 }
 
-void unremove_segment(uint64_t *last_removed, const char *name) {
-  uint32_t high, low;
-  if (!last_removed || sscanf(name, "%*8x%8" SCNx32 "%8" SCNx32, &high, &low) != 2) return;
-  uint64_t number = high * ((1ULL << 32) / (uint64_t)wal_segment_size) + low, removed = XLogGetLastRemovedSegno();
-  if (number && removed >= number) /* the comparison proves that this is the right word */
+void unremove_segment(uint64_t *last_removed, uint64_t number) {
+  if (!last_removed) return;
+  uint64_t removed = XLogGetLastRemovedSegno();
+  if (removed >= number) /* the comparison proves that this is the right word */
     __atomic_compare_exchange_n(last_removed, &removed, number - 1, false, __ATOMIC_RELAXED, __ATOMIC_RELAXED);
 }

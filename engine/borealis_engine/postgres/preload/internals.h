@@ -23,6 +23,9 @@ int is_interrupted(void);  /* whether its statement is cancelled, or its session
 int is_decoding(void);     /* whether it holds a slot, and is connected to a database, as the log writer is not */
 int is_subscriber(void);   /* whether it is a worker of a subscription */
 uint64_t flushed_lsn(void); /* the end of the WAL that a primary has flushed locally */
+uint64_t segment_size(void);
+int is_process(const char *type); /* by `backend_type` of pg_stat_activity */
+int is_shutting_down(void);       /* whether an auxiliary process is to exit; only in PostgreSQL */
 
 void load_slots(void);        /* from their files, as at a start. No slot may be in use */
 void hold_catalog_rows(void); /* until PostgreSQL next computes the horizon of its slots */
@@ -32,6 +35,6 @@ void take_reserved_transaction_id(void);
    removed, or NULL. `size` is that of XLogCtl. */
 uint64_t *hold_wal(size_t size);
 /* Lower that note below a segment that is there again. A walsender refuses to read it otherwise (CheckXLogRemoved). */
-void unremove_segment(uint64_t *last_removed, const char *name);
+void unremove_segment(uint64_t *last_removed, uint64_t number);
 #pragma GCC visibility pop
 #endif

@@ -6,14 +6,13 @@
    2. The agent writes the files of the stored slots before a promotion, and has its session load them. Until then users
       cannot create slots.
    3. A server that is promoted before it admits a session keeps all old rows of the catalogs until its slots are loaded.
-   4. The agent fetches a segment from the volume if a decoding process does not find it.
+   4. The agent fetches a segment from the volume if a decoding process does not find it (wal_cache.c).
    5. No checkpoint deletes the snapshots and mappings that a stored slot needs. A replica knows of no slots, and would
       delete them all. */
-#include "preload.h"
+#include "slots.h"
 
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -21,11 +20,10 @@
 
 #include "agent_request.h"
 #include "internals.h"
+#include "wal_cache.h"
 
 #define MAGIC "borealis-slots-1" /* the layout of the table: change it with slots/library.py */
 #define SLOTS "pg_replslot/"
-#define WAL "pg_wal/"
-#define SEGMENT_NAME_SIZE 24
 
 static struct {
   char magic[16];
@@ -101,6 +99,7 @@ static int is_needed(const char *path) {
 int unlink(const char *path) {
   NEXT(unlink);
   if (table && behind(path, "pg_logical/") && is_needed(path)) return 0;
+  if (delete_segment(path)) return 0;
   int failed = next(path);
   if (!failed && table && !is_loaded() && !strcmp(path, "promote")) hold_catalog_rows(); /* in the startup process */
   return failed;
@@ -108,23 +107,5 @@ int unlink(const char *path) {
 
 /* --- rule 4 */
 
-/* Return the name of the segment that a decoding process opens, or NULL for any other file. */
-static const char *find_segment(const char *path) {
-  const char *name = is_decoding() && is_loaded() ? behind(path, WAL) : NULL;
-  return name && strlen(name) == SEGMENT_NAME_SIZE && strspn(name, "0123456789ABCDEF") == SEGMENT_NAME_SIZE ? name : NULL;
-}
-
-#define OPEN(name) \
-  int name(const char *path, int flags, ...) { \
-    NEXT(name); \
-    TAKE_MODE(mode, flags); \
-    int fd = next(path, flags, mode); \
-    const char *segment = (flags & O_ACCMODE) == O_RDONLY ? find_segment(path) : NULL; \
-    if (!segment) return fd; \
-    if (fd < 0 && errno == ENOENT) \
-      fd = ask_agent(table->socket, "fetch", segment, SEGMENT_NAME_SIZE) ? next(path, flags, mode) : fail(ENOENT); \
-    if (fd >= 0) unremove_segment(table->last_removed, segment); \
-    return fd; \
-  }
-OPEN(open)
-OPEN(open64)
+int decodes_slot(void) { return is_decoding() && is_loaded(); }
+void note_segment_present(uint64_t number) { unremove_segment(table->last_removed, number); }

@@ -22,7 +22,6 @@ from borealis_engine.host.account import Account, make_private
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.postgres import directory
 from borealis_engine.postgres.slots.library import NOTHING, SlotLibrary
-from borealis_engine.postgres.slots.segments import Segments
 from borealis_engine.postgres.slots.state_file import SlotState
 from borealis_engine.postgres.slots.store import StoredSlot, delete_slots, put_slot, read_slots
 from borealis_engine.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
@@ -89,9 +88,9 @@ class LastingSlots:
     ) -> None:
         self.library = library
         self.stored: dict[str, StoredSlot] = {}
+        self.unstored: Pin | None = None  # the oldest WAL that a temporary logical slot needs; the watch sets it
         self._sql_address, self._data, self._account = sql_address, data, account
         self._records = records
-        self._segments = Segments(sql_address, records, data, account)
         self._timeline = Epoch(0)  # the writer's own; 0 until `load`
         self._origin = self._failovers = 0
         self._has_rows = False  # as of the last `read`
@@ -110,6 +109,10 @@ class LastingSlots:
         lsn, name = min(needs, default=(Lsn(0), ""))
         return Pin(name=f"replication slot {name}", lsn=lsn) if lsn else None
 
+    def find_landing(self) -> Lsn:
+        """Return the checkpoint that ends the bridge over a major upgrade, if a slot needs that bridge; else 0."""
+        return Lsn(max((slot.landing for slot in self.stored.values()), default=0) if self.is_loaded else 0)
+
     def list_inherited(self) -> tuple[str, ...]:
         """Return the names of this cluster's slots that a replica could continue. A writer has none."""
         history = self._records.history
@@ -121,7 +124,7 @@ class LastingSlots:
 
     def serve(self) -> AbstractAsyncContextManager[None]:
         """Answer the library during a block."""
-        return serve_requests(self.library.socket, {"save": self._save, "drop": self._drop, "fetch": self._fetch})
+        return serve_requests(self.library.socket, {"save": self._save, "drop": self._drop})
 
     async def read(self, connection: Session, replayed: Lsn, *, has_rows: bool = True) -> None:
         """Read the rows on a replica. Replay had reached `replayed` before, so no later slot needs earlier mappings."""
@@ -189,10 +192,6 @@ class LastingSlots:
         """Keep the rows as they are during a block, which gets the number of transactions that have saved a slot."""
         async with self._lock:
             yield self._saves
-
-    async def _fetch(self, name: str) -> None:
-        landing = max((slot.landing for slot in self.stored.values()), default=0)
-        await self._segments.provide(name, landing=Lsn(landing))
 
     async def _save(self, name: str) -> None:
         try:

@@ -17,7 +17,7 @@ import psycopg
 
 from borealis_engine.contract.consumers import REPORTED_S, Consumers, SlotStatus
 from borealis_engine.contract.names import SUPERUSER
-from borealis_engine.contract.volume import Lsn, parse_lsn
+from borealis_engine.contract.volume import Lsn, Pin, parse_lsn
 from borealis_engine.postgres.extensions.parameters import PLUGINS, split_libraries
 from borealis_engine.postgres.settings import STANDBY_NAME, PostgresConfiguration
 from borealis_engine.postgres.slots.lasting import Inheritance, LastingSlots
@@ -45,6 +45,10 @@ _OF_USERS: Final = f"""
     select slot_name, coalesce(database, ''), coalesce(plugin, ''), active, wal_status = 'lost',
         coalesce(greatest(now - confirmed_flush_lsn, 0), 0)::bigint, coalesce(now - restart_lsn, 0)::bigint
     from pg_replication_slots, pg_current_wal_insert_lsn() now where slot_name <> '{STANDBY_NAME}' order by 1
+"""
+_OLDEST_TEMPORARY: Final = """
+    select slot_name, restart_lsn::text from pg_replication_slots s
+    where temporary and slot_type = 'logical' and restart_lsn is not null order by s.restart_lsn limit 1
 """
 _FREE: Final = """
     select pg_terminate_backend(active_pid, 2000) from pg_replication_slots
@@ -112,10 +116,14 @@ class Slots:
             self._replayed = parse_lsn(str(replayed or "0/0"))
             if not any_others:
                 self._seen = ()
+                if lasting:
+                    lasting.unstored = None
                 return
             await connection.execute(_END_FORBIDDEN)
             if not in_recovery:
                 await self._bound(connection)
+                if lasting:
+                    lasting.unstored = await _find_temporary_pin(connection)
             elif not self._configuration().urgent:
                 await _drop_all(connection)
 
@@ -196,6 +204,12 @@ class Slots:
     def _note_dropped(self, name: str, why: str) -> None:
         log.warning("replication slot %s is dropped: %s; see docs/guides/replication.md", name, why)
         self._dropped[name] = why, time.monotonic()
+
+
+async def _find_temporary_pin(connection: Session) -> Pin | None:
+    """Return the WAL that temporary slots need of the volume, since the writer's disk may evict it."""
+    found = await rows(connection, _OLDEST_TEMPORARY)
+    return next((Pin(name=f"replication slot {name}", lsn=parse_lsn(str(lsn))) for name, lsn in found), None)
 
 
 async def _create_own(connection: Session) -> None:

@@ -1,7 +1,8 @@
-"""Provides the segments of WAL that a slot needs and that a new writer does not have on its disk."""
+"""Provides the segments of WAL that a server has evicted, or that a slot needs from before the server's start."""
 
 import asyncio
 import os
+from collections.abc import Callable
 from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import Final
@@ -24,22 +25,25 @@ _FILL_PAGE: Final = f"""
 
 
 class Segments:
-    """The pg_wal of one writer. A checkpoint deletes each provided segment once no slot needs it."""
+    """The pg_wal of one server. A provided segment is evicted or removed like any other."""
 
     def __init__(self, sql_address: SqlAddress, records: RecordStream, data: Path, account: Account | None) -> None:
+        # Returns the checkpoint before which segments are a bridge (`formats.bridge`), or 0
+        self.find_landing: Callable[[], Lsn] = lambda: Lsn(0)
         self._sql_address = sql_address
         self._records = records
         self._folder = data / directory.WAL_DIRECTORY
         self._account = account
 
-    async def provide(self, name: str, *, landing: Lsn) -> None:
-        """Write a segment. Those before the checkpoint `landing` are a bridge (`formats.bridge`); 0 means none.
+    async def provide(self, name: str) -> None:
+        """Write a segment.
 
         The volume has one history, so the timeline in the name does not matter. Raise CommandFailed if the volume does
         not have the segment, and OSError if the disk is full.
         """
         size = self._records.log.alignment
         start = Lsn((int(name[8:16], 16) << 32) + int(name[16:], 16) * size)
+        landing = self.find_landing()
         bridge_end = Lsn(landing - landing % size)
         if start + size == bridge_end:
             await self._link_present(bridge_end)
@@ -57,8 +61,10 @@ class Segments:
     async def _fetch(self, name: str, start: Lsn) -> bytes:
         size = self._records.log.alignment
         content = bytearray()
+        records = self._records.fork()
+        records.whole = Lsn(start + size)  # otherwise each segment of a long record would be read up to that one's end
         try:
-            async with asyncio.timeout(FETCH_S), aclosing(self._records.fork().pieces(start)) as pieces:
+            async with asyncio.timeout(FETCH_S), aclosing(records.pieces(start)) as pieces:
                 async for piece in pieces:
                     content += piece.data[: size - len(content)]
                     if len(content) == size:
