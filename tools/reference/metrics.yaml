@@ -26,6 +26,7 @@ borealis_instance_compared_timestamp_seconds: with MySQL, not older than `boreal
 borealis_instance_connections: '`idle_in_transaction` short-lived'
 borealis_instance_connections_dropped_total: constant; see [unauthenticated connections](../design/security.md#unauthenticated-connections)
 borealis_instance_differing_tables: '0'
+borealis_instance_damaged_pages_total: '0'
 borealis_instance_durable_lsn: rises with writes
 borealis_instance_epoch: the same on all
 borealis_instance_evicted_pages_total: 'constant, or rises slowly; fast: the disk is much smaller than what is read'

@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 
 from borealis_engine.agent.cache_report import CacheReport
 from borealis_engine.agent.counters import Counters
+from borealis_engine.agent.damage import REPAIR, DamageRepair
 from borealis_engine.agent.replay.crashes import ReplayCrashes
 from borealis_engine.agent.replay.following import Following
 from borealis_engine.agent.replay.limits import LimitWatch
@@ -102,6 +103,7 @@ class Attachment:
         self.state = RoleState(on_change, self._note_ready)
         self.counters = Counters()
         self.cache_report = CacheReport(setup.data)
+        self.repair = DamageRepair(setup.run, self.counters, on_change)
         self.tuning = Tuning(engine, setup, settings or Settings(), purpose, self.counters.logins, on_change)
         self.counters.load.switch(on=self.tuning.wanted.insights)
         self.images = ImageClient(members, zone=identity.zone)
@@ -161,7 +163,7 @@ class Attachment:
             data_version=self.data_version,
             stale_plans=self._stale_plans,
             login_faults=tuning.logins.faults,
-            faults=describe_faults(),
+            faults=describe_faults() | ({REPAIR: self.repair.fault} if self.repair.fault else {}),
             protocol=PROTOCOL,
             log_versions=LOG_VERSIONS,
             message=self.state.message,
@@ -250,6 +252,7 @@ class Attachment:
             self.limits.refuse(replica, too_low)
         self.state.begin_step()
         self.accompany(_watch_for_branch(self, replica), *([self.limits.watch(replica)] if self._has_clients else []))
+        self.accompany(self.repair.watch(replica))
         if self._has_clients:  # the materializer's own last image keeps its log
             self.accompany(LogPin(self.images, replica.records, lambda: self._members.config).run())
         self.accompany(self.tuning.logins.watch_roles(replica.server), self._report_stale_plans(replica))
@@ -350,6 +353,7 @@ class Attachment:
         if self.replica is not None:
             await self.replica.aclose()
             _note_end(self, self.replica)
+            await self.repair.note_end(self.replica)
             await self.trash.put(self.replica.data)
         self._connections.close()
         self.replica, self.following, self._warm = None, Following(), False

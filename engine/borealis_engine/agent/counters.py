@@ -39,6 +39,7 @@ class Counters:
     def __init__(self) -> None:
         self.attachments = 0  # starts of a server on a new directory
         self.evicted_pages = 0  # taken off a disk that is smaller than the database
+        self.damaged_pages = 0  # found on the disk with a wrong checksum
         self.promotions = 0  # leaderships in which this instance became the writer
         self.leaderships_ended: Counter[Cause] = Counter()
         self.latency = Latency()

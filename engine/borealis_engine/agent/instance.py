@@ -110,6 +110,7 @@ class Instance:
             engine, setup, identity, members, images, branching, self.attachment.trash, on_change
         )
         self._resync = Resync(engine, setup, self.attachment, branching, on_change)
+        self.attachment.repair.end_writer = self._end_damaged
         self.departure = Departure(lambda: self.writing, on_change)
         self._returns = False  # a resynchronization has ended the last incarnation, so the next one campaigns at once
         self._borrower = Borrower(members, images, setup.data, on_change)
@@ -197,6 +198,11 @@ class Instance:
         self._wanted.clear()
         if self._leadership is not None:
             self._leadership.end("asked to resign", Cause.RESIGNED)
+
+    def _end_damaged(self, reason: str) -> None:
+        """End a writer whose directory is damaged, unless the other instances are about to get their pages from it."""
+        if (writing := self.writing) is not None and not (self._resync.is_running or self._backtracker.is_busy):
+            writing.leadership.end(reason, Cause.DAMAGED_PAGE)
 
     def want_backtrack(self, request: BacktrackRequest) -> bool:
         """Ask for a backtrack, whose progress the status shows. Return False if this instance cannot carry it out.

@@ -125,6 +125,7 @@ def _of_counters(counters: Counters) -> Iterator[Metric]:
     yield _counter(
         "attachments", "Times that the database server has started on a new data directory.", counters.attachments
     )
+    yield _counter("damaged_pages", "Pages that were found damaged on the instance's disk.", counters.damaged_pages)
     yield _counter(
         "evicted_pages", "Pages evicted from a disk that is smaller than the database.", counters.evicted_pages
     )

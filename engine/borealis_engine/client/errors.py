@@ -29,6 +29,7 @@ class Cause(StrEnum):
     NO_ROOM = "no-room"  # the storage nodes have no room for the log that the database wrote
     BACKTRACK = "backtrack"  # the database goes back to an earlier point
     PAUSED = "paused"  # a serverless cluster has had no session for long
+    DAMAGED_PAGE = "damaged-page"  # the writer gives up a data directory with a damaged page
     OTHER = "other"
 
 

@@ -50,6 +50,7 @@ from borealis_engine.mysql.sql.checksums import require_intact
 from borealis_engine.mysql.sql.passwords import has_password
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.mysql.sql.variables import Variables
+from borealis_engine.sql_engine.damage import DamageReports
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY, ServerCertificate
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
@@ -87,6 +88,7 @@ class MysqlServer:
     ) -> None:
         self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
         self.working_space = settings.measure_working_space(setup.place, configuration)
+        self.damage = DamageReports()
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
         self.replay_failure = ""  # mysqld outlives a transaction that fails
         self.crash_report = ""

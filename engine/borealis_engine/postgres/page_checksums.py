@@ -2,7 +2,7 @@
 
 A page that has rotted on an instance's disk must not replace a good one of the volume. PostgreSQL writes a checksum
 into each page of a relation (storage/checksum_impl.h): 32 sums in the manner of FNV-1a, one for each column of 32-bit
-words, folded into one, mixed with the block number, and reduced to 1..65535. New pages have none.
+words, folded into one, mixed with the block number, and reduced to 1..65535. New pages have none, and are all zeros.
 """
 
 import ctypes
@@ -30,7 +30,10 @@ def find_wrong_checksum(pages: bytes, first: int) -> int | None:
         return None if index < 0 else index
     for index in range(count):
         page = pages[index * PAGE : (index + 1) * PAGE]
-        if page[14:16] != b"\0\0" and sum_page(page, first + index) != int.from_bytes(page[8:10], "little"):
+        if page[14:16] == b"\0\0":
+            if any(page):
+                return index
+        elif sum_page(page, first + index) != int.from_bytes(page[8:10], "little"):
             return index
     return None
 

@@ -29,6 +29,7 @@ from borealis_engine.postgres.amcheck import require_intact
 from borealis_engine.postgres.audit.collector import Collector, choose_audit_library
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.configuration_file import ConfigurationFile
+from borealis_engine.postgres.damage import find_invalid_pages
 from borealis_engine.postgres.extensions.descriptions import find_installation
 from borealis_engine.postgres.extensions.parameters import list_replay_libraries
 from borealis_engine.postgres.hba import report_plaintext
@@ -54,6 +55,7 @@ from borealis_engine.postgres.sql.master_role import has_password
 from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
 from borealis_engine.postgres.writer_rules import WriterRules, preload
 from borealis_engine.service.backoff import Backoff
+from borealis_engine.sql_engine.damage import DamageReports
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
@@ -93,6 +95,7 @@ class PostgresServer:
         self.stale_plan = asyncio.Event()
         self.replay_failure, self._limits = "", Limits(data)
         self.crash_report = ""
+        self.damage = DamageReports()
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._binaries, self._setup, self._data, self._consistent = binaries, setup, data, image.end
         self._postmaster: Postmaster | None = None  # None until `start`
@@ -186,6 +189,8 @@ class PostgresServer:
             self.replay_failure = redo_failure.reason
             crash.read(text)
             wal.full_disk.read(text)
+            for page in find_invalid_pages(text, self._data):
+                self.damage.add(page)
             self.crash_report = crash.text
             if self._promotion is None or not self._promotion.begun:
                 self._limits.note_text(text)
@@ -295,7 +300,7 @@ class PostgresServer:
         return await recovery.shut_down(self.process, self._data)
 
     def _spawn(self, arguments: Sequence[str], variables: Mapping[str, str], on_text: Callable[[str], object]) -> None:
-        """Start the postmaster. One that has a lease may become the writer, so the library enforces a writer's rules."""
+        """Start the postmaster. One that has a lease may become the writer, so it gets a writer's rules."""
         loop, setup, given_up = asyncio.get_running_loop(), self._setup, asyncio.Event()
         rules = WriterRules(setup.run) if shared_lease.VARIABLE in variables else None
         is_recovering = self.file.current.purpose is Purpose.RECOVERY and LIBRARY.exists()  # for `with_transaction_id`

@@ -19,6 +19,7 @@ from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.process import ServerProcess
 from borealis_engine.images.still_point import StillPoint
+from borealis_engine.sql_engine.damage import DamageReports
 from borealis_engine.sql_engine.promotion import Promotion
 from borealis_engine.sql_engine.setup import ServerConfiguration
 from borealis_engine.sql_engine.values import (
@@ -37,6 +38,7 @@ class Server(Protocol):
     """One server. Its coroutines raise ServerDied if it has ended or does not answer."""
 
     crash_report: str  # the server's own message about a crash; empty if it has logged none
+    damage: DamageReports  # gets the pages that the server's log calls damaged
 
     @property
     def process(self) -> ServerProcess:

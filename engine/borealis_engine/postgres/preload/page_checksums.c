@@ -32,7 +32,8 @@ long borealis_find_damaged(const uint8_t *pages, long count, uint32_t first, con
     memcpy(words, pages + at * PAGE, PAGE);
     memcpy(&written, (uint8_t *)words + 8, 2);
     memcpy(&upper, (uint8_t *)words + 14, 2);
-    if (!upper) continue; /* a new page: PostgreSQL has not written anything there */
+    if (!upper && (words[0] || memcmp(words, words + 1, PAGE - 4))) return at;
+    if (!upper) continue; /* a new page, which is all zeros */
     memset((uint8_t *)words + 8, 0, 2);
     if ((sum_page(words, seeds) ^ (first + (uint32_t)at)) % 65535 + 1 != written) return at;
   }

@@ -12,7 +12,7 @@ from borealis_engine.contract import names
 from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import Role
 from borealis_engine.postgres.binaries import find_binaries
-from borealis_engine.postgres.sql.session import SqlAddress, rows, session
+from borealis_engine.postgres.sql.session import SqlAddress, session
 from borealis_engine.sql_engine.setup import MIB
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
@@ -33,11 +33,11 @@ STEP = 8  # MiB of WAL in one commit
 FILL = f"select count(pg_logical_emit_message(false, 'p', repeat('x', {MIB}))) from generate_series(1, {STEP})"
 
 
-async def administer(agent: Agent, statement: str) -> list[tuple[object, ...]]:
+async def administer(agent: Agent, statement: str) -> None:
     sockets = str(agent.directory / f"run-{agent.number}")
     address = SqlAddress(sockets=sockets, port=POSTGRESQL.port, major=find_binaries(os.environ).major)
     async with session(address) as connection:
-        return await rows(connection, statement)
+        await connection.execute(statement)
 
 
 async def shows(agent: Agent, query: str, expected: object) -> None:

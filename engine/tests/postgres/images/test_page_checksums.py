@@ -36,6 +36,7 @@ def test_a_changed_byte_a_moved_page_and_another_segment_are_noticed(
     assert FILES.find_damaged(f"{name}.1", 0, pages) == 0
     assert FILES.find_damaged("pg_xact/0000", 0, spoilt) is None
     assert FILES.find_damaged(name, 0, bytes(PAGE)) is None  # a new page
+    assert FILES.find_damaged(name, 0, bytes(PAGE - 1) + b"?") == 0
     second = bytearray(pages[PAGE : 2 * PAGE])
     second[8:10] = sum_page(bytes(second), 131072).to_bytes(2, "little")
     assert FILES.find_damaged(f"{name}.1", 0, bytes(second)) is None

@@ -1,0 +1,41 @@
+"""The pages that a server's log calls damaged. A user can forge such a message, so `agent.damage` checks each page."""
+
+from collections import deque
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Final
+
+MOST: Final = 256  # reports that wait; a scan of a damaged file may cause thousands
+
+
+class Harm(Enum):
+    """What a damaged page means for the database."""
+
+    LOGGED = auto()  # statements fail, and the volume has the page
+    UNLOGGED = auto()  # statements fail, and no other instance has the page
+    NONE = auto()  # the server rebuilds the page
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DamagedPage:
+    """One page of the server, which has one or more pages of `proto.pages.PAGE` bytes."""
+
+    path: str  # relative to the data directory
+    offset: int
+    size: int
+    harm: Harm = Harm.LOGGED
+
+
+class DamageReports:
+    """Passes reports from the thread that reads the server's log to the agent."""
+
+    def __init__(self) -> None:
+        self._waiting = deque[DamagedPage](maxlen=MOST)
+
+    def add(self, page: DamagedPage) -> None:
+        """Report a page. Any thread may call this."""
+        self._waiting.append(page)
+
+    def take(self) -> set[DamagedPage]:
+        """Return the pages that were reported since the last call."""
+        return {self._waiting.popleft() for _ in range(len(self._waiting))}
