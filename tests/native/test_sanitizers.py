@@ -36,6 +36,7 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
         STACKED,
         "agent/test_agent_failover.py::test_a_writer_is_never_far_ahead_of_the_volume",
         "postgres/preload/test_writer_rules.py",
+        "postgres/log/test_wal_cache.py",
         "postgres/images/test_page_checksums.py",
         "agent/postgres/test_agent_slots.py::"
         "test_a_slot_survives_a_kill_without_readers_and_a_failover_far_behind_its_consumer",
