@@ -110,7 +110,7 @@ class Instance:
             engine, setup, identity, members, images, branching, self.attachment.trash, on_change
         )
         self._resync = Resync(engine, setup, self.attachment, branching, on_change)
-        self.attachment.repair.end_writer = self._end_damaged
+        self.attachment.repair.end_writer = partial(_end_damaged, self, self._resync, self._backtracker)
         self.departure = Departure(lambda: self.writing, on_change)
         self._returns = False  # a resynchronization has ended the last incarnation, so the next one campaigns at once
         self._borrower = Borrower(members, images, setup.data, on_change)
@@ -198,11 +198,6 @@ class Instance:
         self._wanted.clear()
         if self._leadership is not None:
             self._leadership.end("asked to resign", Cause.RESIGNED)
-
-    def _end_damaged(self, reason: str) -> None:
-        """End a writer whose directory is damaged, unless the other instances are about to get their pages from it."""
-        if (writing := self.writing) is not None and not (self._resync.is_running or self._backtracker.is_busy):
-            writing.leadership.end(reason, Cause.DAMAGED_PAGE)
 
     def want_backtrack(self, request: BacktrackRequest) -> bool:
         """Ask for a backtrack, whose progress the status shows. Return False if this instance cannot carry it out.
@@ -479,3 +474,9 @@ class Instance:
         cause = Cause.RESIGNED if isinstance(error, OtherVersion) else getattr(error, "cause", Cause.OTHER)
         self._failures.note_end(str(error), cause, served=False)
         self._state.become(Role.READER if replica else Role.STARTING, str(error))
+
+
+def _end_damaged(instance: Instance, resync: Resync, backtracker: Backtracker, reason: str) -> None:
+    """End a writer whose directory is damaged, unless a resynchronization or a backtrack is under way."""
+    if (writing := instance.writing) is not None and not (resync.is_running or backtracker.is_busy):
+        writing.leadership.end(reason, Cause.DAMAGED_PAGE)
