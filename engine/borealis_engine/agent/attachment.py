@@ -260,6 +260,7 @@ class Attachment:
         name = "0" if isinstance(image, InitialImage) else image.name[:12]
         log.info("attached in %.2f s from image %s", time.monotonic() - began, name, extra={"lsn": image.log_start})
         self.counters.attachments += 1
+        self.counters.follow_cache(replica.cache)
         return replica
 
     async def while_closed(self, reason: str) -> None:
@@ -357,6 +358,7 @@ class Attachment:
             await self.trash.put(self.replica.data)
         self._connections.close()
         self.replica, self.following, self._warm = None, Following(), False
+        self.counters.follow_cache(None)
         self.serving.clear()
         self.tuning.forget()
 

@@ -8,6 +8,7 @@ from borealis_engine.agent.load.history import LoadHistory
 from borealis_engine.client.errors import Cause
 from borealis_engine.client.log.latency import Latency
 from borealis_engine.host.errors import ServerDied, StatementFailed
+from borealis_engine.images.cache.page_cache import PageCache
 from borealis_engine.logins.attempts import LoginCounters
 from borealis_engine.service.accept_limiter import Drop
 from borealis_engine.service.grid import sleep_on_grid
@@ -38,8 +39,9 @@ class Counters:
 
     def __init__(self) -> None:
         self.attachments = 0  # starts of a server on a new directory
-        self.evicted_pages = 0  # taken off a disk that is smaller than the database
         self.damaged_pages = 0  # found on the disk with a wrong checksum
+        self._cache: PageCache | None = None  # of the present data directory
+        self._evicted_before = 0  # pages of earlier ones
         self.promotions = 0  # leaderships in which this instance became the writer
         self.leaderships_ended: Counter[Cause] = Counter()
         self.latency = Latency()
@@ -49,9 +51,15 @@ class Counters:
         self.load = LoadHistory()  # of the last minutes
         self.dropped: Counter[Drop] = Counter()  # connections to the agent's ports that were dropped
 
-    def evict(self, pages: int) -> None:
-        """Count pages that were taken off the disk."""
-        self.evicted_pages += pages
+    @property
+    def evicted_pages(self) -> int:
+        """Return how many pages were taken off the disk."""
+        return self._evicted_before + (self._cache.usage.evicted_pages if self._cache else 0)
+
+    def follow_cache(self, cache: PageCache | None) -> None:
+        """Count with the cache of a new data directory."""
+        self._evicted_before = self.evicted_pages
+        self._cache = cache
 
     def drop(self, reason: Drop) -> None:
         """Count a dropped connection to the agent's ports."""

@@ -12,7 +12,6 @@ from borealis_engine.agent.load.sampler import sample_sessions
 from borealis_engine.agent.replica import Replica
 from borealis_engine.client.members import Members
 from borealis_engine.contract.status import Role
-from borealis_engine.images.lazy.page_eviction import PageEviction
 from borealis_engine.images.lazy.page_filling import warm_up
 from borealis_engine.sql_engine.engine import SqlEngine
 
@@ -29,8 +28,6 @@ def start_replica_tasks(
     attachment.accompany(sample_sessions(engine, server, counters.load))
     if faults is None:
         return
-    if faults.evicts:
-        attachment.accompany(PageEviction(faults, lambda: server.working_space, counters.evict, server.stop).run())
 
     async def warm() -> None:
         if active is not None:

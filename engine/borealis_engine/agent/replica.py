@@ -18,6 +18,7 @@ from borealis_engine.core.messages import History
 from borealis_engine.host.account import make_private
 from borealis_engine.host.directories import discard, make_empty
 from borealis_engine.host.errors import AttachFailed, ServerDied
+from borealis_engine.images.cache.page_cache import PageCache
 from borealis_engine.images.changed_files import ChangedFiles
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.extraction import OnProgress
@@ -27,7 +28,7 @@ from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.proto.engine_tag import explain_mismatch
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.server import WhileClosed
-from borealis_engine.sql_engine.setup import InstanceSetup, ServerConfiguration
+from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
 
 DEFAULT: Final = ServerConfiguration()
 server_log = logging.getLogger("postgres")  # the name is the same for every engine: users filter their logs by it
@@ -64,16 +65,22 @@ class Replica:
         self.server = engine.make_server(setup, configuration, data=self.data, image=image, records=self.records)
         self.directory: DataDirectory | None = None  # None until `lay_out`
         self.changes: ChangedFiles | None = None  # None until `note_changes`
+        self._has_clients = configuration.purpose is Purpose.CLIENTS
         self._on_progress = on_progress
-        self._stack = AsyncExitStack()  # ends the serving of missing pages, and deletes the notes of changes
+        self._stack = AsyncExitStack()  # closes the cache, and deletes the notes of changes
+
+    @property
+    def cache(self) -> PageCache | None:
+        """Return the cache of the directory. It is None until `lay_out`, and without the preloaded library."""
+        return self.directory.cache if self.directory else None
 
     @property
     def faults(self) -> PageFaults | None:
-        """Return what fetches the missing pages. It is None if the directory is whole, or not laid out yet."""
+        """Return what fetches the missing pages, or None if there is no cache."""
         return self.directory.faults if self.directory else None
 
-    async def lay_out(self, *, stays_sparse: bool = False) -> DataDirectory:
-        """Create the directory from the image. With `stays_sparse`, no disk space is reserved for missing pages.
+    async def lay_out(self) -> DataDirectory:
+        """Create the directory from the image.
 
         Raise AttachFailed if the image is of another engine or version, or the disk does not take it.
         """
@@ -88,13 +95,15 @@ class Replica:
                 engine.files,
                 sockets=setup.run,
                 working_space=self.server.working_space,
-                stays_sparse=stays_sparse,
+                store=setup.open_spill(None),
                 on_progress=self._on_progress,
             )
             await asyncio.to_thread(self.server.complete_directory)
         except OSError as error:
             raise AttachFailed(f"the data directory cannot be written: {error}") from error
         self.directory = directory
+        if directory.cache is not None:
+            self._stack.push_async_callback(directory.cache.aclose)
         return directory
 
     async def note_changes(self) -> Mapping[str, str]:
@@ -104,7 +113,7 @@ class Replica:
         self._stack.push_async_callback(asyncio.to_thread, shutil.rmtree, scratch, ignore_errors=True)
         try:
             make_private(scratch, self.setup.account)
-            self.changes = await asyncio.to_thread(ChangedFiles, self.directory, scratch)
+            self.changes = await ChangedFiles.follow(self.directory, scratch)
         except OSError as error:
             raise AttachFailed(f"the data directory cannot be written: {error}") from error
         return self.changes.notes.environment
@@ -118,7 +127,8 @@ class Replica:
     ) -> None:
         """Create the directory unless `lay_out` has, and start the server. `Server.start` has arguments and errors."""
         directory, program = self.directory or await self.lay_out(), self.engine.program
-        for_pages = await self._stack.enter_async_context(directory.serve_pages(program, self.setup.account))
+        serving = directory.serve_pages(program, self.setup.account, halt=self.server.stop, is_writer=self._is_writer)
+        for_pages = await self._stack.enter_async_context(serving)
         variables = {**(environment or {}), **for_pages}
         if variables:  # all of them are for preloaded libraries
             require_wrapped(program)
@@ -144,3 +154,6 @@ class Replica:
         """Do what `aclose` does, and delete the directory. A second call does nothing."""
         await self.aclose()
         await asyncio.to_thread(discard, self.data)
+
+    def _is_writer(self) -> bool:
+        return self._has_clients and self.server.promotion.begun

@@ -8,35 +8,34 @@ Invariant: an image is encrypted as a whole or not at all. A capture with keys n
 
 import asyncio
 import os
-from collections.abc import Callable, Iterable, Mapping
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
-from itertools import accumulate
+from operator import itemgetter
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.encryption.ring import KeyRing
-from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.blob_cipher import BlobEncryptor, seal_manifest
 from borealis_engine.images.blob_usage import BlobUsage, find_used, find_whole
 from borealis_engine.images.blob_writer import BlobWriter
-from borealis_engine.images.changes import ALL, ChangedPages, find_changes, settle
+from borealis_engine.images.changes import ChangedPages, find_changes, find_different, settle
 from borealis_engine.images.extraction import select_files
 from borealis_engine.images.file_listing import FileTimes, ImageFiles, find_files
 from borealis_engine.images.file_rules import FileRules
-from borealis_engine.images.image_reader import Read, Stretch, find_placements, read_tree, visit_pages
+from borealis_engine.images.image_reader import Read, Stretch, read_tree, visit_pages
 from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
 from borealis_engine.images.spool import SendBlob, Spool
 from borealis_engine.images.tree_writer import TreeWriter
 from borealis_engine.images.write_notes import WriteNotes, WrittenPages
 from borealis_engine.proto.manifest import ImagePoint, Manifest, render_manifest
-from borealis_engine.proto.pages import PAGE
-from borealis_engine.proto.tree import FileTree, LargeFile, count_extents
+from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE
+from borealis_engine.proto.tree import FileTree, LargeFile
 
 # An image may rewrite so many bytes of half-empty blobs, plus as many as the last image has written
 EMPTY_AT_LEAST: Final = 64 << 20
-TIDY_SHARE: Final = 1 / 4  # share of the free disk for missing pages that move out of such blobs
+COMPARED_AT_ONCE: Final = 2  # layers; each occupies a thread of the event loop while it waits for spilled pages
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,7 +65,7 @@ class Capture:
         """Create it before the server starts in `data`, or pass the settled times of that moment as `extracted`.
 
         `base` is the tree of the image that `data` was extracted from. Without it, the first image has every page
-        and borrows no blob; missing pages are fetched for it. `spool` is a directory for blobs, and is emptied. The
+        and borrows no blob; missing pages are read for it. `spool` is a directory for blobs, and is emptied. The
         server is started with `notes.environment`. Without `notes`, changed files are copied whole.
 
         With `keys` the images are encrypted, and a plain `base` counts as none. Without them, an encrypted `base` is
@@ -78,11 +77,15 @@ class Capture:
         self._keys = keys
         self._key_names = dict(base.decryptor.names) if base and base.decryptor else {}  # by blob, of the last image
         self._data, self._spool, self._notes, self._lazy = data, Spool(spool), notes, lazy
-        self._rules, self._base = rules, base
+        self._rules = rules
+        source, inodes = lazy.find_source() or (None, {})
+        self._foreign = None if base else source  # an image whose blobs may not be named
+        self._inodes = inodes if source is base else {}  # of the last image's files, by path
         self._tree = base or FileTree()  # of the last image
         self._loan = self._tree.loan
-        found = (find_files(data, rules).files if extracted is None else extracted) if base else {}
-        same = self._without_fetches({path: times for path, times in found.items() if path in self._tree.files})
+        if extracted is None:
+            extracted = find_files(data, rules, lazy).files if base else {}
+        same = {path: times for path, times in extracted.items() if path in self._tree.files}
         self._times = settle(same)  # of the files as the last image has them
         self._usage = BlobUsage(self._tree.blobs)
         self._count_used(self._tree.files)
@@ -106,24 +109,20 @@ class Capture:
         in half-empty blobs is written anew. `send` is that of `BlobWriter`.
         """
         largest_blob = self._spool.limit_blob(largest_blob)
-        if self._frozen is None:
-            self._lazy.fetch_moved()
         written = self._notes.read() if self._notes and self._notes.used else None
-        if written is None or written.full:
-            self.copy_whole(*self._lazy.paths)
-        if self._lazy.paths and self._lazy.is_complete():
-            self._trust_times(written)
         seen = self._list_files()
         times = settle(seen.files)  # before the copy: so a later write shows in the times
         emptied = self._dropped.intersection(self._usage.sizes)
-        emptied |= self._choose_emptied(largest_blob) if tidy else frozenset()
+        if tidy:
+            emptied |= self._usage.choose_emptied(budget=EMPTY_AT_LEAST + self._written, largest=largest_blob)
         writer = BlobWriter(self._spool, largest_blob, None if self._keys is None else BlobEncryptor(self._keys), send)
         try:
             changes = find_changes(self._times, seen.files, written)
-            for path in self._lazy.paths & changes.keys() & self._tree.files.keys():
-                changes[path] = self._without_missing(path, changes[path])
+            for path in changes:
+                if (inode := seen.files[path].inode) == self._inodes.get(path):
+                    changes[path] = self._without_unchanged(inode, changes[path])
             moving = {user for user in self._usage.users(emptied) if isinstance(user, str)} & seen.files.keys()
-            trees = TreeWriter(self._data, self._rules, self._tree, seen, writer, self._fetch)
+            trees = TreeWriter(self._data, self._rules, self._tree, seen, writer, self._lazy)
             tree = trees.write(changes, emptied, moving)
             _require_same(seen, self._list_files())
             self._require_same_marks(written, seen)
@@ -132,6 +131,7 @@ class Capture:
             raise
         self._adopt(tree, {*changes, *moving}, writer.blobs)
         self._times = times
+        self._inodes = {path: each.inode for path, each in seen.files.items()}
         if self._notes:
             self._notes.clear()
         manifest = self._make_manifest(replace(point, size=sum(times.size for times in seen.files.values())), writer)
@@ -144,24 +144,15 @@ class Capture:
 
         From now on a file may change only if `copy_whole` is called for it afterwards.
         """
-        self._lazy.fetch_moved()
-        self._frozen = find_files(self._data, self._rules)
+        self._frozen = find_files(self._data, self._rules, self._lazy)
 
     def follow_links(self, data: Path) -> None:
         """Make further images of another directory, in which unchanged files are hard links at the same paths.
 
-        Any other file there is new, whatever its path. The old directory has to stay, since missing pages are fetched
-        into it. No server may run in either. This blocks.
+        Any other file there is new, whatever its path. The old directory has to stay, since it has the map of the
+        missing pages. No server may run in either.
         """
-        lazy, linked = self._lazy, set[str]()
-        for path in lazy.paths:
-            old, new = _find_status(self._data / path), _find_status(data / path)
-            if old and new and old.st_ino == new.st_ino:
-                linked.add(path)
-            elif old and old.st_nlink > 1:  # it is linked at another path, where its holes would count as zeros
-                for extent in range(count_extents(old.st_size)):
-                    lazy.fetch(path, extent, ALL)
-        self._data, self._lazy = data, replace(lazy, paths=frozenset(linked), fetch_moved=COMPLETE.fetch_moved)
+        self._data = data
 
     def keep_only(self, blobs: frozenset[str]) -> None:
         """Have images name no other blobs of the base than these. No page may be missing in the directory."""
@@ -172,19 +163,24 @@ class Capture:
         self._spool.remove(captured.sizes)
 
     def renew(self) -> "Capture":
-        """Return a successor whose first image copies every page that is on the disk. Do not use this one again."""
-        successor = partial(Capture, self._data, self._spool.folder, self._rules, notes=self._notes, keys=self._keys)
-        if self._lazy.is_complete():
-            return successor()
-        if self._base is None:
-            return successor(lazy=self._lazy)
-        # Only the image that the directory came from has the missing pages
-        renewed = successor(base=self._base, lazy=self._lazy)
-        renewed.copy_whole(*self._base.files)
-        return renewed
+        """Return a successor whose first image copies every page that is here or spilled.
+
+        Do not use this one again. The other pages keep the blobs of the image from which they come.
+        """
+        source, _ = self._lazy.find_source() or (None, {})
+        return Capture(
+            self._data,
+            self._spool.folder,
+            self._rules,
+            base=None if source is self._foreign else source,
+            notes=self._notes,
+            lazy=self._lazy,
+            keys=self._keys,
+            extracted={},
+        )
 
     def copy_whole(self, *paths: str) -> None:
-        """Have the next image copy all pages of these files that are on the disk, changed or not."""
+        """Have the next image copy all pages of these files that are here or spilled, changed or not."""
         for path in paths:
             self._times.pop(path, None)
             if self._frozen is not None and path in self._frozen.files:
@@ -200,62 +196,19 @@ class Capture:
         self._key_names = {blob: names[blob] for blob in blobs}
         return seal_manifest(manifest, self._key_names, self._keys)
 
-    def _choose_emptied(self, largest_blob: int) -> frozenset[str]:
-        """Return the blobs to tidy, as far as the disk has space for their missing pages.
-
-        These pages are fetched into their files, where they may take a hundred times as much space as in a blob.
-        """
-        wanted = self._usage.choose_emptied(budget=EMPTY_AT_LEAST + self._written, largest=largest_blob)
-        files = {path: self._tree.files[path] for path in self._lazy.paths & self._usage.users(wanted)}
-        needs = dict.fromkeys(wanted, 0)
-        for each in find_placements(replace(self._tree, files=files)):
-            if (blob := each.layer.piece.blob) in needs:
-                needs[blob] += (each.live & self._lazy.missing(each.path, each.extent)).bit_count() * PAGE
-        blobs, space = sorted(needs, key=needs.__getitem__), DiskSpace.of(self._data).spare * TIDY_SHARE
-        totals = accumulate(needs[blob] for blob in blobs)
-        return frozenset(blob for blob, total in zip(blobs, totals, strict=True) if total <= space)
-
-    def _find_files(self) -> ImageFiles:
-        """Return a listing that the caller may change."""
-        frozen = self._frozen
-        return replace(frozen, files=dict(frozen.files)) if frozen else find_files(self._data, self._rules)
-
     def _list_files(self) -> ImageFiles:
-        seen = self._find_files()
-        self._without_fetches(seen.files)
-        return seen
+        frozen = self._frozen
+        return replace(frozen, files=dict(frozen.files)) if frozen else find_files(self._data, self._rules, self._lazy)
 
-    def _without_fetches(self, files: dict[str, FileTimes]) -> dict[str, FileTimes]:
-        """Erase the times of lazy files, which each fetch changes."""
-        for path in self._lazy.paths & files.keys():
-            files[path] = FileTimes(*files[path][:2], changed_ns=0)
-        return files
-
-    def _trust_times(self, written: WrittenPages | None) -> None:
-        """Detect changes of lazy files by their times from now on, because no fetch changes those any more.
-
-        A file with write marks keeps its old time, and so still looks changed. Otherwise its changes would be lost if
-        this capture fails and the next one finds the table of marks full.
-        """
-        files = self._find_files().files
-        for path in self._lazy.paths & self._times.keys() & files.keys():
-            if written and not written.knows(files[path].inode):
-                self._times[path] = self._times[path]._replace(changed_ns=files[path].changed_ns)
-        self._lazy = COMPLETE
-
-    def _without_missing(self, path: str, changed: ChangedPages) -> ChangedPages:
-        """Return the changed pages that are on the disk. A missing page is the same as in the last image."""
-        return lambda extent: changed(extent) & ~self._lazy.missing(path, extent)
+    def _without_unchanged(self, inode: int, changed: ChangedPages) -> ChangedPages:
+        """Leave out the pages that only an image has. The last image, which had this file, has them as well."""
+        return lambda extent: changed(extent) & ~self._lazy.find_unchanged(inode, extent)
 
     def _require_same_marks(self, before: WrittenPages | None, seen: ImageFiles) -> None:
-        """Raise CaptureFailed if the server has written further pages, which the times of lazy files do not show."""
+        """Raise CaptureFailed if the server has written further pages, which the times of tracked files do not show."""
         inodes = (times.inode for times in seen.files.values())
         if self._notes and before and before.differs(self._notes.read(), inodes):
             raise CaptureFailed("a file changed while an image was made")
-
-    def _fetch(self, path: str, extent: int, pages: int) -> None:
-        if path in self._lazy.paths:
-            self._lazy.fetch(path, extent, pages)
 
     def _adopt(self, tree: FileTree, written: Iterable[str], sizes: Mapping[str, int]) -> None:
         """Take over the tree of a new image, in which `written` are the files that changed."""
@@ -278,19 +231,9 @@ class Capture:
         usage.forget_unused()
 
 
-def _find_status(path: Path) -> os.stat_result | None:
-    try:
-        return os.stat(path)
-    except FileNotFoundError:
-        return None
-
-
 def _require_same(before: ImageFiles, after: ImageFiles) -> None:
     """Raise CaptureFailed if a file changed between two listings."""
-    if before != after:
-        paths = {
-            path for path, _ in before.files.items() ^ after.files.items()
-        } | before.directories ^ after.directories
+    if paths := find_different(before.files, after.files) | before.directories ^ after.directories:
         raise CaptureFailed(f"{min(paths)} changed while an image was made")
 
 
@@ -305,32 +248,44 @@ async def compare(
 ) -> tuple[str, ...]:
     """Return the differences between an image and a directory in which nothing writes, one line for each file.
 
-    The content of those files is compared whose path is `wanted`, apart from missing pages. Raise ManifestMalformed
-    if the image is malformed.
+    The content of those files is compared whose path is `wanted`, apart from pages that only an image has. Raise
+    ManifestMalformed if the image is malformed.
     """
     tree = await read_tree(manifest, read, keys)
-    differences = await asyncio.to_thread(_compare_listings, tree, data, rules)
+    seen = await asyncio.to_thread(find_files, data, rules)
+    differences = await asyncio.to_thread(_compare_listings, tree, seen)
 
     def compare_pages(path: str, stretches: Iterable[Stretch]) -> None:
-        if path not in differences:
-            with (data / path).open("rb", buffering=0) as file:
-                for offset, content in stretches:
-                    here = os.pread(file.fileno(), len(content), offset)
-                    if content[: len(here)] != here:
-                        differences[path] = f"pages from {offset // PAGE} on differ"
+        if (offset := _find_difference(list(stretches), data / path, lazy)) is not None:
+            differences.setdefault(path, f"pages from {offset // PAGE} on differ")
 
-    compared = await asyncio.to_thread(select_files, tree, lambda file: wanted(file.path))
-    extents = ((path, n) for path in lazy.paths & compared.keys() for n in range(count_extents(compared[path].size)))
-    holes = await asyncio.to_thread(lambda: {extent: lazy.find_holes(*extent) for extent in extents})
+    def find_unchanged(path: str, extent: int) -> int:
+        return lazy.find_unchanged(seen.files[path].inode, extent)
+
+    compared = await asyncio.to_thread(
+        select_files, tree, lambda file: wanted(file.path) and file.path not in differences
+    )
     await visit_pages(
-        replace(tree, files=compared), read, compare_pages, lambda pages: None, lambda *at: holes.get(at, 0)
+        replace(tree, files=compared), read, compare_pages, lambda pages: None, find_unchanged, COMPARED_AT_ONCE
     )
     return tuple(f"{path}: {differences[path]}" for path in sorted(differences))
 
 
-def _compare_listings(tree: FileTree, data: Path, rules: FileRules) -> dict[str, str]:
+def _find_difference(stretches: Sequence[Stretch], path: Path, lazy: LazyFiles) -> int | None:
+    """Return the offset of the first stretch that a file has otherwise, or None. All are of one extent."""
+    extent = stretches[0][0] // EXTENT
+    pages = sum(((1 << len(content) // PAGE) - 1) << offset // PAGE % EXTENT_PAGES for offset, content in stretches)
+    runs = lazy.read(path, extent, pages)
+    for offset, content in stretches:
+        start, run = runs[bisect_right(runs, offset, key=itemgetter(0)) - 1]
+        here = run[offset - start : offset - start + len(content)]
+        if content[: len(here)] != here:
+            return offset
+    return None
+
+
+def _compare_listings(tree: FileTree, seen: ImageFiles) -> dict[str, str]:
     """Return by path how the names and sizes in an image differ from those in a directory."""
-    seen = find_files(data, rules)
     alone = (tree.directories ^ seen.directories) | (tree.files.keys() ^ seen.files.keys())
     differences = dict.fromkeys(alone, "only the image or only the directory has it")
     for path in tree.files.keys() & seen.files.keys():

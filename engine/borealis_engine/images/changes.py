@@ -1,7 +1,7 @@
 """Finds what changed in a data directory since the last image, by the times of files and by write marks.
 
 A file with new times is copied whole, unless marks say which of its pages were written. So without the library that
-makes the marks, images are correct and cost more.
+makes the marks, images are correct and cost more. The times of a tracked file say nothing, so only its marks count.
 """
 
 import time
@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
 from borealis_engine.images.file_listing import FileTimes
+from borealis_engine.images.lazy.missing_pages import ALL
 from borealis_engine.images.write_notes import WrittenPages
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
 
 ChangedPages: TypeAlias = Callable[[int], int]  # from the number of an extent to its changed pages, as bits
-ALL: Final = (1 << EXTENT_PAGES) - 1
 TICK_NS: Final = 20_000_000  # the longest tick of the clock that dates files
 _COARSE: Final = 5  # CLOCK_REALTIME_COARSE (linux/time.h), which dates files
 
@@ -26,12 +26,23 @@ def find_changes(
     return {path: changed for path, changed in found.items() if changed is not None}
 
 
+def find_different(before: Mapping[str, FileTimes], now: Mapping[str, FileTimes]) -> set[str]:
+    """Return the paths of the files that two listings show to have changed."""
+    differing = {path for path, _ in before.items() ^ now.items()}
+    return {path for path in differing if not (path in before and path in now and _looks_same(before[path], now[path]))}
+
+
+def _looks_same(before: FileTimes, now: FileTimes) -> bool:
+    has_times = before.has_time and now.has_time
+    return before == now if has_times else (before.inode, before.size) == (now.inode, now.size)
+
+
 def _compare(before: FileTimes | None, now: FileTimes, written: WrittenPages | None) -> ChangedPages | None:
-    marked = written is not None and written.knows(now.inode)
-    if before == now and not marked:
-        return None
-    if before is None or before.inode != now.inode or written is None or not marked:
+    if before is None or before.inode != now.inode:
         return lambda extent: ALL
+    if written is None or not written.knows(now.inode):
+        has_evidence = (before.has_time and now.has_time) or (written is not None and not written.full)
+        return None if has_evidence and _looks_same(before, now) else lambda extent: ALL
     if now.size <= before.size:
         return lambda extent: written.of(now.inode, extent)
     end = before.size // PAGE  # a file may grow without a write

@@ -1,4 +1,4 @@
-"""A data directory that was extracted from an image, and the source of the pages that it still lacks.
+"""A data directory that was extracted from an image, and the cache that has the pages which it lacks.
 
 Invariant: a server reads a page of the image or gets an error, never zeros. If the server cannot load the library that
 asks for missing pages, all of them are fetched before it starts.
@@ -6,9 +6,10 @@ asks for missing pages, all of them are fetched before it starts.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final, Self
 
@@ -16,21 +17,26 @@ from borealis_engine.host.account import Account
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import AttachFailed, DiskTooSmall
 from borealis_engine.images.archive import unpack
-from borealis_engine.images.extraction import OnProgress, extract_files, select_files
+from borealis_engine.images.cache.file_survey import SpillableFiles
+from borealis_engine.images.cache.page_cache import PageCache
+from borealis_engine.images.cache.spill_store import NoSpill, SpillStore
+from borealis_engine.images.extraction import OnProgress, as_failed_attach, select_files, write_files
 from borealis_engine.images.file_rules import FileRules
+from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.initial_image import decrypt_image
-from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles, find_lazy_files
-from borealis_engine.images.lazy.missing_pages import MissingPages
+from borealis_engine.images.lazy.lazy_files import COMPLETE, CachedFiles, LazyFiles
+from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import PAGE
-from borealis_engine.proto.tree import BUCKET_FILES, FileEntry, FileTree
+from borealis_engine.proto.tree import FileEntry, FileTree
 
 log = logging.getLogger(__name__)
 LARGE: Final = 1 << 20  # bytes; a smaller file is cheaper to extract at once than to fetch page by page
-MANY: Final = 4096  # files, as estimated from the buckets of the tree; with more, the small ones come later, too
+MANY: Final = 4096  # files; with more, the small ones come later, too
+EAGER_SHARE: Final = 1 / 4  # of a small disk's free space, for the files that are extracted at once
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,7 +47,7 @@ class DataDirectory:
     image: StartingImage
     rules: FileRules
     tree: FileTree | None = None  # all files of the image; None for image 0
-    faults: PageFaults | None = None  # fetches the missing pages; None if the directory was extracted whole
+    cache: PageCache | None = None  # None without the preloaded library: the directory is then whole, and stays so
 
     @classmethod
     async def extract(
@@ -52,62 +58,83 @@ class DataDirectory:
         *,
         sockets: Path,
         working_space: int,
-        stays_sparse: bool = False,
+        store: SpillStore | None = None,
         on_progress: OnProgress = lambda done, size: None,
     ) -> Self:
         """Write an image into `path`, an empty directory. Raise AttachFailed if that is impossible.
 
-        The server will ask for missing pages on a socket in the folder `sockets`. `working_space` is that of `fits`.
-        With `stays_sparse`, few pages will be fetched, so no disk space is reserved for the others.
+        The server will reach the agent by sockets in the folder `sockets`. `working_space` is that of `fits`. `store`
+        takes the changed pages that the disk does not hold.
         """
-
-        def is_wanted_now(file: FileEntry) -> bool:
-            return not (lazily and file.size >= least and file.size % PAGE == 0 and rules.may_lack_pages(file.path))
-
+        create = partial(PageCache.create, path, rules, store or NoSpill(), sockets=sockets)
+        tree = None
         try:
             if isinstance(image, InitialImage):
                 plain = await asyncio.to_thread(decrypt_image, image.image, image.keys)
                 await asyncio.to_thread(unpack, plain, path)
                 await asyncio.to_thread(rules.write_initial_log, plain, path)
-                return cls(path=path, image=image, rules=rules)
-            lazily, has_many = image.lazily, len(image.manifest.tree) * BUCKET_FILES > MANY
-            least = PAGE if has_many and not rules.reads_all_files else LARGE
-            evicts = lazily and not fits(image, path, working_space)
-            reserve = not (evicts or stays_sparse)
-            tree = await extract_files(
-                image.manifest, path, image.read, on_progress, is_wanted_now, reserve=reserve, keys=image.keys
-            )
-            faults = None
-            if later := await asyncio.to_thread(select_files, tree, lambda file: not is_wanted_now(file)):
-                missing = await asyncio.to_thread(MissingPages.create, path, later, sockets=sockets, evicts=evicts)
-                faults = PageFaults(missing, replace(tree, files=later), image.read, image.locate)
+            else:
+                with as_failed_attach():
+                    tree = await read_tree(image.manifest, image.read, image.keys)
+                evicts = image.lazily and not fits(image, path, working_space)
+                later = await asyncio.to_thread(_choose_later, tree, path, rules, evicts) if image.lazily else {}
+                await write_files(tree, path, image.read, on_progress, lambda file: file.path not in later)
+                create = partial(create, source=(image, tree), absent=later, evicts=evicts)
+            cache = await asyncio.to_thread(create) if is_available() else None
         except OSError as error:
             raise AttachFailed(f"the data directory cannot be written: {error}") from error
-        return cls(path=path, image=image, rules=rules, tree=tree, faults=faults)
+        return cls(path=path, image=image, rules=rules, tree=tree, cache=cache)
+
+    @property
+    def faults(self) -> PageFaults | None:
+        """Return what fetches the missing pages, or None if there is no cache."""
+        return self.cache.faults if self.cache else None
 
     @property
     def needs_image(self) -> bool:
-        """Return whether the volume has to keep the image: pages are missing, or may be evicted."""
-        return self.faults is not None and (self.faults.evicts or self.faults.left > 0)
+        """Return whether the volume has to keep an image for the pages that are missing, or may be evicted."""
+        return self.cache is not None and self.cache.image is not None
 
     def lazy_files(self) -> LazyFiles:
         """Return the files that may lack pages, for threads of the running event loop."""
-        return find_lazy_files(self.faults) if self.faults else COMPLETE
+        return CachedFiles(self.cache.faults) if self.cache else COMPLETE
 
     @asynccontextmanager
-    async def serve_pages(self, program: str, account: Account | None) -> AsyncIterator[Mapping[str, str]]:
-        """Serve missing pages during the block. Yield the variables with which the server `program` has to start.
+    async def serve_pages(
+        self,
+        program: str,
+        account: Account | None,
+        *,
+        halt: Callable[[], Awaitable[None]],
+        is_writer: Callable[[], bool] = lambda: False,
+    ) -> AsyncIterator[Mapping[str, str]]:
+        """Call `PageCache.serve` for the block. Yield the variables with which the server `program` has to start.
 
         Raise DiskTooSmall if the program cannot ask for pages, and the disk does not hold them all.
         """
-        faults = self.faults
-        if faults is not None and await asyncio.to_thread(faults.map.is_honoured_by, program, account):
-            async with faults.serve():
-                yield faults.map.environment
+        if (cache := self.cache) is None:
+            yield {}
             return
-        if faults is not None:
-            await _fetch_before_start(faults, Path(program).name)
-        yield {}
+        if cache.faults.left and not await asyncio.to_thread(cache.faults.map.is_honoured_by, program, account):
+            await _fetch_before_start(cache.faults, Path(program).name)
+        async with cache.serve(halt=halt, is_writer=is_writer):
+            yield cache.environment
+
+
+def _choose_later(tree: FileTree, data: Path, rules: FileRules, evicts: bool) -> Mapping[str, FileEntry]:
+    """Return the files whose pages are fetched after the server's start. This blocks."""
+
+    def select(least: int, may_lack_pages: Callable[[str], bool]) -> Mapping[str, FileEntry]:
+        return select_files(
+            tree, lambda file: file.size >= least and not file.size % PAGE and may_lack_pages(file.path)
+        )
+
+    has_many = len(tree.files) > MANY and not rules.reads_all_files
+    later = select(PAGE if has_many else LARGE, rules.may_lack_pages)
+    eager = sum(file.size for path, file in tree.files.items() if path not in later)
+    if evicts and eager > EAGER_SHARE * DiskSpace.of(data).spare:
+        return select(PAGE, SpillableFiles(data, rules).has)
+    return later
 
 
 def fits(image: LaterImage, folder: Path, working_space: int) -> bool:
@@ -128,5 +155,6 @@ async def _fetch_before_start(faults: PageFaults, program: str) -> None:
     log.warning("%s cannot load %s here, so it starts once all pages are there", program, LIBRARY)
     try:
         await faults.fill()
+        await faults.leave_image()
     except (ManifestMalformed, OSError) as error:
         raise AttachFailed(f"the pages of the image cannot be written: {error}") from error

@@ -2,7 +2,8 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, TypeAlias
@@ -27,34 +28,47 @@ async def extract_files(
     progress: OnProgress,
     wanted: Callable[[FileEntry], bool] = lambda file: True,
     *,
-    reserve: bool = True,
     keys: KeyRing | None = None,
 ) -> FileTree:
+    """Read the tree of an image, call `write_files` with it, and return it. Raise AttachFailed if `keys` are wrong."""
+    with as_failed_attach():
+        tree = await read_tree(manifest, read, keys)
+    await write_files(tree, data, read, progress, wanted)
+    return tree
+
+
+async def write_files(
+    tree: FileTree, data: Path, read: Read, progress: OnProgress, wanted: Callable[[FileEntry], bool]
+) -> None:
     """Write the files and directories of an image into `data`, an empty directory. Every piece is verified.
 
-    Files that are not `wanted` get their length, and no content. With `reserve`, disk space for it is reserved. `read`
-    raises its own errors. Raise AttachFailed if the image is malformed, or `keys` do not decrypt it. Raise DiskTooSmall
-    before anything is written.
+    Files that are not `wanted` get their length, and no content. `read` raises its own errors. Raise AttachFailed if
+    the image is malformed. Raise DiskTooSmall before anything is written.
     """
-    done = size = 0
+    now = replace(tree, files=await asyncio.to_thread(select_files, tree, wanted))
+    size = sum(file.size for file in now.files.values())
+    done = 0
 
     def count(pages: int) -> None:
         nonlocal done
         done = min(done + pages * PAGE, size)
         progress(done, size)
 
-    try:
-        tree = await read_tree(manifest, read, keys)
-        now = replace(tree, files=await asyncio.to_thread(select_files, tree, wanted))
-        size = sum(file.size for file in now.files.values())
-        _require_space(manifest.point.size if reserve else size, data)
-        await _create(tree, data, lambda file: reserve and not wanted(file))
+    _require_space(size, data)
+    await _create(tree, data)
+    with as_failed_attach():
         await visit_pages(now, read, _Writer(data, tree).write, count)
+
+
+@contextmanager
+def as_failed_attach() -> Iterator[None]:
+    """Raise AttachFailed if the block finds an image malformed, or cannot decrypt it."""
+    try:
+        yield
     except ImageUndecryptable as error:
         raise AttachFailed(str(error)) from error
     except ManifestMalformed as error:
         raise AttachFailed(f"the image is malformed: {error}") from error
-    return tree
 
 
 def select_files(tree: FileTree, wanted: Callable[[FileEntry], bool]) -> dict[str, FileEntry]:
@@ -66,21 +80,19 @@ def _require_space(size: int, data: Path) -> None:
     free = DiskSpace.of(data).free
     if free < size:
         raise DiskTooSmall(
-            f"the database has {size >> 20} MiB, and {data} has room for {free >> 20} MiB: "
-            "enlarge the disk of the instances (spec.instance.scratch)"
+            f"the files that the server needs at its start have {size >> 20} MiB, and {data} has space for "
+            f"{free >> 20} MiB: enlarge the disk of the instances (spec.instance.scratch)"
         )
 
 
-async def _create(tree: FileTree, data: Path, reserved: Callable[[FileEntry], bool]) -> None:
-    """Create all directories, and all files with the right length, some with disk space reserved for their content."""
+async def _create(tree: FileTree, data: Path) -> None:
+    """Create all directories, and all files with the right length."""
     for directory in sorted(tree.directories):
         (data / directory).mkdir(mode=0o700)
     for number, (path, file) in enumerate(tree.files.items()):
         descriptor = os.open(f"{data}/{path}", os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600)
         try:
-            if reserved(file):
-                os.posix_fallocate(descriptor, 0, file.size)
-            elif file.size:
+            if file.size:
                 os.truncate(descriptor, file.size)
         finally:
             os.close(descriptor)

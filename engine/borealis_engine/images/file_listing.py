@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.file_rules import FileRules
-from borealis_engine.images.lazy.missing_pages import MAP
+from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
+from borealis_engine.images.lazy.missing_pages import FOLDER
 
 
 class FileTimes(NamedTuple):
@@ -15,7 +16,12 @@ class FileTimes(NamedTuple):
 
     inode: int
     size: int
-    changed_ns: int
+    changed_ns: int  # 0 for a tracked file, whose time changes with each fetch and eviction
+
+    @property
+    def has_time(self) -> bool:
+        """Return whether a write would change `changed_ns`, and nothing else would."""
+        return self.changed_ns != 0
 
     @classmethod
     def of(cls, info: os.stat_result) -> "FileTimes":
@@ -31,13 +37,14 @@ class ImageFiles:
     files: dict[str, FileTimes]
 
 
-def find_files(data: Path, rules: FileRules) -> ImageFiles:
+def find_files(data: Path, rules: FileRules, lazy: LazyFiles = COMPLETE) -> ImageFiles:
     """Return what the rules select. Raise CaptureFailed for a link: a part of the database would lie elsewhere."""
     directories, files, left = list[str](), dict[str, FileTimes](), [""]
+    tracked = lazy.list_tracked()
     while left:
         folder = left.pop()
         with os.scandir(data / folder) as found:
-            entries = {entry.name: entry for entry in found if folder or entry.name != MAP}
+            entries = {entry.name: entry for entry in found if folder or entry.name != FOLDER}
         for name in rules.select(folder, entries.keys()):
             entry, path = entries[name], f"{folder}/{name}" if folder else name
             if entry.is_dir(follow_symlinks=False):
@@ -47,4 +54,6 @@ def find_files(data: Path, rules: FileRules) -> ImageFiles:
                 files[path] = FileTimes.of(entry.stat(follow_symlinks=False))
             else:
                 raise CaptureFailed(f"{data / path} is neither file nor directory, so no image can be made")
+    if tracked := tracked | lazy.list_tracked():
+        files |= {path: times._replace(changed_ns=0) for path, times in files.items() if times.inode in tracked}
     return ImageFiles(directories=frozenset(directories), files=files)

@@ -1,6 +1,6 @@
 """What images need to know about the files of an SQL engine. All other code of this package works for any engine."""
 
-from collections.abc import Set
+from collections.abc import Sequence, Set
 from pathlib import Path
 from typing import Protocol
 
@@ -17,6 +17,18 @@ class FileRules(Protocol):
     def reads_all_files(self) -> bool:
         """Whether the server reads a part of each table's files when it starts."""
 
+    @property
+    def table_files(self) -> Sequence[str]:
+        """Patterns for the files of tables and indexes, and for others whose pages may be spilled.
+
+        The server has to read and write these files only through calls that the preloaded library wraps, and no other
+        process may read them. The patterns are those of fnmatch(3) without flags, so `*` matches slashes too.
+        """
+
+    @property
+    def temporary_files(self) -> Sequence[str]:
+        """Likewise for the files that only statements of clients write, and never replay."""
+
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return those of a folder's entries that belong in an image.
 
@@ -30,8 +42,11 @@ class FileRules(Protocol):
     def may_lack_pages(self, path: str) -> bool:
         """Return whether the server may start before the content of this file is there.
 
-        That is true only if the server reads and writes the file through calls that the preloaded library wraps.
+        It is one of `table_files`. The others of these come later only if the disk is too small for them.
         """
+
+    def may_rebase(self, path: str) -> bool:
+        """Return whether replay gives pages of this file that can replace those of a running server (decision 126)."""
 
     def find_damaged(self, path: str, offset: int, pages: bytes) -> int | None:
         """Return the offset in the file of the first page with a wrong checksum, or None if there is none.

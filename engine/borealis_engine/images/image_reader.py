@@ -81,8 +81,9 @@ async def visit_pages(
     visit: Visit,
     progress: Callable[[int], None],
     without: Callable[[str, int], int] = lambda path, extent: 0,
+    parallel: int = PARALLEL,
 ) -> None:
-    """Call `visit` with the content of every file, in no order and on several threads at once.
+    """Call `visit` with the content of every file, one layer at a time, in no order and on `parallel` threads.
 
     `progress` gets the number of pages that were visited. `without` returns the pages to leave out, as bits, in a
     thread.
@@ -106,7 +107,7 @@ async def visit_pages(
     async def fetch(run: PieceRun) -> None:
         progress(await asyncio.to_thread(visit_run, run, await read(run.whole)))
 
-    await each_in_parallel(await asyncio.to_thread(plan_runs), fetch)
+    await each_in_parallel(await asyncio.to_thread(plan_runs), fetch, parallel)
 
 
 def find_placements(tree: FileTree) -> Iterator[Placement]:

@@ -1,7 +1,8 @@
-"""Test doubles: the volume's images in memory, and the file rules of an SQL engine that does not exist."""
+"""Test doubles: images and spilled pages in memory, and the file rules of an SQL engine that does not exist."""
 
 import asyncio
 import hashlib
+import json
 from collections.abc import Callable, Mapping, Set
 from concurrent.futures import Future
 from pathlib import Path
@@ -9,7 +10,7 @@ from typing import Final
 
 from crc32c import crc32c
 
-from borealis_engine.client.errors import BlobsLost, BlobUnavailable
+from borealis_engine.client.errors import BlobAbsent, BlobsLost, BlobUnavailable
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId
 from borealis_engine.core.messages import HeldImage, ImageList
 from borealis_engine.encryption.ring import KeyRing
@@ -110,6 +111,48 @@ class MemoryImages:
         return name
 
 
+class MemorySpill:
+    """A `SpillStore` whose `put` raises `failure` while that is set."""
+
+    def __init__(self, lease: str | None = None) -> None:
+        self.lease = lease or "lease"
+        self.limit = 1 << 40
+        self.blobs: dict[str, bytes] = {}
+        self.failure: Exception | None = None
+
+    async def put(self, blob: bytes) -> str:
+        """Keep a blob."""
+        await asyncio.sleep(0)
+        if self.failure is not None:
+            raise self.failure
+        name = hashlib.sha256(blob).hexdigest()
+        self.blobs[name] = blob
+        return name
+
+    async def read(self, piece: Piece) -> bytes:
+        """Return the bytes of a piece."""
+        await asyncio.sleep(0)
+        if piece.blob not in self.blobs:
+            raise BlobAbsent(f"blob {piece.blob} is not here")
+        return self.blobs[piece.blob][piece.offset : piece.offset + piece.size]
+
+    def release(self, name: str) -> None:
+        """Delete a blob."""
+        self.blobs.pop(name, None)
+
+    def dump(self) -> str:
+        """Return the blobs themselves."""
+        return json.dumps({name: blob.hex() for name, blob in self.blobs.items()})
+
+    def load(self, text: str) -> None:
+        """Take over the blobs of a `dump`."""
+        self.blobs = {name: bytes.fromhex(blob) for name, blob in json.loads(text).items()}
+
+    async def aclose(self) -> None:
+        """Delete all blobs."""
+        self.blobs.clear()
+
+
 class ToyFiles:
     """Tables lie below `tables`, and the files of one differ behind a dot. The log lies in `journal`.
 
@@ -117,6 +160,8 @@ class ToyFiles:
     """
 
     reads_all_files = False
+    table_files = ("tables/*",)
+    temporary_files = ("*.tmp",)
 
     ROTTEN: Final = b"this page is rotten"
 
@@ -131,6 +176,10 @@ class ToyFiles:
     def may_lack_pages(self, path: str) -> bool:
         """Return whether the file is one of a table."""
         return self.table_of(path) is not None
+
+    def may_rebase(self, path: str) -> bool:
+        """Return whether the file is one of a table, and no map of it."""
+        return self.may_lack_pages(path) and not path.endswith(".map")
 
     def find_damaged(self, path: str, offset: int, pages: bytes) -> int | None:
         """Return the offset of the first rotten page of a table, or None."""

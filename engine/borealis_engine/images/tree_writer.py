@@ -11,7 +11,8 @@ from borealis_engine.images.changes import ChangedPages
 from borealis_engine.images.file_listing import ImageFiles
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.layering import plan_layer
-from borealis_engine.images.page_copier import Fetch, copy_pages
+from borealis_engine.images.lazy.lazy_files import LazyFiles
+from borealis_engine.images.page_copier import copy_pages
 from borealis_engine.proto.manifest import Piece
 from borealis_engine.proto.pages import Layer
 from borealis_engine.proto.tree import (
@@ -39,9 +40,11 @@ class TreeWriter:
     """Makes one tree from the last one."""
 
     def __init__(
-        self, data: Path, rules: FileRules, last: FileTree, seen: ImageFiles, blobs: BlobWriter, fetch: Fetch
+        self, data: Path, rules: FileRules, last: FileTree, seen: ImageFiles, blobs: BlobWriter, lazy: LazyFiles
     ) -> None:
-        self._data, self._rules, self._fetch = data, rules, fetch
+        self._data = data
+        self._rules = rules
+        self._lazy = lazy
         self._last, self._seen, self._blobs = last, seen, blobs
 
     def write(self, changes: Mapping[str, ChangedPages], emptied: Set[str], moving: Set[str]) -> FileTree:
@@ -52,7 +55,7 @@ class TreeWriter:
         files = {path: file for path, file in self._last.files.items() if path in self._seen.files}
         lists = {path: text for path, text in self._last.lists.items() if path in files}
         plans = {path: self._plan(path, changes.get(path), emptied) for path in sorted(changes.keys() | moving)}
-        packed = copy_pages(self._data, self._rules, _wanted(plans), self._fetch, self._blobs.encryptor)
+        packed = copy_pages(self._data, self._rules, _wanted(plans), self._lazy, self._blobs.encryptor)
         for path, plan in plans.items():
             extents = [self._write_extent(kept, wanted, packed) for kept, wanted in plan]
             lists.pop(path, None)

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Final, Generic, Protocol, TypeAlias, TypeVar
@@ -24,6 +24,7 @@ from borealis_engine.agent.tuning import parse_settings
 from borealis_engine.backup.borrowed_backup import BorrowedBackup
 from borealis_engine.backup.origin import BackupOrigin
 from borealis_engine.client.members import Members
+from borealis_engine.client.spill import SpillClient
 from borealis_engine.contract import names
 from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.engines import DEFAULT_ENGINE
@@ -307,6 +308,7 @@ class InstanceProgram(Generic[R]):
             loop.add_signal_handler(signum, stop.set)
         changes, identity, host = Changes(), configuration.identity, configuration.host
         members = make_members(configuration)
+        configuration = with_spill(configuration, members)
         instance = self.make(configuration, members, changes.changed)
         key, logs = configuration.kms_key, configuration.setup.logs
         role = require_key(instance, key, members, changes.changed, configuration.open_origin, logs)
@@ -349,6 +351,15 @@ def make_members(configuration: InstanceConfiguration) -> Members:
         backup=configuration.borrowed,
         keys=KeyRing() if configuration.volume.encrypted else None,
     )
+
+
+def with_spill(configuration: InstanceConfiguration, members: Members) -> InstanceConfiguration:
+    """Return a configuration whose servers spill their pages to the storage nodes of `members`."""
+
+    def open_spill(lease: str | None) -> SpillClient:
+        return SpillClient(members, zone=configuration.identity.zone, lease=lease)
+
+    return replace(configuration, setup=replace(configuration.setup, open_spill=open_spill))
 
 
 def start_chores(stack: AsyncExitStack) -> None:

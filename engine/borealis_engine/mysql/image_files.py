@@ -34,6 +34,8 @@ class MysqlFiles:
     """The files of a data directory of MySQL 8.4."""
 
     reads_all_files = True
+    table_files = ("*.ibd", "*.ibu", "ibdata1", "undo_[0-9][0-9][0-9]")
+    temporary_files = ("ibtmp1", "#innodb_temp/*", f"{TEMPORARY}/*")
 
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return the entries that belong in an image."""
@@ -49,6 +51,10 @@ class MysqlFiles:
     def may_lack_pages(self, path: str) -> bool:
         """Return whether a file holds a table. A start reads much of the dictionary and of the undo logs."""
         return _TABLE.fullmatch(path) is not None
+
+    def may_rebase(self, path: str) -> bool:
+        """Return False: each server puts the rows of the binlog on pages of its own choice."""
+        return False
 
     def find_damaged(self, path: str, offset: int, pages: bytes) -> int | None:
         """Return the offset of the first page with a wrong checksum, or None.

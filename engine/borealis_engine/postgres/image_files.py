@@ -45,6 +45,14 @@ class PostgresFiles:
     """The files of a data directory of PostgreSQL 15 to 18."""
 
     reads_all_files = False
+    table_files = ("base/[0-9]*/[0-9]*", "global/[0-9]*", "pg_tblspc/*/*/*/[0-9]*")
+    temporary_files = (
+        "base/pgsql_tmp/*",
+        "base/*/t[0-9]*",
+        "pg_tblspc/*/pgsql_tmp/*",
+        "pg_tblspc/*/t[0-9]*",
+        "pg_replslot/*.spill",
+    )
 
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return the entries that belong in an image. Of an unlogged relation, that is only the init fork."""
@@ -68,6 +76,11 @@ class PostgresFiles:
     def may_lack_pages(self, path: str) -> bool:
         """Return whether a file holds a relation of one database. Every start reads the shared catalogs."""
         return path.startswith("base/") and _match_data(path) is not None
+
+    def may_rebase(self, path: str) -> bool:
+        """Return whether a file is of a relation's main fork. Each server keeps its own maps of free space."""
+        file = _RELATION.fullmatch(path)
+        return file is not None and not file["fork"]
 
     def find_damaged(self, path: str, offset: int, pages: bytes) -> int | None:
         """Return the offset of the first page with a wrong checksum, or None. Only relations have checksums."""

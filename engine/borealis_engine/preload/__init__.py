@@ -1,8 +1,9 @@
-"""The library that is preloaded into a database server: it fetches missing pages, notes writes, and takes connections.
+"""The library that is preloaded into a database server: it keeps the disk a cache, notes writes, takes connections.
 
 It wraps calls of libc, and knows no file name and no structure of any server. A file includes only lower layers:
 
-    calls|resident_pages|handover > missing_pages|write_notes|lease|agent_request > missing_map|page_question > preload
+    calls|resident_pages|handover > missing_pages|disk_space|write_notes|lease|agent_request > shared_map
+    > missing_map|page_question > preload
 
 An SQL engine that has rules of its own preloads a second library in front of this one, which may use `lease`,
 `agent_request` and `preload`. PostgreSQL's is in `postgres/preload`.

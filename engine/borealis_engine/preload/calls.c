@@ -1,17 +1,20 @@
 /* Wraps the calls by which a database server reads and changes files. Preloaded into it, and nothing else.
 
-   Before a call, missing pages that it reads are fetched, and those that it writes are claimed (missing_pages.c). After
-   it, the pages that it wrote are noted (write_notes.c). Each of the two needs an environment variable, and costs
-   nothing without it.
+   Before a call, missing pages that it reads are fetched, and those that it writes wait for space (disk_space.c) and are
+   claimed (missing_pages.c). After it, the pages that it wrote are noted (write_notes.c). The map and the notes each need
+   an environment variable, and cost nothing without it.
 
    Traps: libc's functions are called before any constructor, so everything is initialised on its first use. Signal
    handlers write, too: there are no locks. Descriptors and paths are used again, so each call asks for the inode. What
    libc calls inside itself (stdio) does not come here; a server may use that for small files only. */
+#include "disk_space.h"
 #include "missing_pages.h"
+#include "shared_map.h"
 #include "write_notes.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <sys/sendfile.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -19,43 +22,47 @@
 /* One call on a file. `errno` stays what it was unless the call fails. */
 struct call {
   int known; /* it is a regular file, and something here has to know of the call */
-  int lazy;  /* the file may lack pages, and `finish` has to follow */
+  int lazy;  /* the file may lack pages */
   struct stat info;
   uint64_t start, end; /* what was claimed for writing */
 };
 
-static struct call begin(int fd, const char *path) {
+static struct call inspect(int fd, const char *path) {
   struct call call = {0};
   int before = errno;
-  if ((notes_wanted() | pages_missing()) && (path || fd >= 0) && !(path ? stat(path, &call.info) : fstat(fd, &call.info)) &&
+  if ((notes_wanted() | has_map()) && (path || fd >= 0) && !(path ? stat(path, &call.info) : fstat(fd, &call.info)) &&
       S_ISREG(call.info.st_mode)) {
     call.known = 1;
-    call.lazy = may_lack_pages(&call.info);
-    if (call.lazy) begin_call();
+    call.lazy = map && call.info.st_dev == map->device;
   }
   errno = before;
   return call;
 }
 
-static void finish(struct call *call) {
-  if (call->lazy) end_call();
-}
-
-/* Claim what is to be written. Otherwise the call has failed. */
+/* Claim what is to be changed; `settle` has to follow. Otherwise the call has failed. */
 static int claim(struct call *call, uint64_t start, uint64_t end) {
   int before = errno;
-  call->start = start, call->end = end;
-  if (call->lazy && claim_pages(call->info.st_ino, start, end)) {
-    finish(call);
+  call->start = start;
+  call->end = end;
+  if (!call->lazy) return 0;
+  begin_call();
+  if (claim_pages(call->info.st_ino, start, end)) {
+    end_call();
     return -1;
   }
   errno = before;
   return 0;
 }
 
+/* Wait for space, and do what `claim` does. */
+static int admit(struct call *call, int fd, uint64_t start, uint64_t end) {
+  return call->lazy && await_space(fd, &call->info, start, end) ? -1 : claim(call, start, end);
+}
+
 static void settle(struct call *call, uint64_t done) {
-  if (call->lazy) settle_pages(call->info.st_ino, call->start, call->end, done);
-  finish(call);
+  if (!call->lazy) return;
+  settle_pages(call->info.st_ino, call->start, call->end, done);
+  end_call();
 }
 
 /* Return how much of a write counts. A full disk may take a part of a page. The caller then writes the rest, for which the
@@ -75,25 +82,45 @@ static size_t total(const struct iovec *data, int count) {
 }
 
 /* --- reading: what is missing is fetched first */
-static int fetch(struct call *call, uint64_t offset, size_t size) {
-  int before = errno;
-  if (call->lazy && fetch_pages(call->info.st_ino, offset, offset + size)) return -1;
-  errno = before;
-  return 0;
-}
+#define HERE (-1) /* the place to which the descriptor points */
 
 static uint64_t find_place(int fd, off_t offset) { return (uint64_t)(offset < 0 ? lseek(fd, 0, SEEK_CUR) : offset); }
 
-#define HERE (-1) /* the place to which the descriptor points */
+/* While the map is empty, a read goes straight to the file. Return whether it has to be repeated all the same, because the
+   map has got extents since `phase`. The descriptor then points to where it did before. */
+static int is_outrun(uint64_t phase, int fd, off_t offset, ssize_t done) {
+  if (done <= 0 || get(&map->phase) == phase || !inspect(fd, NULL).lazy) return 0;
+  return offset != HERE || lseek(fd, -done, SEEK_CUR) >= 0;
+}
+
+/* Begin a call that reads. Return 0 once the file has the pages, their size if `buffer` has them instead, or -1. */
+static ssize_t begin_read(const struct call *call, uint64_t start, size_t size, void *buffer) {
+  int before = errno;
+  uint64_t inode = call->info.st_ino;
+  begin_call();
+  count_read(inode, start);
+  int result = buffer ? read_past_disk(inode, start, size, buffer) : 0;
+  if (!result) result = fetch_pages(inode, start, start + size);
+  if (result < 0) return -1;
+  errno = before;
+  return result ? (ssize_t)size : 0;
+}
+
 #define READ_INTO(buffer, name, parameters, arguments, offset, size) \
   ssize_t name parameters { \
     NEXT(name); \
-    if (!pages_missing()) return next arguments; \
-    struct call call = begin(fd, NULL); \
-    ssize_t done = call.lazy && buffer ? read_past_disk(call.info.st_ino, (uint64_t)offset, size, buffer) * (ssize_t)size : 0; \
-    if (!done) done = call.lazy && fetch(&call, find_place(fd, offset), size) ? -1 : next arguments; \
-    finish(&call); \
-    return done < 0 ? -1 : done; \
+    if (!has_map()) return next arguments; \
+    uint64_t phase = get(&map->phase); \
+    if (phase % 2) { \
+      ssize_t done = next arguments; \
+      if (!is_outrun(phase, fd, offset, done)) return done; \
+    } \
+    struct call call = inspect(fd, NULL); \
+    if (!call.lazy) return next arguments; \
+    ssize_t done = begin_read(&call, find_place(fd, offset), size, buffer); \
+    if (!done) done = next arguments; \
+    end_call(); \
+    return done; \
   }
 #define READ(...) READ_INTO(NULL, __VA_ARGS__) /* always from the file */
 ssize_t __read_chk(int, void *, size_t, size_t);
@@ -112,18 +139,21 @@ READ(preadv, (int fd, const struct iovec *data, int count, off_t offset), (fd, d
 READ(preadv64, (int fd, const struct iovec *data, int count, off64_t offset), (fd, data, count, offset), offset,
      total(data, count))
 
-/* The server says which pages it is going to read. */
+/* The server says which pages it is going to read. Return whether the agent fetches some, so that the kernel need not. */
+static int expect(int fd, uint64_t start, uint64_t end) {
+  if (!has_map() || get(&map->phase) % 2) return 0;
+  struct call call = inspect(fd, NULL);
+  if (!call.lazy) return 0;
+  begin_call();
+  int is_missing = expect_pages(call.info.st_ino, start, end);
+  end_call();
+  return is_missing;
+}
+
 #define ADVISE(name, offset_type) \
   int name(int fd, offset_type offset, offset_type size, int advice) { \
     NEXT(name); \
-    if (advice == POSIX_FADV_WILLNEED && pages_missing()) { \
-      struct call call = begin(fd, NULL); \
-      if (call.lazy) { \
-        expect_pages(call.info.st_ino, (uint64_t)offset, (uint64_t)offset + (uint64_t)size); \
-        finish(&call); \
-        return 0; \
-      } \
-    } \
+    if (advice == POSIX_FADV_WILLNEED && expect(fd, (uint64_t)offset, (uint64_t)offset + (uint64_t)size)) return 0; \
     return next(fd, offset, size, advice); \
   }
 ADVISE(posix_fadvise, off_t)
@@ -133,9 +163,9 @@ ADVISE(posix_fadvise64, off64_t)
 #define WRITE(name, data_type, size_name, size_type, offset_type, size) \
   ssize_t name(int fd, data_type data, size_type size_name, offset_type offset) { \
     NEXT(name); \
-    struct call call = begin(fd, NULL); \
+    struct call call = inspect(fd, NULL); \
     uint64_t start = (uint64_t)offset; \
-    if (claim(&call, start, start + size)) return -1; \
+    if (admit(&call, fd, start, start + size)) return -1; \
     ssize_t done = count_whole(&call, start, next(fd, data, size_name, offset), size); \
     settle(&call, start + (done > 0 ? (uint64_t)done : 0)); \
     if (done > 0 && call.known) note_range(&call.info, start, start + (uint64_t)done); \
@@ -146,28 +176,40 @@ WRITE(pwrite64, const void *, size, size_t, off64_t, size)
 WRITE(pwritev, const struct iovec *, count, int, off_t, total(data, count))
 WRITE(pwritev64, const struct iovec *, count, int, off64_t, total(data, count))
 
-/* Only makes the file longer, or reserves room below pages that are there or not as before. */
+/* Wait for space for the blocks of [offset, offset + size). On a disk that is short of it, only the last byte of a long
+   range gets one: that gives the file its length, and the writes wait for the others. Return the first byte, or -1. */
+static off64_t choose_allocated(const struct call *call, int fd, off64_t offset, off64_t size) {
+  if (!call->lazy || size <= 0) return offset;
+  off64_t first = stays_sparse(fd, &call->info, (uint64_t)size) ? offset + size - 1 : offset;
+  return await_space(fd, &call->info, (uint64_t)first, (uint64_t)(offset + size)) ? -1 : first;
+}
+
+/* Only makes the file longer, or reserves space below pages that are there or not as before. */
 #define FALLOCATE(name, offset_type) \
   int name(int fd, offset_type offset, offset_type size) { \
     NEXT(name); \
-    struct call call = begin(fd, NULL); \
-    int failed = next(fd, offset, size); \
+    struct call call = inspect(fd, NULL); \
+    offset_type first = choose_allocated(&call, fd, offset, size); \
+    if (first < offset) return ENOSPC; \
+    int failed = next(fd, first, offset + size - first); \
     if (call.known) note_range(&call.info, (uint64_t)offset, (uint64_t)offset + (uint64_t)size); \
-    finish(&call); \
     return failed; \
   }
 FALLOCATE(posix_fallocate, off_t)
 FALLOCATE(posix_fallocate64, off64_t)
 
-/* With a mode, it makes zeros of what was there. */
+/* With some modes, it makes zeros of what was there. */
 int fallocate64(int fd, int mode, off64_t offset, off64_t size) {
   NEXT(fallocate64);
-  struct call call = begin(fd, NULL);
+  struct call call = inspect(fd, NULL);
   uint64_t start = (uint64_t)offset, end = start + (uint64_t)size;
   int zeros = mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE);
-  if (zeros && claim(&call, start, end)) return -1;
-  int failed = next(fd, mode, offset, size);
-  settle(&call, failed ? 0 : call.end);
+  off64_t first = mode & FALLOC_FL_PUNCH_HOLE ? offset : choose_allocated(&call, fd, offset, size);
+  if (first < offset || (zeros && claim(&call, start, end))) return -1;
+  int failed = 0;
+  if (zeros && first > offset) failed = next(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, size);
+  if (!failed) failed = next(fd, mode, first, offset + size - first);
+  if (zeros) settle(&call, failed ? 0 : end);
   if (call.known) note_range(&call.info, start, end);
   return failed;
 }
@@ -175,11 +217,22 @@ int fallocate64(int fd, int mode, off64_t offset, off64_t size) {
 /* --- a new end of the file: what lies behind it is gone, and zeros come back if the file grows again */
 static uint64_t find_end(const struct call *call) { return ((uint64_t)call->info.st_size + PAGE - 1) / PAGE * PAGE; }
 
+/* Claim all behind `size`. While that waits, the file may get further pages, and lose them to an eviction. */
+static int claim_tail(struct call *call, int fd, const char *path, uint64_t size) {
+  for (;;) {
+    if (claim(call, size, find_end(call))) return -1;
+    struct call now = call->lazy ? inspect(fd, path) : *call;
+    if (find_end(&now) <= call->end) return 0;
+    settle(call, 0);
+    *call = now;
+  }
+}
+
 #define TRUNCATE(name, type, fd, path, offset_type) \
   int name(type file, offset_type size) { \
     NEXT(name); \
-    struct call call = begin(fd, path); \
-    if (claim(&call, (uint64_t)size, find_end(&call))) return -1; \
+    struct call call = inspect(fd, path); \
+    if (claim_tail(&call, fd, path, (uint64_t)size)) return -1; \
     int failed = next(file, size); \
     settle(&call, failed ? 0 : call.end); \
     if (!failed && call.known) note_range(&call.info, (uint64_t)size, (uint64_t)call.info.st_size); \
@@ -190,24 +243,29 @@ TRUNCATE(ftruncate64, int, file, NULL, off64_t)
 TRUNCATE(truncate, const char *, -1, file, off_t)
 TRUNCATE(truncate64, const char *, -1, file, off64_t)
 
-/* The inode may soon be that of another file, which must not get pages of this one. */
+/* A file in the map has a second link, the agent's. So it keeps its inode and its pages until the agent finds it unused. */
 int unlink(const char *path) {
   NEXT(unlink);
-  if (!pages_missing()) return next(path);
-  struct call call = begin(-1, path);
-  if (claim(&call, 0, find_end(&call))) return -1;
+  if (!has_map()) return next(path);
+  struct call call = inspect(-1, path);
   int failed = next(path);
-  settle(&call, failed ? 0 : call.end);
+  if (!failed && call.lazy && call.info.st_nlink > 1) report_deletion(&call.info);
   return failed;
 }
 
 /* --- writing where the descriptor points, as for small files and copies: the whole file counts as changed */
+static uint64_t find_written_place(const struct call *call, int fd) {
+  uint64_t place = find_place(fd, HERE);
+  uint64_t end = (uint64_t)call->info.st_size;
+  return place != end && fcntl(fd, F_GETFL) & O_APPEND ? end : place;
+}
+
 #define WRITE_HERE(name, parameters, arguments, size) \
   ssize_t name parameters { \
     NEXT(name); \
-    struct call call = begin(fd, NULL); \
-    uint64_t start = call.lazy ? find_place(fd, HERE) : 0; \
-    if (claim(&call, start, start + size)) return -1; \
+    struct call call = inspect(fd, NULL); \
+    uint64_t start = call.lazy ? find_written_place(&call, fd) : 0; \
+    if (admit(&call, fd, start, start + size)) return -1; \
     ssize_t done = next arguments; \
     settle(&call, start + (done > 0 ? (uint64_t)done : 0)); \
     if (done > 0 && call.known) note_whole(&call.info); \
@@ -216,37 +274,35 @@ int unlink(const char *path) {
 WRITE_HERE(write, (int fd, const void *data, size_t size), (fd, data, size), size)
 WRITE_HERE(writev, (int fd, const struct iovec *data, int count), (fd, data, count), total(data, count))
 
-/* `cp` asks for exabytes at once, whose pages could never be looked up. Like any caller, it repeats a short copy. */
-#define LONGEST_COPY ((size_t)1 << 30)
+#define LONGEST_COPY ((size_t)1 << 20) /* every caller repeats a short copy */
 
-/* What is read has to be there while the copy is claimed, which may take a while. */
+static void advance(int fd, off64_t *offset, ssize_t done) {
+  if (offset) *offset += done;
+  else lseek(fd, done, SEEK_CUR);
+}
+
+/* A read and a write, so that neither range has to stay on the disk while the other one is waited for. */
 ssize_t copy_file_range(int from, off64_t *from_offset, int to, off64_t *to_offset, size_t size, unsigned flags) {
   NEXT(copy_file_range);
+  if (!size || !inspect(from, NULL).known || !inspect(to, NULL).known) return next(from, from_offset, to, to_offset, size, flags);
   if (size > LONGEST_COPY) size = LONGEST_COPY;
-  struct call source = begin(from, NULL);
-  uint64_t start = source.lazy ? find_place(from, from_offset ? *from_offset : HERE) : 0;
-  ssize_t done = fetch(&source, start, size);
-  if (!done) {
-    struct call copy = begin(to, NULL);
-    uint64_t place = copy.lazy ? find_place(to, to_offset ? *to_offset : HERE) : 0;
-    done = claim(&copy, place, place + size);
-    if (!done) {
-      done = fetch(&source, start, size) ? -1 : next(from, from_offset, to, to_offset, size, flags);
-      settle(&copy, place + (done > 0 ? (uint64_t)done : 0));
-      if (done > 0 && copy.known) note_whole(&copy.info);
-    }
+  void *data = malloc(size);
+  if (!data) return -1;
+  ssize_t done = pread64(from, data, size, (off64_t)find_place(from, from_offset ? *from_offset : HERE));
+  if (done > 0) done = pwrite64(to, data, (size_t)done, (off64_t)find_place(to, to_offset ? *to_offset : HERE));
+  if (done > 0) {
+    advance(from, from_offset, done);
+    advance(to, to_offset, done);
   }
-  finish(&source);
+  free(data);
   return done;
 }
 
 /* These two are refused for files, as some file systems do. A server then reads and writes. */
 static int refuse_files(int from, int to) {
-  struct call source = begin(from, NULL), copy = begin(to, NULL);
-  finish(&copy);
-  finish(&source);
-  if (source.known || copy.known) errno = EINVAL;
-  return source.known || copy.known;
+  int is_refused = inspect(from, NULL).known || inspect(to, NULL).known;
+  if (is_refused) errno = EINVAL;
+  return is_refused;
 }
 
 ssize_t sendfile64(int to, int from, off64_t *offset, size_t size) {
@@ -260,20 +316,25 @@ ssize_t splice(int from, off64_t *from_offset, int to, off64_t *to_offset, size_
 }
 
 /* --- new files: one may have the inode, and even the path, of a file that was deleted. A server opens files that exist
-   with O_CREAT, too; those are not empty. */
-static void note_new(int fd) {
-  struct call call = begin(fd, NULL);
-  if (call.known && call.info.st_size == 0) note_whole(&call.info);
-  finish(&call);
+   with O_CREAT, too; those are not empty. With O_TRUNC they are truncated here, where their pages are claimed for it. */
+static int finish_open(int fd, int truncates) {
+  struct call call = inspect(fd, NULL);
+  if (truncates && call.known && call.info.st_size && ftruncate64(fd, 0)) {
+    int cause = errno;
+    close(fd);
+    errno = cause;
+    return -1;
+  }
+  if (call.known && (truncates || !call.info.st_size)) note_whole(&call.info);
+  return fd;
 }
 
 #define OPEN(name) \
   int name(const char *path, int flags, ...) { \
     NEXT(name); \
     TAKE_MODE(mode, flags); \
-    int fd = next(path, flags, mode); \
-    if (flags & (O_CREAT | O_TRUNC) && notes_wanted()) note_new(fd); \
-    return fd; \
+    if (!(flags & (O_CREAT | O_TRUNC)) || !(notes_wanted() | has_map())) return next(path, flags, mode); \
+    return finish_open(next(path, flags & ~O_TRUNC, mode), flags & O_TRUNC); \
   }
 OPEN(open)
 OPEN(open64)

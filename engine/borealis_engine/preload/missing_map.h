@@ -1,13 +1,16 @@
-/* The map of the pages that a lazily attached instance does not have on its disk: shared by the server's processes and
-   the agent (borealis_engine/images/lazy/missing_pages.py, which creates it).
+/* The map of the pages that an instance has on its disk: shared by the server's processes and the agent
+   (borealis_engine/images/lazy/missing_pages.py, which creates it).
 
-   It lists extents of files, by inode, and has two bits for each of their pages. Whoever sets the first one has *claimed*
-   the page: nobody else writes it until the second one says that it is *present*. So a page is filled once, and what
-   the server has written is never overwritten.
+   It lists extents of files, by inode, and has five bits for each of their pages. A page of any other extent is present.
+   Whoever sets the first bit has *claimed* the page: nobody else writes it until the second one says that it is
+   *present*. So a page is filled once, and what the server has written is never overwritten.
 
-   If the disk is smaller than the database, the agent also takes pages away again (evicts them). Two more bits say which:
-   those that the server has *written* stay for ever, and those that it has *used* lately stay for now. Before the agent
-   takes any, it locks their extent, and waits until all calls have ended that began before. Later calls wait for the lock. */
+   The other bits serve eviction. The server marks what it has *written* and *used*, and the agent clears these marks when
+   it takes note of them. Before it evicts pages, it marks them as *leaving*, and waits until all calls have ended that
+   began before. Later calls wait for that mark to go.
+
+   Only the agent adds and removes extents. A process holds a pointer to one only during a call, and so the agent reuses
+   its memory only after the same wait. */
 #ifndef BOREALIS_MISSING_MAP_H
 #define BOREALIS_MISSING_MAP_H
 #include "preload.h"
@@ -16,65 +19,118 @@
 #include <signal.h>
 #include <time.h>
 
-#define MISSING_MAGIC "borealis-pages-3" /* the layout of the map and of questions: change it with missing_pages.py */
+#define MISSING_MAGIC "borealis-pages-4" /* the layout of the map and of questions: change it with map_layout.py */
 #define EXTENT_PAGES 1024
 #define WORDS (EXTENT_PAGES / 64)
-#define PROCESSES 2048 /* more processes and threads than a server ever has here */
+#define PROCESSES 32768 /* twice the highest max_connections */
 
-enum bit { CLAIMED, PRESENT, WRITTEN, USED }; /* the last two are there only if pages are evicted */
+enum bit { CLAIMED, PRESENT, WRITTEN, USED, LEAVING, BITS };
+enum refusal { REFUSES_NOTHING, REFUSES_TEMPORARY, REFUSES_ALL };
 
 struct process {
   uint64_t pid;  /* 0: the entry is free */
   uint64_t call; /* number of the call on a file that is under way, or 0 */
-  char rest[48]; /* a cache line for each */
 };
 
-struct slot {
-  uint64_t inode; /* 0: the slot is free */
-  uint32_t extent, place; /* number of the extent in its file, and of its bits */
+/* Extents refer to each other by their place in the map, counted from 1. */
+struct extent {
+  uint64_t inode, number;
+  uint64_t next;         /* in its chain of the hash table */
+  uint64_t is_touched;   /* it is in the list `touched` */
+  uint64_t next_touched; /* in that list */
+  uint64_t is_removed;
+  uint64_t next_unused; /* in the list `removed` or `unused` */
+  uint64_t padding;
+  uint64_t bits[BITS * WORDS];
 };
 
 struct map {
   char magic[16];
-  uint64_t device;  /* of all files */
-  uint64_t slots;   /* of the hash table; a power of two */
-  uint64_t extents; /* that are in the map */
-  uint64_t evicts;  /* whether pages are taken away */
-  uint64_t missing; /* pages that are not present */
-  uint64_t users;   /* processes that have loaded the library, not by fork */
-  uint64_t locked;  /* place + 1 of the extent that the agent has to itself, or 0 */
-  char socket[108];
-  char rest[4096 - 180];
+  uint64_t device; /* of all files */
+  uint64_t length; /* bytes to map. The file grows up to that with its extents */
+  uint64_t chains; /* of the hash table; a power of two */
+  uint64_t phase;  /* odd while the map has no extent; it rises when the first one comes and when the last one goes */
+  uint64_t evicts; /* whether the disk does not hold all pages */
+  uint64_t users;  /* processes that have loaded the library, not by fork */
+
+  /* Free bytes of the disk (disk_space.c) */
+  uint64_t ample;   /* below this, the agent frees space */
+  uint64_t reserve; /* below this, writes of pages wait */
+  uint64_t least;   /* below this, all writes wait */
+  uint64_t refusal; /* which files a process may not enlarge further */
+
+  /* The agent's own */
+  uint64_t extents;    /* in the hash table */
+  uint64_t places;     /* that were ever used */
+  uint64_t removed;    /* list of extents to which a call may still point */
+  uint64_t unused;     /* list of free places */
+
+  /* These change often */
+  uint64_t missing;    /* pages that are not present */
+  uint64_t touched;    /* list of extents in which pages were written or filled */
+  uint64_t collecting; /* what the agent has taken over of that list */
+  uint64_t reads;      /* of files in the map */
+  uint64_t misses;     /* waits for the agent's fetch */
+  int64_t credit;      /* bytes that may be written until somebody checks the free space */
+  int64_t noticed_ns;  /* when a process last told the agent of a write */
+  uint64_t padding;
+
+  char page_socket[128], space_socket[128];
+  char data[2624];                             /* the real path of the data directory, and a slash */
+  char table_files[512], temporary_files[512]; /* patterns for paths below it; each ends with a zero byte */
   struct process processes[PROCESSES];
-  struct slot table[]; /* then the bits of each extent */
+  uint64_t table[]; /* then the extents */
 };
 
-static inline uint64_t get(const uint64_t *word) { return __atomic_load_n(word, __ATOMIC_ACQUIRE); }
-static inline void add_bits(uint64_t *word, uint64_t bits) { __atomic_fetch_or(word, bits, __ATOMIC_ACQ_REL); }
-static inline void drop_bits(uint64_t *word, uint64_t bits) { __atomic_fetch_and(word, ~bits, __ATOMIC_ACQ_REL); }
+static inline uint64_t get(const uint64_t *word) { return __atomic_load_n(word, __ATOMIC_SEQ_CST); }
+static inline void put(uint64_t *word, uint64_t value) { __atomic_store_n(word, value, __ATOMIC_SEQ_CST); }
+static inline uint64_t take(uint64_t *word) { return __atomic_exchange_n(word, 0, __ATOMIC_SEQ_CST); }
+static inline void drop_bits(uint64_t *word, uint64_t bits) { __atomic_fetch_and(word, ~bits, __ATOMIC_SEQ_CST); }
 static inline void nap(void) { nanosleep(&(struct timespec){.tv_nsec = 20000}, NULL); }
 static inline int is_dead(uint64_t pid) { return kill((pid_t)pid, 0) && errno == ESRCH; }
 
-/* The words with the claims of an extent; those of the next bit are WORDS behind them, and so on. */
-static inline uint64_t *find_bits(struct map *map, uint64_t place) {
-  return (uint64_t *)(map->table + map->slots) + place * WORDS * (map->evicts ? 4 : 2);
+static inline void add_bits(uint64_t *word, uint64_t bits) {
+  if (bits & ~get(word)) __atomic_fetch_or(word, bits, __ATOMIC_SEQ_CST);
 }
 
-/* Return the slot of an extent, or the free one where it would be. */
-static inline struct slot *find_slot(struct map *map, uint64_t inode, uint64_t extent) {
-  uint64_t mask = map->slots - 1, at = ((inode + extent * 0xC2B2AE3D27D4EB4FULL) * 0x9E3779B97F4A7C15ULL >> 32) & mask;
-  for (uint64_t found; (found = get(&map->table[at].inode)); at = (at + 1) & mask)
-    if (found == inode && map->table[at].extent == extent) break;
-  return &map->table[at];
+static inline struct extent *extent_at(struct map *map, uint64_t place) {
+  return (struct extent *)(map->table + map->chains) + (place - 1);
+}
+
+static inline uint64_t place_of(struct map *map, const struct extent *extent) {
+  return (uint64_t)(extent - extent_at(map, 1)) + 1;
+}
+
+static inline uint64_t *find_chain(struct map *map, uint64_t inode, uint64_t number) {
+  return &map->table[((inode + number * 0xC2B2AE3D27D4EB4FULL) * 0x9E3779B97F4A7C15ULL >> 32) & (map->chains - 1)];
+}
+
+/* Return an extent of a file, or NULL if it is not in the map. */
+static inline struct extent *find_extent(struct map *map, uint64_t inode, uint64_t number) {
+  for (uint64_t place = get(find_chain(map, inode, number)); place;) {
+    struct extent *extent = extent_at(map, place);
+    if (extent->inode == inode && extent->number == number) return extent;
+    place = get(&extent->next);
+  }
+  return NULL;
+}
+
+/* Put an extent into the list that the agent collects, after its bits have changed. */
+static inline void touch(struct map *map, struct extent *extent) {
+  if (get(&extent->is_touched) || __atomic_exchange_n(&extent->is_touched, 1, __ATOMIC_SEQ_CST)) return;
+  uint64_t first = get(&map->touched);
+  do extent->next_touched = first;
+  while (!__atomic_compare_exchange_n(&map->touched, &first, place_of(map, extent), 0, __ATOMIC_SEQ_CST, __ATOMIC_SEQ_CST));
 }
 
 /* A walk over the pages [page, end) of a file, word by word: `bits` are the claims, `mask` has the pages that are meant.
-   Pages of extents that are not in the map are present, and left out. */
+   The words of the next bit are WORDS behind `bits`, and so on. Extents that are not in the map are left out. */
 struct walk {
   struct map *map;
   uint64_t inode, page, end;
   uint64_t first; /* number of the word's first page in the file */
-  uint64_t *bits, mask, place;
+  struct extent *extent;
+  uint64_t *bits, mask;
 };
 
 static inline struct walk walk_over(struct map *map, uint64_t inode, uint64_t first, uint64_t end) {
@@ -83,17 +139,13 @@ static inline struct walk walk_over(struct map *map, uint64_t inode, uint64_t fi
 
 static inline int step(struct walk *walk) {
   while (walk->page < walk->end) {
-    uint64_t page = walk->page, extent = page / EXTENT_PAGES;
-    if (!walk->bits || page % EXTENT_PAGES == 0) {
-      struct slot *slot = find_slot(walk->map, walk->inode, extent);
-      walk->bits = NULL;
-      if (!slot->inode) {
-        walk->page = (extent + 1) * EXTENT_PAGES;
-        continue;
-      }
-      walk->place = slot->place;
+    uint64_t page = walk->page;
+    if (!walk->extent || page % EXTENT_PAGES == 0) walk->extent = find_extent(walk->map, walk->inode, page / EXTENT_PAGES);
+    if (!walk->extent) {
+      walk->page = (page / EXTENT_PAGES + 1) * EXTENT_PAGES;
+      continue;
     }
-    walk->bits = find_bits(walk->map, walk->place) + page % EXTENT_PAGES / 64;
+    walk->bits = walk->extent->bits + page % EXTENT_PAGES / 64;
     walk->first = page / 64 * 64;
     walk->mask = ~0ULL << page % 64;
     if (walk->first + 64 > walk->end) walk->mask &= ~0ULL >> (walk->first + 64 - walk->end);
@@ -104,7 +156,7 @@ static inline int step(struct walk *walk) {
 }
 
 static inline void set_present(struct map *map, uint64_t *bits, uint64_t pages) {
-  uint64_t before = __atomic_fetch_or(&bits[PRESENT * WORDS], pages, __ATOMIC_ACQ_REL);
-  __atomic_fetch_sub(&map->missing, __builtin_popcountll(pages & ~before), __ATOMIC_ACQ_REL);
+  uint64_t arrived = pages & ~__atomic_fetch_or(&bits[PRESENT * WORDS], pages, __ATOMIC_SEQ_CST);
+  if (arrived) __atomic_fetch_sub(&map->missing, __builtin_popcountll(arrived), __ATOMIC_SEQ_CST);
 }
 #endif

@@ -4,77 +4,24 @@
    writes it with `borealis_fill`. A page that cannot be had is an error of the call (EIO), never a hole: the server
    would take zeros for an empty page.
 
-   Where pages are evicted, a process says when a call on a file begins and ends. It never waits in between, so that the
-   agent does not have to wait for long. What it has seen before a wait no longer counts.
-
-   Each thread counts as a process of its own here.
-
    A claim is lost only with its process. The server must then end as a whole, and its directory is deleted. */
 #include "missing_pages.h"
 
 #include <pthread.h>
-#include <string.h>
 #include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 
-#include "missing_map.h"
 #include "page_question.h"
-
-static struct map *map; /* NULL until the first call, and if nothing is missing */
-
-int pages_missing(void) {
-  static int looked;
-  if (!looked) {
-    looked = 1;
-    map = map_table("BOREALIS_MISSING_PAGES", MISSING_MAGIC);
-    if (map) __atomic_fetch_add(&map->users, 1, __ATOMIC_RELAXED);
-  }
-  return map && (map->evicts || get(&map->missing));
-}
-
-int may_lack_pages(const struct stat *file) { return pages_missing() && file->st_dev == map->device; }
-
-/* --- calls under way */
-
-static __thread struct process *self;        /* NULL until the first call of this thread */
-static __thread volatile sig_atomic_t depth; /* a signal handler may interrupt a call with another one */
-static pthread_key_t connected;              /* points to a thread's connection to the agent, which ends with it */
-static void hang_up(void *line) { close(*(int *)line); }
-static void forget_parent(void) { self = NULL, depth = 0; }
-
-/* The linker only warns of a library that it cannot load, and the server would read holes. So the agent looks at `users`. */
-__attribute__((constructor)) static void show_up(void) {
-  if (pages_missing() && (pthread_atfork(NULL, NULL, forget_parent) || pthread_key_create(&connected, hang_up)))
-    die("out of memory");
-}
-
-static struct process *find_entry(void) {
-  uint64_t pid = (uint64_t)gettid(); /* `kill` finds a thread by it, too */
-  for (uint64_t at = pid;; at++) {
-    struct process *entry = &map->processes[at % PROCESSES];
-    uint64_t owner = get(&entry->pid);
-    if (owner && owner != pid && !is_dead(owner)) continue;
-    if (!__atomic_compare_exchange_n(&entry->pid, &owner, pid, 0, __ATOMIC_ACQ_REL, __ATOMIC_RELAXED)) continue;
-    __atomic_store_n(&entry->call, 0, __ATOMIC_RELEASE); /* the dead one may have left a call */
-    return entry;
-  }
-}
-
-void begin_call(void) {
-  static __thread uint64_t calls;
-  if (!map || !map->evicts) return;
-  if (!self) self = find_entry();
-  depth++;
-  if (!get(&self->call)) __atomic_store_n(&self->call, ++calls, __ATOMIC_RELEASE);
-  __atomic_thread_fence(__ATOMIC_SEQ_CST); /* the agent sees this call, or this call sees the agent's lock */
-}
-
-void end_call(void) {
-  if (depth && !--depth) __atomic_store_n(&self->call, 0, __ATOMIC_RELEASE);
-}
+#include "shared_map.h"
 
 /* --- questions to the agent */
+
+static pthread_key_t connected; /* points to a thread's connection to the agent, which ends with it */
+static void hang_up(void *line) { close(*(int *)line); }
+
+__attribute__((constructor)) static void make_key(void) {
+  if (has_map() && pthread_key_create(&connected, hang_up)) die("out of memory");
+}
 
 /* Return the connection of this thread, or -1. Children must not share that of their parent. */
 static int connect_agent(int anew) {
@@ -82,19 +29,9 @@ static int connect_agent(int anew) {
   static __thread pid_t owner;
   if (line >= 0 && owner == getpid() && !anew) return line;
   if (line >= 0) close(line);
-  struct sockaddr_un address = {.sun_family = AF_UNIX};
-  memcpy(address.sun_path, map->socket, sizeof address.sun_path);
-  line = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  line = connect_to(map->page_socket);
   owner = getpid();
   pthread_setspecific(connected, &line);
-  while (line >= 0 && connect(line, (struct sockaddr *)&address, sizeof address)) {
-    if (errno == EAGAIN || errno == EINTR) {
-      nap(); /* many processes ask at once */
-      continue;
-    }
-    close(line);
-    line = -1;
-  }
   return line;
 }
 
@@ -141,28 +78,30 @@ enum state { THERE, BUSY, ABSENT }; /* BUSY: somebody writes some of the pages, 
 static enum state look_at(uint64_t inode, uint64_t first, uint64_t last) {
   enum state state = THERE;
   for (struct walk walk = walk_over(map, inode, first, last); step(&walk);) {
-    uint64_t *claimed = walk.bits, *present = walk.bits + PRESENT * WORDS, *used = walk.bits + USED * WORDS;
-    if (get(&map->locked) == walk.place + 1) {
+    uint64_t *claimed = walk.bits, *present = walk.bits + PRESENT * WORDS;
+    add_bits(walk.bits + USED * WORDS, walk.mask & get(present));
+    if (get(walk.bits + LEAVING * WORDS) & walk.mask) {
       state = BUSY;
       continue;
     }
     uint64_t missing = walk.mask & ~get(present);
     if (missing & ~get(claimed) & ~get(present)) return ABSENT;
     if (missing) state = BUSY;
-    if (map->evicts && (get(used) & walk.mask) != walk.mask) add_bits(used, walk.mask);
   }
   return state;
 }
 
 /* Ask, or only nap without a question. The agent must not wait for this process meanwhile. */
 static int wait_outside(const struct question *question, void *content) {
-  int before = depth, answer = 0;
-  if (before) depth = 1, end_call();
-  if (question)
+  int answer = 0;
+  int depth = leave_calls();
+  if (question) {
+    __atomic_fetch_add(&map->misses, 1, __ATOMIC_RELAXED);
     answer = ask(question, content);
-  else
+  } else {
     nap();
-  if (before) begin_call(), depth = before;
+  }
+  resume_calls(depth);
   if (answer && answer != CONTENT) errno = EIO;
   return answer;
 }
@@ -173,7 +112,7 @@ static int await_change(enum state state, uint64_t inode, uint64_t first, uint64
   return wait_outside(state == ABSENT ? &question : NULL, NULL) ? -1 : 0;
 }
 
-/* A page that is absent has never been written here, so the image has what the file would have at this moment. */
+/* The agent has a copy of an absent page as the file would have it at this moment. */
 int read_past_disk(uint64_t inode, uint64_t start, size_t size, void *data) {
   uint64_t first = start / PAGE, last = first + size / PAGE;
   if (!map->evicts || start % PAGE || size % PAGE || !size || size > READ_PAGES * PAGE) return 0;
@@ -191,13 +130,20 @@ int fetch_pages(uint64_t inode, uint64_t start, uint64_t end) {
   return 0;
 }
 
-void expect_pages(uint64_t inode, uint64_t start, uint64_t end) {
+int expect_pages(uint64_t inode, uint64_t start, uint64_t end) {
   uint64_t first = start / PAGE, last = (end + PAGE - 1) / PAGE;
-  if (look_at(inode, first, last) != ABSENT) return;
+  if (look_at(inode, first, last) != ABSENT) return 0;
   struct question question = ask_for(inode, first, last, EXPECT);
+  int depth = leave_calls();
   int line = connect_agent(0);
   /* This waits while the socket is full: replay announces hundreds of pages at once, and each lost hint would stop it */
   if (line >= 0 && !tell(line, &question)) connect_agent(1);
+  resume_calls(depth);
+  return 1;
+}
+
+void count_read(uint64_t inode, uint64_t start) {
+  if (find_extent(map, inode, start / PAGE / EXTENT_PAGES)) __atomic_fetch_add(&map->reads, 1, __ATOMIC_RELAXED);
 }
 
 /* --- for writing: claim, call, settle */
@@ -212,9 +158,8 @@ static void unclaim(uint64_t inode, uint64_t first, uint64_t last) {
 static enum state claim(uint64_t inode, uint64_t first, uint64_t last) {
   for (struct walk walk = walk_over(map, inode, first, last); step(&walk);) {
     uint64_t before = walk.mask, theirs = walk.mask;
-    if (get(&map->locked) != walk.place + 1) {
-      if (map->evicts) add_bits(walk.bits + WRITTEN * WORDS, walk.mask);
-      before = __atomic_fetch_or(walk.bits, walk.mask, __ATOMIC_ACQ_REL);
+    if (!(get(walk.bits + LEAVING * WORDS) & walk.mask)) {
+      before = __atomic_fetch_or(walk.bits, walk.mask, __ATOMIC_SEQ_CST);
       theirs = walk.mask & before & ~get(walk.bits + PRESENT * WORDS);
     }
     if (theirs) {
@@ -239,11 +184,19 @@ int claim_pages(uint64_t inode, uint64_t start, uint64_t end) {
   }
 }
 
-/* End the claim of [start, end): pages below `done` were written as a whole, and the others are missing as before. */
+/* End the claim of [start, end): pages below `done` were written as a whole, and the others are missing as before.
+
+   A page is marked as written only now. So a copy that the agent has made during the call never counts. */
 void settle_pages(uint64_t inode, uint64_t start, uint64_t end, uint64_t done) {
   uint64_t first = start / PAGE, last = (end + PAGE - 1) / PAGE, written = done / PAGE;
   if (written < first) written = first;
   if (written > last) written = last;
   for (struct walk walk = walk_over(map, inode, first, written); step(&walk);) set_present(map, walk.bits, walk.mask);
   unclaim(inode, written, last);
+  for (struct walk walk = walk_over(map, inode, first, last); step(&walk);) {
+    uint64_t changed = walk.mask & get(walk.bits + PRESENT * WORDS);
+    __atomic_fetch_or(walk.bits + WRITTEN * WORDS, changed, __ATOMIC_SEQ_CST);
+    add_bits(walk.bits + USED * WORDS, changed);
+    touch(map, walk.extent);
+  }
 }

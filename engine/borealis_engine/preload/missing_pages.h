@@ -1,20 +1,16 @@
-/* Makes a call on a file wait for pages that are not on the disk yet. Positions are in bytes. */
+/* Makes a call on a file wait for pages that are not on the disk. Positions are in bytes. */
 #ifndef BOREALIS_MISSING_PAGES_H
 #define BOREALIS_MISSING_PAGES_H
 #include "preload.h"
 
 #pragma GCC visibility push(hidden)
-int pages_missing(void);                     /* whether any file may lack pages */
-int may_lack_pages(const struct stat *file); /* whether this file may lack some, or ever did */
-void begin_call(void);                       /* before looking at the pages that a call needs */
-void end_call(void);                         /* after the call */
-
 /* For reading: wait for pages (0, or -1 with errno EIO), or only ask the agent to fetch them. */
 int fetch_pages(uint64_t inode, uint64_t start, uint64_t end);
 /* Where pages are evicted, the agent may hand over a missing page instead of storing it. Return 1 if `data` has it then,
    0 if the file has to be read, or -1 with errno EIO. */
 int read_past_disk(uint64_t inode, uint64_t start, size_t size, void *data);
-void expect_pages(uint64_t inode, uint64_t start, uint64_t end);
+int expect_pages(uint64_t inode, uint64_t start, uint64_t end); /* whether any of them is missing */
+void count_read(uint64_t inode, uint64_t start);
 
 /* For writing: claim pages before the call (0, or -1 with errno EIO), and say after it how far they were written. */
 int claim_pages(uint64_t inode, uint64_t start, uint64_t end);

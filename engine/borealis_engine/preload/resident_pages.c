@@ -1,15 +1,172 @@
-/* The agent's side of missing pages. It loads this library by itself, where it wraps no calls.
+/* The agent's side of the map. It loads this library by itself, where it wraps no calls.
 
-   The agent calls one function at a time for each extent, but the server's processes work on all of them meanwhile. */
+   One thread at a time adds, removes, collects or evicts. Any number of others fill pages and read bits meanwhile, and so
+   do the server's processes. A function that returns a number returns minus errno if it fails. */
 #include "missing_map.h"
 
 #include <fcntl.h>
 #include <pthread.h>
+#include <string.h>
 #include <unistd.h>
 
-#define PATIENCE 1000 /* naps: a tenth of a second, for which calls on a locked extent may have to wait */
+#define PATIENCE 2000 /* naps: a fifth of a second, for which calls on leaving pages may have to wait */
+#define GROWTH 256    /* extents by which the map's file grows */
 
-typedef long (*on_run)(int fd, uint64_t first, uint64_t count, const void *given); /* 0, or minus errno */
+/* Some pages of an extent. */
+struct pages {
+  uint64_t inode, number;
+  uint64_t bits[WORDS];
+};
+
+static pthread_rwlock_t looking = PTHREAD_RWLOCK_INITIALIZER; /* what a call is to the server, for the agent's threads */
+
+/* Wait until all calls have ended that are under way. Return -EBUSY if one does not end soon. */
+static long await_calls(struct map *map) {
+  int naps = 0;
+  for (struct process *each = map->processes; each < map->processes + PROCESSES; each++) {
+    for (uint64_t call = get(&each->call); call && get(&each->call) == call && !is_dead(get(&each->pid)); nap())
+      if (++naps == PATIENCE) return -EBUSY;
+  }
+  return 0;
+}
+
+/* --- extents */
+
+/* Return a free place. `fd` is the map's file, in which a hole would end a process once the disk is full. */
+static long find_place(struct map *map, int fd) {
+  uint64_t place = map->unused;
+  if (place) {
+    map->unused = extent_at(map, place)->next_unused;
+    return (long)place;
+  }
+  if (map->places % GROWTH == 0) {
+    uint64_t start = (uint64_t)((char *)extent_at(map, map->places + 1) - (char *)map);
+    uint64_t size = GROWTH * sizeof(struct extent);
+    int error = start + size > map->length ? ENOSPC : posix_fallocate(fd, (off_t)start, (off_t)size);
+    if (error) return -error;
+  }
+  return (long)++map->places;
+}
+
+static uint64_t below(uint64_t count, uint64_t first) { /* the pages of the word at `first` that are below `count` */
+  if (count <= first) return 0;
+  return count - first >= 64 ? ~0ULL : (1ULL << (count - first)) - 1;
+}
+
+/* Add the extents [first, end) of a file that are not in the map. The first `absent` pages of the file are missing, and
+   all others count as written. Only a file that no server has opened may have missing ones. */
+long borealis_add(struct map *map, uint64_t inode, int fd, uint64_t first, uint64_t end, uint64_t absent) {
+  for (uint64_t number = first; number < end; number++) {
+    if (find_extent(map, inode, number)) continue;
+    long place = find_place(map, fd);
+    if (place < 0) return place;
+    struct extent *extent = extent_at(map, (uint64_t)place);
+    uint64_t *chain = find_chain(map, inode, number);
+    *extent = (struct extent){.inode = inode, .number = number, .next = get(chain)};
+    for (uint64_t word = 0; word < WORDS; word++) {
+      uint64_t gone = below(absent, number * EXTENT_PAGES + word * 64);
+      extent->bits[CLAIMED * WORDS + word] = extent->bits[PRESENT * WORDS + word] = ~gone;
+      extent->bits[WRITTEN * WORDS + word] = ~gone;
+      __atomic_fetch_add(&map->missing, __builtin_popcountll(gone), __ATOMIC_SEQ_CST);
+    }
+    if (!map->extents++) put(&map->phase, map->phase + 1);
+    put(chain, (uint64_t)place);
+    if (absent < (number + 1) * EXTENT_PAGES) touch(map, extent);
+  }
+  return 0;
+}
+
+/* Remove the first `count` extents of a file, which nobody has open or which has no missing page. */
+long borealis_remove(struct map *map, uint64_t inode, uint64_t count) {
+  for (uint64_t number = 0; number < count; number++) {
+    struct extent *extent = find_extent(map, inode, number);
+    if (!extent) continue;
+    uint64_t *link = find_chain(map, inode, number);
+    while (*link != place_of(map, extent)) link = &extent_at(map, *link)->next;
+    put(link, extent->next);
+    for (uint64_t word = 0; word < WORDS; word++) set_present(map, extent->bits + word, ~0ULL);
+    extent->is_removed = 1;
+    extent->next_unused = map->removed;
+    map->removed = place_of(map, extent);
+    if (!--map->extents) put(&map->phase, map->phase + 1);
+  }
+  return 0;
+}
+
+/* Free the places of removed extents, except those that `borealis_collect` has yet to pass. */
+long borealis_recycle(struct map *map) {
+  long error = map->removed ? await_calls(map) : 0;
+  if (error) return error;
+  pthread_rwlock_wrlock(&looking);
+  pthread_rwlock_unlock(&looking);
+  for (uint64_t *link = &map->removed; *link;) {
+    struct extent *extent = extent_at(map, *link);
+    if (get(&extent->is_touched)) {
+      link = &extent->next_unused;
+      continue;
+    }
+    *link = extent->next_unused;
+    extent->next_unused = map->unused;
+    map->unused = place_of(map, extent);
+  }
+  return 0;
+}
+
+/* --- bits */
+
+/* Copy one kind of bits of an extent. One that is not in the map has all of them. */
+long borealis_read_bits(struct map *map, uint64_t inode, uint64_t number, uint64_t bit, uint64_t *pages) {
+  pthread_rwlock_rdlock(&looking);
+  struct extent *extent = find_extent(map, inode, number);
+  for (uint64_t word = 0; word < WORDS; word++) pages[word] = extent ? get(&extent->bits[bit * WORDS + word]) : ~0ULL;
+  pthread_rwlock_unlock(&looking);
+  return 0;
+}
+
+/* Write into `pages` a bit for each page of an extent that nobody has claimed. */
+void borealis_unclaimed(struct map *map, uint64_t inode, uint64_t number, uint64_t *pages) {
+  borealis_read_bits(map, inode, number, CLAIMED, pages);
+  for (uint64_t word = 0; word < WORDS; word++) pages[word] = ~pages[word];
+}
+
+/* Write into `pages` those of an extent that were used since the last call. */
+long borealis_take_used(struct map *map, uint64_t inode, uint64_t number, uint64_t *pages) {
+  struct extent *extent = find_extent(map, inode, number);
+  for (uint64_t word = 0; word < WORDS; word++) pages[word] = extent ? take(&extent->bits[USED * WORDS + word]) : ~0ULL;
+  return 0;
+}
+
+/* Describe up to `most` touched extents, each with the pages that were written since it was last described. Return their
+   number, which is less than `most` at the end of the list. The next call takes over what was touched meanwhile. */
+long borealis_collect(struct map *map, struct pages *found, uint64_t most) {
+  uint64_t count = 0;
+  if (!map->collecting) map->collecting = take(&map->touched);
+  while (map->collecting && count < most) {
+    struct extent *extent = extent_at(map, map->collecting);
+    map->collecting = extent->next_touched;
+    put(&extent->is_touched, 0);
+    if (extent->is_removed) continue;
+    struct pages *pages = &found[count++];
+    pages->inode = extent->inode;
+    pages->number = extent->number;
+    for (uint64_t word = 0; word < WORDS; word++) pages->bits[word] = take(&extent->bits[WRITTEN * WORDS + word]);
+  }
+  return (long)count;
+}
+
+/* Give up what a killed process has claimed or was evicting. No other process may use the map. */
+long borealis_drop_claims(struct map *map) {
+  for (uint64_t place = 1; place <= map->places; place++) {
+    uint64_t *bits = extent_at(map, place)->bits;
+    memcpy(bits + CLAIMED * WORDS, bits + PRESENT * WORDS, WORDS * sizeof *bits);
+    memset(bits + LEAVING * WORDS, 0, WORDS * sizeof *bits);
+  }
+  return 0;
+}
+
+/* --- pages */
+
+typedef long (*on_run)(int fd, uint64_t first, uint64_t count, const void *given);
 
 /* Call `act` for each stretch of pages of a word whose first page is `first`. Return 0, or the first error. */
 static long each_run(uint64_t pages, uint64_t first, int fd, on_run act, const void *given) {
@@ -20,26 +177,6 @@ static long each_run(uint64_t pages, uint64_t first, int fd, on_run act, const v
     left &= ~((run == 64 ? ~0ULL : (1ULL << run) - 1) << at);
   }
   return 0;
-}
-
-/* Add an extent of a file, of which the first `absent` pages are missing. The server must not have started yet. */
-void borealis_add(struct map *map, uint64_t inode, uint64_t extent, uint64_t absent) {
-  struct slot *slot = find_slot(map, inode, extent);
-  uint64_t *bits = find_bits(map, map->extents);
-  for (uint64_t word = 0; word < WORDS; word++) {
-    uint64_t gone = absent <= word * 64 ? 0 : absent >= word * 64 + 64 ? ~0ULL : (1ULL << absent % 64) - 1;
-    bits[CLAIMED * WORDS + word] = bits[PRESENT * WORDS + word] = ~gone;
-    if (map->evicts) bits[WRITTEN * WORDS + word] = bits[USED * WORDS + word] = ~gone;
-  }
-  *slot = (struct slot){.inode = inode, .extent = (uint32_t)extent, .place = (uint32_t)map->extents++};
-  map->missing += absent;
-}
-
-/* Write into `pages` a bit for each page of an extent that nobody has claimed. */
-void borealis_unclaimed(struct map *map, uint64_t inode, uint64_t extent, uint64_t *pages) {
-  struct slot *slot = find_slot(map, inode, extent);
-  for (uint64_t word = 0; word < WORDS; word++)
-    pages[word] = slot->inode ? ~get(&find_bits(map, slot->place)[word]) : 0;
 }
 
 struct content {
@@ -53,53 +190,26 @@ static long write_run(int fd, uint64_t first, uint64_t count, const void *given)
   return done == (ssize_t)(count * PAGE) ? 0 : done < 0 ? -errno : -ENOSPC;
 }
 
-static int is_file(int fd, uint64_t inode) {
-  struct stat info;
-  return !fstat(fd, &info) && info.st_ino == inode; /* the server may have made another one of the same name */
-}
-
 /* Write those pages of `content` into a file that nobody has claimed. `from` is the number of the first one in the
-   file, `inode` that of the file, which `fd` must have. Return the number of pages written, or minus errno. */
+   file, which `fd` has open. Return the number of pages written. */
 long borealis_fill(struct map *map, uint64_t inode, int fd, uint64_t from, uint64_t count, const char *content) {
   long filled = 0;
-  if (!is_file(fd, inode)) return 0;
+  pthread_rwlock_rdlock(&looking);
   for (struct walk walk = walk_over(map, inode, from, from + count); step(&walk);) {
-    uint64_t ours = walk.mask & ~__atomic_fetch_or(walk.bits, walk.mask, __ATOMIC_ACQ_REL);
+    uint64_t ours = walk.mask & ~__atomic_fetch_or(walk.bits, walk.mask, __ATOMIC_SEQ_CST);
     long error = each_run(ours, walk.first, fd, write_run, &(struct content){content, from});
     if (error) {
       drop_bits(walk.bits, ours);
-      return error;
+      filled = error;
+      break;
     }
-    if (map->evicts) add_bits(walk.bits + USED * WORDS, ours); /* whoever asked for them has yet to read them */
+    add_bits(walk.bits + USED * WORDS, ours); /* whoever asked for them has yet to read them */
     set_present(map, walk.bits, ours);
+    touch(map, walk.extent);
     filled += __builtin_popcountll(ours);
   }
+  pthread_rwlock_unlock(&looking);
   return filled;
-}
-
-static pthread_mutex_t one_lock = PTHREAD_MUTEX_INITIALIZER; /* the map has room for one, and the agent many threads */
-
-static void unlock(struct map *map) {
-  __atomic_store_n(&map->locked, 0, __ATOMIC_RELEASE);
-  pthread_mutex_unlock(&one_lock);
-}
-
-/* Have an extent for the agent alone. Return -EBUSY if a call does not end soon. */
-static long lock(struct map *map, uint64_t place) {
-  pthread_mutex_lock(&one_lock);
-  __atomic_store_n(&map->locked, place + 1, __ATOMIC_SEQ_CST);
-  __atomic_thread_fence(__ATOMIC_SEQ_CST);
-  for (struct process *each = map->processes; each < map->processes + PROCESSES; each++) {
-    uint64_t call = get(&each->call);
-    for (int naps = 0; call && get(&each->call) == call && !is_dead(get(&each->pid)); naps++) {
-      if (naps == PATIENCE) {
-        unlock(map);
-        return -EBUSY;
-      }
-      nap();
-    }
-  }
-  return 0;
 }
 
 static long punch_run(int fd, uint64_t first, uint64_t count, const void *given) {
@@ -108,29 +218,41 @@ static long punch_run(int fd, uint64_t first, uint64_t count, const void *given)
   return fallocate(fd, mode, (off_t)(first * PAGE), (off_t)(count * PAGE)) ? -errno : 0;
 }
 
-/* Take the pages of an extent away that the server has neither written nor used since the last call for this extent.
-   Return their number, or minus errno; -EBUSY is worth another attempt. */
-long borealis_evict(struct map *map, uint64_t inode, uint64_t extent, int fd) {
-  struct slot *slot = find_slot(map, inode, extent);
-  uint64_t cold[WORDS], any = 0;
-  if (!slot->inode || !is_file(fd, inode)) return 0;
-  uint64_t *bits = find_bits(map, slot->place);
+/* Evict the leaving pages of an extent that no call has written or used. Return their number. */
+static long punch(struct map *map, struct extent *extent, int fd) {
+  long taken = 0;
   for (uint64_t word = 0; word < WORDS; word++) {
-    uint64_t used = __atomic_exchange_n(&bits[USED * WORDS + word], 0, __ATOMIC_ACQ_REL);
-    any |= cold[word] = get(&bits[PRESENT * WORDS + word]) & ~get(&bits[WRITTEN * WORDS + word]) & ~used;
-  }
-  if (!any) return 0;
-  long taken = 0, error = lock(map, slot->place);
-  if (error) return error;
-  for (uint64_t word = 0; word < WORDS && !error; word++) {
-    uint64_t pages = cold[word] & ~get(&bits[WRITTEN * WORDS + word]) & ~get(&bits[USED * WORDS + word]);
-    error = each_run(pages, extent * EXTENT_PAGES + word * 64, fd, punch_run, NULL);
+    uint64_t *bits = extent->bits + word;
+    uint64_t pages = get(bits + LEAVING * WORDS) & get(bits + PRESENT * WORDS);
+    pages &= ~get(bits + WRITTEN * WORDS) & ~get(bits + USED * WORDS);
+    long error = each_run(pages, extent->number * EXTENT_PAGES + word * 64, fd, punch_run, NULL);
     /* After an error some are holes, so all of them have to come again. */
-    drop_bits(&bits[PRESENT * WORDS + word], pages);
-    drop_bits(&bits[CLAIMED * WORDS + word], pages);
-    __atomic_fetch_add(&map->missing, __builtin_popcountll(pages), __ATOMIC_ACQ_REL);
+    __atomic_fetch_add(&map->missing, __builtin_popcountll(pages), __ATOMIC_SEQ_CST);
+    drop_bits(bits + PRESENT * WORDS, pages);
+    drop_bits(bits + CLAIMED * WORDS, pages);
+    put(bits + LEAVING * WORDS, 0);
+    if (error) return error;
     taken += __builtin_popcountll(pages);
   }
-  unlock(map);
-  return error ? error : taken;
+  return taken;
+}
+
+static void mark_leaving(struct map *map, const struct pages *pages, uint64_t mask) {
+  struct extent *extent = find_extent(map, pages->inode, pages->number);
+  for (uint64_t word = 0; extent && word < WORDS; word++) put(&extent->bits[LEAVING * WORDS + word], pages->bits[word] & mask);
+}
+
+/* Evict pages of `count` extents of the map, whose files are open as `fds`. The caller has a copy of each page as it was
+   at the last `borealis_collect`, and fills none meanwhile. Pages stay that were written since then, or used since the
+   last `borealis_take_used`. Return the number of evicted pages; -EBUSY is worth another attempt. */
+long borealis_evict(struct map *map, const struct pages *wanted, const int *fds, uint64_t count) {
+  for (uint64_t at = 0; at < count; at++) mark_leaving(map, &wanted[at], ~0ULL);
+  long taken = await_calls(map);
+  for (uint64_t at = 0; at < count; at++) {
+    struct extent *extent = find_extent(map, wanted[at].inode, wanted[at].number);
+    long done = extent && taken >= 0 ? punch(map, extent, fds[at]) : 0;
+    taken = done < 0 ? done : taken + done;
+    mark_leaving(map, &wanted[at], 0);
+  }
+  return taken;
 }

@@ -16,9 +16,9 @@ from borealis_engine.client.errors import BlobAbsent
 from borealis_engine.client.images import ImageClient
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Stretch, read_tree
-from borealis_engine.images.lazy.page_reader import PageReader
+from borealis_engine.images.lazy.page_reader import PageReader, TreeLayers
 from borealis_engine.proto.manifest import parse_manifest
-from borealis_engine.proto.pages import EXTENT, PAGE
+from borealis_engine.proto.pages import EXTENT
 from borealis_engine.proto.tree import FileTree, count_extents
 from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.frames import FrameKind, GatewayFrame
@@ -101,9 +101,12 @@ async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGener
         tree = await read_tree(manifest, images.read, images.keys)
         listing, places = await asyncio.to_thread(_list_files, tree)  # a million files would hold up the heartbeats
         yield GatewayFrame(FrameKind.LISTING, body=listing)
-        number, reader = first, PageReader(tree, images.read)
+        number = first
+        reader = PageReader(images.read)
+        layers = TreeLayers(tree)
         for batch in _batch(places[first:]):
-            found = await reader.read({(each.path, each.number): (1 << -(-each.size // PAGE)) - 1 for each in batch})
+            parts = [part for each in batch for part in layers.locate(each.path, each.path, each.number)]
+            found = await reader.read(parts)
             for content in await asyncio.to_thread(_assemble, batch, found):
                 yield GatewayFrame(FrameKind.PAGES, number, body=content)
                 number += 1

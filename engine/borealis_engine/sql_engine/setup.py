@@ -15,6 +15,7 @@ from borealis_engine.host.account import Account, make_private, own_name, requir
 from borealis_engine.host.directories import list_kept, spread
 from borealis_engine.host.errors import PlaceUnusable
 from borealis_engine.host.process import end_all_in
+from borealis_engine.images.cache.spill_store import NoSpill, OpenSpill
 from borealis_engine.sql_engine.log_sink import LogSink
 
 MIB: Final = 1 << 20
@@ -43,6 +44,7 @@ class InstanceSetup:
     account: Account | None
     server_tls: Path | None = None  # BOREALIS_SERVER_TLS_DIR; holds the certificate for clients
     logs: LogSink | None = None  # None unless the cluster has an audit log, or exports the server log
+    open_spill: OpenSpill = NoSpill  # returns where a new data directory keeps the pages that `data` does not hold
 
     def prepare(self) -> None:
         """Create the directories. Kill the processes of an earlier agent, and delete the data it has not kept."""

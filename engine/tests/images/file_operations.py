@@ -14,6 +14,9 @@ from pathlib import Path
 
 PAGE = 8192
 STRETCH = 24  # pages
+LEAST = 128 * PAGE  # bytes of a file within which operations lie, at least
+DELETED = "deleted"  # stands for the name of the file that has none
+ON_NAMES = ("unlink", "delete while open", "rename", "open with O_TRUNC", "append", "truncate")
 LIBC = ctypes.CDLL(None, use_errno=True)
 for name in ("preadv", "pwritev"):
     getattr(LIBC, name).restype = ctypes.c_ssize_t
@@ -36,23 +39,53 @@ def vectored(call: str, file: int, data: ctypes.Array[ctypes.c_char], offset: in
 class Files:
     """One folder. Each method returns what the other folder must return as well."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, lane: int) -> None:
+        self.lane = lane
         self.folder = folder
+        self.deleted: int | None = None  # a file that is open and has no name
 
     def open(self, name: str) -> int:
         return os.open(self.folder / name, os.O_RDWR | os.O_CREAT, 0o600)
 
     def act(self, action: str, name: str, offset: int, data: bytes) -> object:
         """Do one thing with a file; `data` says how many bytes, or which."""
-        if action == "unlink":
-            return os.unlink(self.folder / name)
-        if action == "truncate":
-            return os.truncate(self.folder / name, offset)
+        path = self.folder / name
+        on_names: dict[str, Callable[[], object]] = {
+            "unlink": lambda: os.unlink(path),
+            "delete while open": lambda: self.delete_while_open(name),
+            "rename": lambda: self.replace_by_other(name, data),
+            "open with O_TRUNC": lambda: os.close(os.open(path, os.O_RDWR | os.O_TRUNC)),
+            "append": lambda: self.append(name, data),
+            "truncate": lambda: os.truncate(path, offset),
+        }
+        if action in on_names:
+            return on_names[action]()
+        if name == DELETED:
+            return self.deleted and self.act_on(self.deleted, action, offset, data)
         file = self.open(name)
         try:
             return self.act_on(file, action, offset, data)
         finally:
             os.close(file)
+
+    def append(self, name: str, data: bytes) -> int:
+        """Write at the end, while the descriptor points to the start."""
+        file = os.open(self.folder / name, os.O_WRONLY | os.O_APPEND)
+        try:
+            return os.write(file, data)
+        finally:
+            os.close(file)
+
+    def delete_while_open(self, name: str) -> None:
+        if self.deleted is not None:
+            os.close(self.deleted)
+        self.deleted = self.open(name)
+        os.unlink(self.folder / name)
+
+    def replace_by_other(self, name: str, data: bytes) -> None:
+        """Move a file over the one that was moved before, and write a new one in its place."""
+        os.rename(self.folder / name, self.folder / f"moved-{self.lane}")
+        (self.folder / name).write_bytes(data)
 
     def act_on(self, file: int, action: str, offset: int, data: bytes) -> object:
         os.lseek(file, offset, os.SEEK_SET)  # for `read` and `write`
@@ -66,6 +99,7 @@ class Files:
             "pwritev": lambda: vectored("pwritev", file, buffer, offset),
             "write": lambda: os.write(file, data),
             "ftruncate": lambda: os.ftruncate(file, offset),
+            "fallocate": lambda: os.posix_fallocate(file, offset, len(data)),
             "copy": lambda: self.copy(file),
         }
         return calls[action](), os.fstat(file).st_size
@@ -73,7 +107,7 @@ class Files:
     def copy(self, file: int) -> bytes:
         """Copy a whole file, and return the copy."""
         os.lseek(file, 0, os.SEEK_SET)
-        with (self.folder / f"copy-{os.getpid()}").open("w+b") as copy:
+        with (self.folder / f"copy-{self.lane}").open("w+b") as copy:
             while os.copy_file_range(file, copy.fileno(), 1 << 30):
                 pass
             copy.seek(0)
@@ -89,13 +123,13 @@ def choose(chance: random.Random, lane: int, shared: bool, size: int) -> tuple[s
         first = stretch * STRETCH + chance.randrange(STRETCH - pages + 1)
         return chance.choice(reading + writing), first * PAGE, pages * PAGE
     rare = chance.random()
-    if rare < 0.003:
-        return "unlink", 0, 0
-    if rare < 0.01:
-        return chance.choice(["truncate", "ftruncate"]), chance.randrange(size // PAGE + 1) * PAGE, 0
+    if rare < 0.004:
+        return chance.choice(["unlink", "delete while open", "rename", "open with O_TRUNC"]), 0, pages * PAGE
     if rare < 0.016:
-        return "copy", 0, 0
+        return chance.choice(["truncate", "ftruncate", "copy", "copy"]), chance.randrange(size // PAGE + 1) * PAGE, 0
     offset = chance.randrange(size // PAGE + 3) * PAGE
+    if rare < 0.04:
+        return chance.choice(["append", "fallocate"]), offset, chance.randrange(1, pages * PAGE + 1)
     if chance.random() < 0.4:  # a part of a page
         return (
             chance.choice(reading + 2 * writing),
@@ -107,19 +141,22 @@ def choose(chance: random.Random, lane: int, shared: bool, size: int) -> tuple[s
 
 def main(lazy: str, complete: str, seed: int, count: int) -> None:
     """Act `count` times on both folders. Exit with a message if they differ."""
-    chance, both = random.Random(seed), (Files(Path(lazy)), Files(Path(complete)))
+    chance = random.Random(seed)
+    both = (Files(Path(lazy), seed % 2), Files(Path(complete), seed % 2))
     names = sorted(path.name for path in both[1].folder.iterdir() if path.name.isdecimal())
-    sizes = {name: (both[1].folder / name).stat().st_size for name in names}
+    sizes = {name: max(LEAST, (both[1].folder / name).stat().st_size) for name in names}
     mine = [name for name in names if name != "0" and int(name) % 2 == seed % 2]
     for number in range(count):
         shared = chance.random() < 0.4
         name = "0" if shared else chance.choice(mine)
         action, offset, size = choose(chance, seed % 2, shared, sizes[name])
+        if not shared and action not in ON_NAMES and chance.random() < 0.2:
+            name = chance.choice([DELETED, f"moved-{seed % 2}"])
         data = chance.randbytes(min(size, 64)) * (size // min(size, 64) + 1) if size else b""
         found, wanted = (each.act(action, name, offset, data[:size]) for each in both)
         if found != wanted:
             sys.exit(f"seed {seed}, operation {number}: {action} of {size} bytes at {offset} of {name} differs")
-        if action == "unlink":
+        if action in ("unlink", "delete while open"):
             for each in both:
                 os.close(each.open(name))
 

@@ -7,6 +7,7 @@ import os
 import sys
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 import zstandard
@@ -21,7 +22,7 @@ from borealis_engine.images.image_diff import Change, compare_images
 from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.initial_image import decrypt_image
 from borealis_engine.images.lazy.missing_pages import is_available
-from borealis_engine.images.lazy.page_reader import PageReader
+from borealis_engine.images.lazy.page_reader import PageReader, TreeLayers
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import TOY, MemoryImages
 from borealis_engine.proto.image import Image, parse_head
@@ -144,7 +145,8 @@ async def test_a_page_costs_one_table_one_chunk_and_no_key(data, keys, images, m
         return await images.read(piece)
 
     monkeypatch.delattr(KeyRing, "derive")
-    [(offset, content)] = (await PageReader(tree, read).read({(TABLE, 1): 1 << 1100 - 1024}))[TABLE]
+    parts = TreeLayers(tree).locate(TABLE, TABLE, 1, wanted=1 << 1100 - 1024)
+    [(offset, content)] = (await PageReader(read).read(list(parts)))[TABLE]
     assert (offset, content) == (1096 * PAGE, (data / TABLE).read_bytes()[1096 * PAGE : 1104 * PAGE])
     assert len(asked) == 2
     assert sum(asked) < 2 * PAGE
@@ -237,13 +239,14 @@ async def test_a_server_gets_eio_for_a_changed_chunk_and_the_page_stays_missing(
     manifest = await publish(begin(data, keys), images)
     piece = await find_chunk(manifest, images, keys, OTHER, 0, 1)
     lazy = await extract(manifest, unchecked(images, (piece, bytes(piece.size))), keys, tmp_path / "copy", lazily=True)
-    async with lazy.serve_pages(sys.executable, None) as variables:
+    async with lazy.serve_pages(sys.executable, None, halt=AsyncMock()) as variables:
         command = (sys.executable, "-Sc", READS_PAGE, lazy.path / OTHER, str(CHUNK_PAGES * PAGE))
         server = await asyncio.create_subprocess_exec(*command, env=variables, stderr=asyncio.subprocess.PIPE)
         assert b"Input/output error" in (await server.communicate())[1]
         assert f"chunk 1 of extent 0 of {OTHER} cannot be decrypted" in lazy.faults.error
-        await lazy.faults.fetch_pages(OTHER, 0, 1)
-    assert lazy.faults.map.of(OTHER, 0) & 0xFFFF == 0xFF00
+        file = lazy.faults.sources.image.files[OTHER]
+        await lazy.faults.fetch_pages(file, 0, 1)
+    assert lazy.faults.files.missing(file, 0) & 0xFFFF == 0xFF00
 
 
 async def test_a_clone_names_blobs_of_two_data_keys(data, keys, images, tmp_path):

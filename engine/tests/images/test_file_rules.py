@@ -6,7 +6,7 @@ import os
 import sys
 import tarfile
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -15,7 +15,7 @@ from borealis_engine.images.capture import Capture, compare
 from borealis_engine.images.data_directory import LARGE, MANY, DataDirectory
 from borealis_engine.images.image_diff import Change, compare_images
 from borealis_engine.images.image_reader import read_tree
-from borealis_engine.images.lazy.missing_pages import is_available
+from borealis_engine.images.lazy.missing_pages import FOLDER, is_available
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.images.testing import TOY, MemoryImages, ToyFiles
 from borealis_engine.images.write_notes import WriteNotes
@@ -57,7 +57,8 @@ async def extract(image: StartingImage, path: Path) -> DataDirectory:
 
 
 def read_all(data: Path) -> dict[str, bytes]:
-    return {str(path.relative_to(data)): path.read_bytes() for path in data.rglob("*") if path.is_file()}
+    files = (path for path in data.rglob("*") if path.is_file() and path.parent != data / FOLDER)
+    return {str(path.relative_to(data)): path.read_bytes() for path in files}
 
 
 def write(path: Path, page: int, content: bytes) -> None:
@@ -111,10 +112,10 @@ async def test_a_server_fetches_pages_of_tables_and_the_next_image_has_its_write
     images, table = MemoryImages(), "tables/shop.rows"
     lazy = await extract(await publish(Capture(data, tmp_path / "spool", TOY), images, lazily=True), tmp_path / "lazy")
     assert lazy.faults is not None
-    assert lazy.faults.paths == {table}
+    assert lazy.faults.sources.image.files.keys() == {table}
     notes = WriteNotes(tmp_path / "notes")
     capture = Capture(lazy.path, tmp_path / "spool", TOY, base=lazy.tree, notes=notes, lazy=lazy.lazy_files())
-    async with lazy.serve_pages(sys.executable, None) as variables:
+    async with lazy.serve_pages(sys.executable, None, halt=AsyncMock()) as variables:
         environment = {**os.environ, **notes.environment, **variables}
         server = await asyncio.create_subprocess_exec(sys.executable, "-c", SERVER, lazy.path / table, env=environment)
         assert await server.wait() == 0
@@ -126,6 +127,7 @@ async def test_a_server_fetches_pages_of_tables_and_the_next_image_has_its_write
     assert await compare(image.manifest, data, TOY, images.read) == ()
     await lazy.faults.fill()
     assert (lazy.path / table).read_bytes() == (data / table).read_bytes()
+    assert await lazy.faults.leave_image()
     assert not lazy.needs_image
 
 
@@ -137,8 +139,8 @@ async def test_with_many_files_the_small_ones_come_later_and_together(data, tmp_
         (data / f"tables/{number}").write_bytes(number.to_bytes(2) * (number % 3 * PAGE // 2))
     image = await publish(Capture(data, tmp_path / "spool", TOY), MemoryImages(), lazily=True)
     lazy = await extract(image, tmp_path / "lazy")
-    assert ("tables/1" in lazy.faults.paths) is not reads_all_files
-    lazy.faults._reader.read = reads = Mock(wraps=lazy.faults._reader.read)
+    assert ("tables/1" in lazy.faults.sources.image.files) is not reads_all_files
+    lazy.faults.sources.read = reads = Mock(wraps=lazy.faults.sources.read)
     await lazy.faults.fill()
     assert reads.call_count < 20
     assert await compare(image.manifest, lazy.path, TOY, image.read) == ()

@@ -1,107 +1,145 @@
-"""An image of a directory with missing pages has no hole, and copies only what was written."""
+"""An image of a directory with missing and spilled pages has no hole, and copies only what was written."""
 
+import asyncio
 import os
 import struct
-import subprocess
-import sys
-from dataclasses import replace
-from pathlib import Path
 
 import pytest
-from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.capture import Capture, compare
-from borealis_engine.images.extraction import extract_files
-from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
-from borealis_engine.images.lazy.missing_pages import is_available
-from borealis_engine.images.page_copier import find_runs
-from borealis_engine.images.testing import TOY, MemoryImages
+from borealis_engine.images.changed_files import ChangedFiles
+from borealis_engine.images.testing import TOY, MemorySpill
 from borealis_engine.images.write_notes import WriteNotes
-from borealis_engine.proto.manifest import ImagePoint, parse_manifest
-from borealis_engine.proto.pages import PAGE
 
-pytestmark = pytest.mark.skipif(not is_available(), reason="the preloaded library is not built here")
-POINT = ImagePoint(
-    system_identifier=1, major="15", alignment=PAGE, epoch=Epoch(1), redo=Lsn(1), end=Lsn(1), size=0, made_at=0,
-    replay_rate=1,
-)  # fmt: skip
-WRITE = "import os, sys\nfor path in sys.argv[1:]: os.pwrite(os.open(path, os.O_RDWR), b'x' * 8192, 8192)"
+from .caches import FIRST, POINT, lay_out, needs_library, publish
+
+pytestmark = needs_library
+WRITE = f"write({FIRST!r}, 1, 7)"
 
 
-@pytest.mark.parametrize(
-    ("marks", "missing", "copied"),
-    [(True, 0, 1), (False, 0, 40), (False, 0xFFFFC, 4)],
-    ids=["with marks", "without, while all pages are on their way", "missing pages have not changed"],
-)
-async def test_what_is_copied_is_fetched_first(tmp_path: Path, marks: bool, missing: int, copied: int) -> None:
-    whole, lazy, images, fetched = tmp_path / "whole", tmp_path / "lazy", MemoryImages(), list[int]()
-    whole.mkdir()
-    lazy.mkdir()
-    for name in ("read", "written"):
-        (whole / name).write_bytes(os.urandom(20 * PAGE))
-    first = Capture(whole, tmp_path / "spool", TOY).capture(POINT, largest_blob=1 << 22)
-    await images.publish(first.manifest, first.blobs)
-    tree = await extract_files(parse_manifest(first.manifest), lazy, images.read, lambda *_: None, lambda file: False)
-
-    def fetch(path: str, extent: int, pages: int) -> None:
-        fetched.append(pages.bit_count())
-        with (lazy / path).open("r+b") as file:
-            for start, size in find_runs(pages):
-                os.pwrite(file.fileno(), (whole / path).read_bytes()[start : start + size], start)
-
-    notes = WriteNotes(tmp_path / "notes")
-    files = LazyFiles(paths=frozenset(tree.files), fetch=fetch, missing=lambda *_: missing, is_complete=lambda: False)
-    capture = Capture(lazy, tmp_path / "spool", TOY, base=tree, notes=notes, lazy=files)
-    fetch("read", 0, 1)
-    command = [sys.executable, "-c", WRITE, lazy / "written", whole / "written"]
-    subprocess.run(command, env={**os.environ, **(notes.environment if marks else {})}, check=True)  # noqa: ASYNC221
-    second = capture.capture(POINT, largest_blob=1 << 22)
-    await images.publish(second.manifest, second.blobs)
-    assert await compare(parse_manifest(second.manifest), whole, TOY, images.read) == ()
-    assert sum(fetched[1:]) == copied
+@pytest.fixture
+async def cached(tmp_path):
+    return await lay_out(tmp_path)
 
 
-def test_a_write_into_a_lazy_file_fails_the_capture(tmp_path: Path) -> None:
-    file, notes = tmp_path / "data" / "file", WriteNotes(tmp_path / "notes")
-    file.parent.mkdir()
-    for path in (file, tmp_path / "other"):
-        path.write_bytes(bytes(4 * PAGE))
+def begin(cached, *, marks=True):
+    """Return a capture, and the pages that it reads."""
+    notes = WriteNotes(cached.path.with_name("notes"))
+    cached.variables = dict(notes.environment) if marks else {}
+    lazy = cached.directory.lazy_files()
+    read = lazy.read
+    counts = []
+    lazy.read = lambda path, extent, pages: counts.append(pages.bit_count()) or read(path, extent, pages)
+    return Capture(
+        cached.path, cached.path.with_name("spool"), TOY, base=cached.directory.tree, notes=notes, lazy=lazy
+    ), counts
 
-    def write(path: Path) -> None:
-        subprocess.run([sys.executable, "-c", WRITE, path], env={**os.environ, **notes.environment}, check=True)
 
-    write(tmp_path / "other")
-    lazy = replace(COMPLETE, paths=frozenset({"file"}), fetch=lambda *_: write(file), is_complete=lambda: False)
+async def assert_captured(cached, capture):
+    image = await publish(capture, cached.images)
+    assert await compare(image.manifest, cached.complete, TOY, image.read) == ()
+    return image
+
+
+def overflow_marks(cached):
+    with cached.path.with_name("notes").open("r+b") as table:
+        os.pwrite(table.fileno(), struct.pack("=Q", 1), 24)  # `full` of preload/write_notes.c
+
+
+@pytest.mark.parametrize(("marks", "spills", "copied"), [(True, False, 1), (True, True, 1), (False, True, 9)])
+async def test_what_was_written_is_copied_wherever_it_is_and_nothing_comes_to_the_disk(cached, marks, spills, copied):
+    capture, counts = begin(cached, marks=marks)
+    await cached.run(WRITE, on_both=True)
+    if spills:
+        await cached.evict()
+        assert cached.missing() >> 1 & 1
+    await cached.faults.fetch_pages(cached.file("tables/5/1"), 0, 1)
+    left = cached.faults.left
+    await assert_captured(cached, capture)
+    assert (sum(counts), cached.faults.left) == (copied, left)
+
+
+async def test_a_file_that_is_renamed_over_another_one_is_copied_whole(cached):
+    capture, _ = begin(cached)
+    await cached.run(f"os.rename('tables/5/1', 'away'); os.rename({FIRST!r}, 'tables/5/1')", on_both=True)
+    await assert_captured(cached, capture)
+    await cached.run("os.rename('away', 'tables/5/1')", on_both=True)
+    await assert_captured(cached, capture)
+
+
+async def test_a_comparison_reads_spilled_pages(cached):
+    await cached.run(WRITE)
+    await cached.evict()
+    image = cached.directory.image
+    found = await compare(image.manifest, cached.path, TOY, image.read, lazy=cached.directory.lazy_files())
+    assert found == (f"{FIRST}: pages from 1 on differ",)
+
+
+async def test_a_write_into_a_tracked_file_fails_the_capture(cached):
+    capture, _ = begin(cached)
+    await cached.run(WRITE)
+    loop = asyncio.get_running_loop()
+    read = capture._lazy.read
+
+    def write_and_read(*arguments):
+        asyncio.run_coroutine_threadsafe(cached.run(f"write({FIRST!r}, 2, 7)"), loop).result()
+        return read(*arguments)
+
+    capture._lazy.read = write_and_read
     with pytest.raises(CaptureFailed, match="changed while"):
-        Capture(file.parent, tmp_path / "spool", TOY, notes=notes, lazy=lazy).capture(POINT, largest_blob=1 << 22)
+        await publish(capture, cached.images)
 
 
-def test_the_times_of_lazy_files_count_once_all_pages_are_there(tmp_path: Path) -> None:
-    file = tmp_path / "data" / "file"
-    file.parent.mkdir()
-    file.write_bytes(os.urandom(PAGE))
-    capture = Capture(file.parent, tmp_path / "spool", TOY, lazy=replace(COMPLETE, paths=frozenset({"file"})))
-    capture.published(capture.capture(POINT, largest_blob=1 << 22))
-    assert not capture.capture(POINT, largest_blob=1 << 22).blobs
-    file.write_bytes(os.urandom(PAGE))
-    assert capture.capture(POINT, largest_blob=1 << 22).blobs
+async def test_an_eviction_is_no_change_of_a_file_that_was_whole(cached):
+    await cached.faults.fill()
+    await cached.faults.leave_image()
+    capture, counts = begin(cached)
+    await cached.run(WRITE, on_both=True)
+    await cached.evict()
+    await assert_captured(cached, capture)
+    assert sum(counts) == 1
 
 
-async def test_a_write_outlasts_the_last_fetch_a_failed_capture_and_a_full_table_of_marks(tmp_path: Path) -> None:
-    file, notes, images, complete = tmp_path / "data" / "file", WriteNotes(tmp_path / "notes"), MemoryImages(), False
-    file.parent.mkdir()
-    file.write_bytes(os.urandom(4 * PAGE))
-    lazy = replace(COMPLETE, paths=frozenset({"file"}), is_complete=lambda: complete)
-    capture = Capture(file.parent, tmp_path / "spool", TOY, notes=notes, lazy=lazy)
-    capture.capture(POINT, largest_blob=1 << 22)
-    subprocess.run([sys.executable, "-c", WRITE, file], env=notes.environment, check=True)  # noqa: ASYNC221
-    complete = True
+async def test_the_times_of_files_count_once_all_pages_are_there(cached):
+    capture, counts = begin(cached)
+    await cached.run("read('tables/5/empty', 0)", on_both=True)
+    await cached.faults.fill()
+    await cached.faults.leave_image()
+    await assert_captured(cached, capture)
+    assert not counts
+    for folder in (cached.path, cached.complete):
+        (folder / FIRST).write_bytes(b"x" * (folder / FIRST).stat().st_size)
+    await assert_captured(cached, capture)
+
+
+async def test_a_write_outlasts_the_last_fetch_a_failed_capture_and_a_full_table_of_marks(cached, tmp_path):
+    capture, _ = begin(cached)
+    await cached.run(WRITE, on_both=True)
+    await cached.faults.fill()
+    await cached.faults.leave_image()
     (tmp_path / "spool").rename(tmp_path / "away")
     with pytest.raises(FileNotFoundError):
         capture.capture(POINT, largest_blob=1 << 22)
     (tmp_path / "away").rename(tmp_path / "spool")
-    with (tmp_path / "notes").open("r+b") as table:
-        os.pwrite(table.fileno(), struct.pack("=Q", 1), 24)  # `full` of preload/write_notes.c
-    image = capture.capture(POINT, largest_blob=1 << 22)
-    await images.publish(image.manifest, image.blobs)
-    assert await compare(parse_manifest(image.manifest), file.parent, TOY, images.read) == ()
+    overflow_marks(cached)
+    await assert_captured(cached, capture)
+
+
+@pytest.mark.parametrize("rebases", [False, True], ids=["first image", "re-based"])
+async def test_the_next_process_captures_the_spilled_pages_of_a_killed_one(cached, tmp_path, rebases):
+    (tmp_path / "changes").mkdir()
+    changes = await ChangedFiles.follow(cached.directory, tmp_path / "changes")
+    cached.variables = dict(changes.notes.environment)
+    await cached.run(f"write({FIRST!r}, 5, 6); write('tables/5/new', 0, 6, 3)", on_both=True)
+    if rebases:
+        fence = await cached.cache.begin_fence()
+        image = await publish(Capture(cached.complete, tmp_path / "other", TOY), cached.images)
+        await cached.cache.rebase(fence, image)
+        cached.images.blobs = {name: cached.images.blobs[name] for name in image.manifest.blobs}
+    await cached.run(WRITE, on_both=True)
+    await cached.evict()
+    changes.save()
+
+    reopened = await ChangedFiles.reopen(cached.path, changes.scratch, TOY, cached.images.read, None, MemorySpill)
+    image = await assert_captured(cached, reopened.begin_capture(reopened.directory.lazy_files(), None))
+    assert len(image.manifest.blobs.keys() - cached.cache.image.manifest.blobs.keys()) == 1

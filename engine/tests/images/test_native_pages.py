@@ -9,7 +9,7 @@ import random
 import subprocess
 import sys
 from contextlib import aclosing, asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -17,20 +17,21 @@ from borealis_engine import fastpath
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.members import Members
 from borealis_engine.contract.names import ROLE_INSTANCE
-from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.contract.volume import Lsn
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.images.capture import Capture
-from borealis_engine.images.extraction import extract_files
+from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.lazy import native_pages, page_workers
-from borealis_engine.images.lazy.missing_pages import MissingPages
-from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.images.lazy.page_reader import PageReader
-from borealis_engine.images.testing import TOY
+from borealis_engine.images.starting_image import LaterImage
+from borealis_engine.images.testing import TOY, MemorySpill
 from borealis_engine.images.write_notes import WriteNotes
-from borealis_engine.proto.manifest import ImagePoint, parse_manifest
+from borealis_engine.proto.manifest import parse_manifest
 from borealis_engine.proto.pages import PAGE
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.waiting import eventually
+
+from .caches import POINT, Cached
 
 pytestmark = [
     pytest.mark.skipif(fastpath.library() is None, reason="the native library is not built here"),
@@ -61,10 +62,14 @@ for line in sys.stdin:
 class Attached:
     nodes: StorageNodes
     client: ImageClient
-    faults: PageFaults
+    cached: Cached
     blobs: list[str]
     complete: Path
     server: subprocess.Popen
+
+    @property
+    def faults(self):
+        return self.cached.faults
 
     def read(self, pages):
         print(*pages, file=self.server.stdin, flush=True)
@@ -75,14 +80,19 @@ class Attached:
 
     async def prepare(self):
         """Have the library know all tables and all nodes, and the reader's connection."""
-        await self.faults._reader.read_tables(dict.fromkeys(self.faults.extents, -1))
-        for extent in self.faults.extents:
+        image = self.faults.sources.image
+        for extent in image.extents:
+            await image.reader.read_tables(image.locate(extent, -1, -1))
             self.faults.native.describe(extent)
         assert await self.read_beside_loop([0]) == "True"
         await eventually(lambda: self.faults.native._lent, seconds=DEADLINE_S)
 
     def number_of(self, blob):
         return self.nodes.config.members.index(self.client.locate(blob).member)
+
+
+def describe_point(number):
+    return replace(POINT, redo=Lsn(number << 24), end=Lsn(number << 24))
 
 
 async def publish(client, data, keys):
@@ -96,10 +106,7 @@ async def publish(client, data, keys):
         command = (sys.executable, "-c", WRITER, data / NAME, *map(str, chance.sample(range(PAGES), 200)))
         writer = await asyncio.create_subprocess_exec(*command, env={**os.environ, **notes.environment})
         assert await writer.wait() == 0
-        point = ImagePoint(
-            system_identifier=1, major="15", alignment=1 << 24, epoch=Epoch(1), redo=Lsn(number << 24),
-            end=Lsn(number << 24), size=0, made_at=0, replay_rate=1,
-        )  # fmt: skip
+        point = describe_point(number)
         captured = await asyncio.to_thread(capture.capture, point, largest_blob=1 << 22, tidy=False)
         await client.publish(captured.manifest, captured.blobs)
         capture.published(captured)
@@ -113,16 +120,19 @@ async def attach(folder, *, keys=None, evicts=False):
         async with aclosing(ImageClient(members, zone="zone-a")) as client:
             manifest, lazy = await publish(client, folder / "complete", keys), folder / "lazy"
             lazy.mkdir()
-            tree = await extract_files(manifest, lazy, client.read, lambda *_: None, lambda _: False, keys=keys)
-            assert [len(layers) for layers in tree.extents(NAME)] == [3] * 3
-            missing = MissingPages.create(lazy, tree.files, sockets=folder, evicts=evicts)
-            faults, complete = PageFaults(missing, tree, client.read, client.locate), folder / "complete" / NAME
+            image = LaterImage("image", manifest, client.read, lazily=True, keys=keys, locate=client.locate)
+            store = MemorySpill()
+            directory = await DataDirectory.extract(image, lazy, TOY, sockets=folder, working_space=0, store=store)
+            assert [len(layers) for layers in directory.tree.extents(NAME)] == [3] * 3
+            cached = Cached(directory, folder / "complete", client, store)
+            cached.faults.map.head.evicts = evicts
+            complete = cached.complete / NAME
             command = (sys.executable, "-u", "-c", READER, lazy / NAME, complete)
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-            async with faults.serve():
-                with subprocess.Popen(command, env={**os.environ, **missing.environment}, **pipes) as server:  # noqa: ASYNC220
+            async with cached.faults.serve():
+                with subprocess.Popen(command, env=cached.environment, **pipes) as server:  # noqa: ASYNC220
                     try:
-                        yield Attached(nodes, client, faults, list(manifest.blobs), complete, server)
+                        yield Attached(nodes, client, cached, list(manifest.blobs), complete, server)
                     finally:
                         server.kill()
 
@@ -153,15 +163,15 @@ async def test_scattered_reads_pass_a_full_disk_and_survive_eviction(tmp_path):
     async with attach(tmp_path, evicts=True) as attached:
         faults = attached.faults
         await attached.prepare()
-        assert [await faults.evict(NAME, 0) > 0 for _ in range(2)] == [False, True]
+        await attached.cached.evict()
+        faults.note_full(is_full=True)
         before = faults.left
         assert attached.read(SCATTERED) == "True"
         assert 0 < before - faults.left <= 8 * (len(SCATTERED) // 16 + 1)
         reading = asyncio.ensure_future(attached.read_beside_loop(random.Random(2).choices(range(PAGES), k=5000)))
         while not reading.done():
-            for extent in faults.extents:
-                with suppress(OSError):  # the reader is slow
-                    await faults.evict(*extent)
+            with suppress(OSError):  # the reader is slow
+                await attached.cached.evict()
         assert reading.result() == "True"
 
 
@@ -169,10 +179,11 @@ async def test_a_disk_without_space_gets_no_page_and_scattered_reads_go_on(tmp_p
     async with attach(tmp_path, evicts=True) as attached:
         await attached.prepare()
 
-        async def refuse():
+        async def refuse(size):
             raise OSError("the disk is full")
 
-        attached.faults.before_each_fetch(refuse)
+        attached.faults.await_space = refuse
+        attached.faults.native.allow(0)
         before = attached.faults.left
         assert await attached.read_beside_loop(SCATTERED) == "True"
         assert attached.faults.left == before
@@ -202,11 +213,11 @@ async def test_an_extent_is_locked_only_when_the_library_has_stopped_writing_int
     async with attach(tmp_path) as attached:
         await attached.prepare()
         assert attached.read(page for page in SCATTERED if abs(page - 1524) > 200) == "True"  # so it has connections
-        extent = attached.faults.native._described[NAME, 1].native
+        extent = attached.faults.native._described[attached.cached.file(), 1].native
 
         async def lock():
-            async with attached.faults._lock([(NAME, 1)]):
-                return extent.users, attached.faults.map.of(NAME, 1) >> 500 & 1
+            async with attached.faults._lock([(attached.cached.file(), 1)]):
+                return extent.users, attached.cached.missing(NAME, 1) >> 500 & 1
 
         async with attached.nodes.frozen(*{attached.number_of(blob) for blob in attached.blobs}):
             reading = asyncio.ensure_future(attached.read_beside_loop([1524]))
@@ -226,3 +237,26 @@ async def test_a_renamed_file_and_more_extents_than_are_described_get_their_page
         (attached.faults.map.data / NAME).write_bytes(b"another file")
         assert await attached.read_beside_loop(SCATTERED) == "True"
         assert (attached.faults.map.data / NAME).read_bytes() == b"another file"
+
+
+@pytest.mark.parametrize("is_full", [False, True], ids=["stored", "past the disk"])
+async def test_the_library_gives_no_page_of_an_image_that_is_outdated(tmp_path, is_full):
+    """It knows the extents before their pages are written. Those are spilled first, and then in a newer image."""
+    async with attach(tmp_path, evicts=True) as attached:
+        cached = attached.cached
+        await attached.prepare()
+        cached.faults.note_full(is_full=is_full)
+        await cached.run(f"for page in {list(SCATTERED[:20])}: write({NAME!r}, page, 7)", on_both=True)
+        await cached.evict()
+        assert await attached.read_beside_loop([page - 1 for page in SCATTERED[:20]] + [*SCATTERED]) == "True"
+
+        await cached.run(f"for page in {list(SCATTERED[-20:])}: write({NAME!r}, page, 8)", on_both=True)
+        fence = await cached.cache.begin_fence()
+        capture = Capture(cached.complete, tmp_path / "spool", TOY)
+        captured = await asyncio.to_thread(capture.capture, describe_point(4), largest_blob=1 << 22)
+        name = await attached.client.publish(captured.manifest, captured.blobs)
+        image = LaterImage(name, parse_manifest(captured.manifest), attached.client.read, locate=attached.client.locate)
+        await cached.cache.rebase(fence, image)
+        await cached.evict()
+        assert not cached.store.blobs
+        assert await attached.read_beside_loop(SCATTERED) == "True"

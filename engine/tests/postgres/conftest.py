@@ -8,6 +8,7 @@ from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.account import choose_account
 from borealis_engine.host.testing import allocate_subnet
+from borealis_engine.images.cache.spill_store import NoSpill, OpenSpill
 from borealis_engine.images.starting_image import InitialImage, LaterImage
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.engine import PostgresEngine
@@ -33,7 +34,7 @@ async def attach(
     def make(
         number: int, *, configuration: ServerConfiguration | None = None, parameters: Mapping[str, str] | None = None,
         server_tls: Path | None = None, later: LaterImage | None = None, has_clients: bool = True,
-        logs: LogSink | None = None,
+        logs: LogSink | None = None, open_spill: OpenSpill = NoSpill,
     ) -> Replica:  # fmt: skip
         run, addresses = folder / f"run-{number}", (f"{subnet}.{number}",) if has_clients else ()
         place = LocalSettings(
@@ -41,7 +42,7 @@ async def attach(
         )
         setup = InstanceSetup(
             data=folder / f"data-{number}", run=run, place=place, account=choose_account(), server_tls=server_tls,
-            logs=logs,
+            logs=logs, open_spill=open_spill,
         )  # fmt: skip
         setup.prepare()
         replica = Replica(

@@ -19,7 +19,7 @@ def read_sources(package: ModuleType) -> dict[Path, str]:
 
 def read_depths(package: ModuleType) -> dict[str, int]:
     """Return the layer of each file, counted from the top."""
-    (drawing,) = (line for line in str(package.__doc__).splitlines() if " > " in line)
+    drawing = "".join(line for line in str(package.__doc__).splitlines() if " > " in line)
     return {name.strip(): depth for depth, layer in enumerate(drawing.split(">")) for name in layer.split("|")}
 
 

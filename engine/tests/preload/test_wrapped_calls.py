@@ -13,14 +13,17 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.host.errors import AttachFailed
-from borealis_engine.images.lazy.missing_pages import ANSWER, EXPECT, QUESTION, MissingPages, is_available
+from borealis_engine.images.lazy.map_layout import ANSWER, EXPECT, QUESTION
+from borealis_engine.images.lazy.missing_pages import ALL, MissingPages, is_available
+from borealis_engine.images.lazy.tracked_files import TrackedFiles
 from borealis_engine.images.lazy.wrapped_calls import read_symbols, require_wrapped
+from borealis_engine.images.testing import TOY
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.pages import PAGE
 
-from ..images.test_missing_pages import build_with_sanitizers
+from ..images.caches import build_with_sanitizers
 
 pytestmark = [pytest.mark.skipif(not is_available(), reason="the preloaded library is not built"), pytest.mark.long]
 FILES, PAGES, LOST = tuple("0123456"), 64, 63  # as in every_call.c
@@ -39,22 +42,28 @@ def driver(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return compile_program(Path(__file__).with_name("every_call.c"), tmp_path_factory.mktemp("driver"))
 
 
-def lay_out(folder: Path, *, evicts: bool = False) -> MissingPages:
+def lay_out(folder: Path, *, evicts: bool = False) -> TrackedFiles:
+    files = TrackedFiles(MissingPages.create(folder, TOY, sockets=folder))
+    files.map.head.evicts = evicts
     for name in FILES:
         (folder / name).write_bytes(bytes(PAGES * PAGE))
-    return MissingPages.create(folder, FILES, sockets=folder, evicts=evicts)
+        files.track(name, is_absent=True)
+    return files
 
 
-async def answer(missing: MissingPages, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def answer(files: TrackedFiles, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Act as an agent that does not read ahead, lacks one page, and evicts what it can of the shared file."""
+    shared = next(iter(files))
     with closing(writer), suppress(asyncio.IncompleteReadError, ConnectionError):
         while True:
             inode, page, _, kind, _ = QUESTION.unpack(await reader.readexactly(QUESTION.size))
             if page != LOST:
-                missing.fill(missing.path(inode), [(page * PAGE, memoryview(bytes([page + 1]) * PAGE))])
-            elif missing.evicts:
-                with suppress(OSError):  # a thread is slow
-                    missing.evict("0", 0)
+                with files.by_inode[inode].opened() as descriptor:
+                    files.map.fill(inode, descriptor, [(page * PAGE, memoryview(bytes([page + 1]) * PAGE))])
+            elif files.map.head.evicts:
+                with shared.opened() as descriptor, suppress(OSError):  # a thread is slow
+                    cold = ALL & ~files.map.take_used(shared.inode, 0)
+                    files.map.evict([(shared.inode, descriptor, 0, cold)])
             if kind != EXPECT:
                 writer.write(ANSWER.pack(errno.EIO if page == LOST else 0))
 
@@ -82,18 +91,20 @@ def test_the_driver_makes_every_call_that_is_wrapped(driver: Path) -> None:
 async def test_every_call_works_in_threads_and_forks(tmp_path: Path, driver: Path, under: str, evicts: bool) -> None:
     if under == "valgrind" and shutil.which("valgrind") is None:
         pytest.skip("valgrind is not here")
-    missing = lay_out(tmp_path, evicts=evicts)
+    files = lay_out(tmp_path, evicts=evicts)
+    missing = files.map
     variables = {**os.environ, **missing.environment, **WriteNotes(tmp_path / "notes").environment}
     variables |= build_with_sanitizers(tmp_path) if under == "sanitizers" else {}
     command = [*(VALGRIND if under == "valgrind" else ()), str(driver)]
-    async with await asyncio.start_unix_server(partial(answer, missing), missing.socket):
+    async with await asyncio.start_unix_server(partial(answer, files), missing.page_socket):
         await asyncio.to_thread(subprocess.run, command, cwd=tmp_path, env=variables, check=True, timeout=120)
 
 
 @pytest.mark.parametrize("step", ["asked", "claimed", "half written", "written", "present"])
 def test_an_agent_that_is_killed_during_a_fill_leaves_an_error_or_the_whole_page(tmp_path: Path, step: str) -> None:
     """Later reads of a page that stays claimed wait until PostgreSQL ends, which it does with its agent."""
-    missing, program = lay_out(tmp_path), compile_program(Path(__file__).with_name("dying_agent.c"), tmp_path)
+    missing = lay_out(tmp_path).map
+    program = compile_program(Path(__file__).with_name("dying_agent.c"), tmp_path)
     before, variables = missing.left, {**os.environ, **missing.environment}
 
     def read() -> subprocess.CompletedProcess[bytes]:

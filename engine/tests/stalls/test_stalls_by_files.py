@@ -8,7 +8,6 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.images.capture import Capture, compare
 from borealis_engine.images.changed_files import ChangedFiles
 from borealis_engine.images.data_directory import DataDirectory
-from borealis_engine.images.lazy.page_eviction import PageEviction
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import TOY, MemoryImages
 from borealis_engine.proto.manifest import ImagePoint, parse_manifest
@@ -48,9 +47,8 @@ async def test_an_image_of_many_tables_is_made_compared_and_extracted(folder):
         image = LaterImage(name, manifest, images.read, lazily=lazily)
         directory = await DataDirectory.extract(image, data, TOY, sockets=folder, working_space=0)
         if lazily:
-            await asyncio.to_thread(ChangedFiles, directory, folder)
-            PageEviction(directory.faults, int, print, asyncio.Event().wait)
-            directory.faults.before_each_fetch(None)
+            await ChangedFiles.follow(directory, folder)
+            await directory.cache.rebase(await directory.cache.begin_fence(), image)
             if FULL:  # it rests half of the time
                 await directory.faults.fill()
         return len(directory.tree.files)

@@ -151,7 +151,7 @@ class Materializer:
     async def _launch(self, replica: Replica) -> None:
         """Start a server that notes what it writes. Ask for a larger disk if the start fails for lack of space."""
         try:
-            files = await replica.lay_out(stays_sparse=self._members.config.copy_on_write)
+            files = await replica.lay_out()
             notes = await self._prepare_imaging(replica, files)
             await replica.start(environment=notes.environment, while_closed=self.attachment.while_closed)
         except InstanceError as error:

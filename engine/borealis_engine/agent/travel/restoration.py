@@ -199,7 +199,7 @@ async def recover_point(
                 log.info("replay begins again, because the log needs higher limits: %s", limits.lacking)
                 floor = dict(limits.highest)
                 continue
-            for_pages = replica.faults.map.environment if replica.faults and replica.faults.left else {}
+            for_pages = replica.cache.environment if replica.cache else {}
             yield Recovered(
                 replica=replica, reached=source.end, capture=capture, environment={**environment, **for_pages}
             )
@@ -266,8 +266,8 @@ async def _lay_out(
     """Create the directory. Return what makes images of it, and the server's environment for that."""
     if not shares_blobs or not isinstance(replica.image, LaterImage):
         files = await replica.lay_out()
-        return Capture(files.path, scratch / "spool", files.rules, keys=keys), {}
-    files, notes = await replica.lay_out(stays_sparse=True), WriteNotes(scratch / "notes")
+        return Capture(files.path, scratch / "spool", files.rules, lazy=files.lazy_files(), keys=keys), {}
+    files, notes = await replica.lay_out(), WriteNotes(scratch / "notes")
     capture = await asyncio.to_thread(
         Capture,
         files.path,

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -31,7 +32,6 @@ from borealis_engine.host.directories import discard, keep, list_kept, release
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.changed_files import ChangedFiles
 from borealis_engine.images.image_choice import newest_usable
-from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.proto.manifest import parse_manifest
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
@@ -134,18 +134,24 @@ class Resync:
         log.warning("the resynchronization of the last process is resumed")
         data, scratch = kept
         try:
-            await self._branch(Shutdown.from_json((scratch / SHUTDOWN).read_bytes()), partial(self._reopen, *kept))
+            async with AsyncExitStack() as stack:
+                ended = Shutdown.from_json((scratch / SHUTDOWN).read_bytes())
+                await self._branch(ended, partial(self._reopen, stack, *kept))
         finally:
             release(self._setup.data)
             for folder in (scratch, data):
                 await asyncio.to_thread(discard, folder)
         return True
 
-    async def _reopen(self, data: Path, scratch: Path) -> ChangedFiles:
+    async def _reopen(self, stack: AsyncExitStack, data: Path, scratch: Path) -> ChangedFiles:
         images = self._attachment.images
-        changes = await ChangedFiles.reopen(data, scratch, self._engine.files, images.read, images.keys)
-        if changes.directory.needs_image and isinstance(image := changes.directory.image, LaterImage):
-            self._attachment.choice.hold_pages(image)
+        changes = await ChangedFiles.reopen(
+            data, scratch, self._engine.files, images.read, images.keys, self._setup.open_spill
+        )
+        if (cache := changes.directory.cache) is not None:
+            stack.push_async_callback(cache.aclose)
+            if cache.image is not None:
+                self._attachment.choice.hold_pages(cache.image)
         return changes
 
     async def _run(self, writing: Writing, replica: Replica, changes: ChangedFiles) -> None:
@@ -153,6 +159,8 @@ class Resync:
         self._step("the writer shuts down")
         lowest = await replica.server.shut_down(is_current=True)
         await self._attachment.stop_companions()
+        if replica.cache is not None:
+            await replica.cache.freeze()
         ended = Shutdown(epoch=writing.leadership.epoch, durable=writing.leadership.durable, lowest=lowest)
         await asyncio.to_thread(_keep_files, changes, ended)
         await writing.leadership.aclose(resign=True)

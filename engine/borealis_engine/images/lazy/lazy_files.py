@@ -1,61 +1,79 @@
 """The files of a data directory that may lack pages, for threads that read them without the preloaded library.
 
-Invariant: no page of such a directory is evicted. So a page that was fetched stays, and a missing one has not changed
-since the directory was extracted: the server claims a page before it writes, truncates or deletes it.
+Such a thread gets each page as the server would, from the disk or from its copy, and puts nothing on the disk. The
+server must not write meanwhile. Pages may be fetched, spilled and evicted.
 """
 
 import asyncio
-from collections.abc import Callable
-from dataclasses import dataclass
+import os
+from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
-from borealis_engine.host.errors import CaptureFailed
-from borealis_engine.images.changes import ALL
 from borealis_engine.images.lazy.page_faults import PageFaults
-from borealis_engine.images.page_copier import Fetch
+from borealis_engine.images.lazy.page_runs import read_runs
+from borealis_engine.proto.tree import FileTree
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
 class LazyFiles:
-    """A fetch changes the times of these files, so only the write marks say what the server has written."""
+    """The files of a directory in which no page is ever missing. `CachedFiles` overrides each method."""
 
-    paths: frozenset[str]
-    fetch: Fetch
-    missing: Callable[[str, int], int]  # an extent's missing pages as bits; not those that a fetch is writing
-    is_complete: Callable[[], bool]
-    fetch_moved: Callable[[], None] = lambda: None  # fetches all of each renamed file, which is a new one to an image
+    def list_tracked(self) -> frozenset[int]:
+        """Return the inodes of the files whose times change with each fetch and eviction."""
+        return frozenset()
 
-    def find_holes(self, path: str, extent: int) -> int:
-        """Return the missing pages of an extent as bits, after waiting for fetches that are under way."""
-        holes = self.missing(path, extent)
-        if holes != ALL:
-            self.fetch(path, extent, ALL & ~holes)
-        return holes
+    def find_source(self) -> tuple[FileTree, Mapping[str, int]] | None:
+        """Return the image from which missing pages come, if any, and the inodes that its files have here."""
+        return None
+
+    def find_unchanged(self, inode: int, extent: int) -> int:
+        """Return the pages of an extent that only that image has, as bits. The server has not written them since."""
+        return 0
+
+    def read(self, path: Path, extent: int, pages: int) -> list[tuple[int, bytes]]:
+        """Return pages of an extent as stretches: their offsets, and their bytes up to the end of the file."""
+        with path.open("rb", buffering=0) as file:
+            return read_runs(file.fileno(), extent, pages)
 
 
-COMPLETE: Final = LazyFiles(paths=frozenset(), fetch=lambda *_: None, missing=lambda *_: 0, is_complete=lambda: True)
+COMPLETE: Final = LazyFiles()
 
 
-def find_lazy_files(faults: PageFaults) -> LazyFiles:
-    """Return the files whose pages `faults` fetches on the running event loop."""
-    loop = asyncio.get_running_loop()
+class CachedFiles(LazyFiles):
+    """The files whose pages `faults` fetches on the running event loop."""
 
-    def missing(path: str, extent: int) -> int:
-        assert not faults.has_eviction, "pages are evicted"
-        return faults.map.of(path, extent)
+    def __init__(self, faults: PageFaults) -> None:
+        self._faults = faults
+        self._tracked = faults.files.by_inode
+        self._loop = asyncio.get_running_loop()
 
-    def fetch(path: str, extent: int, pages: int) -> None:
-        assert not faults.has_eviction, "pages are evicted"
-        asyncio.run_coroutine_threadsafe(faults.fetch_pages(path, extent, pages), loop).result()
+    def list_tracked(self) -> frozenset[int]:
+        """Return the inodes of the tracked files."""
+        return frozenset(self._tracked)
 
-    def fetch_moved() -> None:
-        moved = set(filter(faults.map.has_moved, faults.paths if faults.left else ()))
-        for path, extent in faults.extents if moved else ():
-            if path in moved and missing(path, extent):
-                fetch(path, extent, ALL)
-                if missing(path, extent):
-                    raise CaptureFailed(f"{path} was renamed while its pages were fetched")
+    def find_source(self) -> tuple[FileTree, Mapping[str, int]] | None:
+        """Return the image that the directory was extracted from, or was last re-based onto."""
+        image = self._faults.sources.image
+        if image is None or not (self._faults.left or self._faults.evicts):
+            return None
+        return image.tree, {path: file.inode for file, path in image.paths.copy().items()}
 
-    return LazyFiles(
-        paths=faults.paths, fetch=fetch, missing=missing, is_complete=lambda: not faults.left, fetch_moved=fetch_moved
-    )
+    def find_unchanged(self, inode: int, extent: int) -> int:
+        """Return the missing pages that are not spilled."""
+        if (file := self._tracked.get(inode)) is None:
+            return 0
+        missing = self._faults.files.missing(file, extent)  # first, since a page is spilled before it is evicted
+        return missing & ~self._faults.sources.spilled.pages_of((file, extent))
+
+    def read(self, path: Path, extent: int, pages: int) -> list[tuple[int, bytes]]:
+        """Read past the disk what is missing. Raise BlobUnavailable or ManifestMalformed if that fails."""
+        inode = os.stat(path).st_ino
+        while True:
+            file = self._tracked.get(inode)
+            if file is None:
+                runs = super().read(path, extent, pages)
+            else:
+                reading = self._faults.read_pages(file, extent, pages)
+                runs = asyncio.run_coroutine_threadsafe(reading, self._loop).result()
+            if self._tracked.get(inode) is file and not (file and file.is_forgotten):
+                return runs

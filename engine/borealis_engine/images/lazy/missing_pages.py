@@ -1,86 +1,78 @@
-"""The pages of a lazily attached instance that are not on its disk: not fetched yet, or evicted.
+"""The map of the pages that are not on an instance's disk: not fetched yet, or evicted.
 
-The server starts on files of the right lengths without content. A library that is preloaded into it
-(preload/missing_pages.c) looks at the map that is created here before each read and write. The map lists extents of
-files by inode, and says which of their pages are there. Only the library's functions change it (preload/missing_map.h).
+A library that is preloaded into the server (preload/missing_pages.c) looks at the map before each read and write. The
+map lists extents of files by inode, and says which of their pages are there. Only the library's functions change these
+(preload/resident_pages.c), and that file says which of them may run at the same time.
 """
 
 import ctypes
+import errno
 import mmap
 import os
-import struct
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
-from functools import cache
+import weakref
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from borealis_engine.fastpath import find_address, is_wanted
 from borealis_engine.host.account import Account
 from borealis_engine.host.path_aliases import name_library
 from borealis_engine.host.process import Launcher
+from borealis_engine.images.file_rules import FileRules
+from borealis_engine.images.lazy import map_layout as layout
+from borealis_engine.images.lazy.map_layout import Bit, load_library, parse_bits, render_bits
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
-from borealis_engine.proto.tree import count_extents, count_pages
 
 VARIABLE: Final = "BOREALIS_MISSING_PAGES"  # names the map's file to the library
-MAGIC: Final = b"borealis-pages-3"
-MAP: Final = "missing.pages"  # the map in the data directory; no image has this file, and no database this name
-SOCKET: Final = ".s.pages"
-QUESTION: Final = struct.Struct("=QIIII")  # inode, first page, number of pages, its kind, unused
-FETCH, EXPECT, READ = range(3)  # the kinds: pages that a process waits for, will wait for, or could take as bytes
-ANSWER: Final = struct.Struct("=i")  # 0, the error of the call, or CONTENT
-CONTENT: Final = 1 << 16  # the pages follow, and are still missing in the file
-_HEAD: Final = struct.Struct("=16sQQQQQQQ108s")  # struct map of preload/missing_map.h, up to the socket
-_MISSING_AT: Final = 48  # offset of `missing`
-_USERS_AT: Final = 56  # offset of `users`
-_TABLE: Final = 4096 + 2048 * 64  # offset of the hash table
-_SLOT: Final = 16  # bytes for an extent in the table
-_BITS: Final = EXTENT_PAGES // 8  # bytes with one bit for each page of an extent
-_WORD: Final = 64  # pages whose bits are in one word
+FOLDER: Final = ".cache"  # in the data directory; no image has it, and no database this name
+ALL: Final = (1 << EXTENT_PAGES) - 1
+GROWTH: Final = 1 << 21  # extents by which the files may grow beyond twice their first size: 16 TiB
+LEAST_CHAINS: Final = 1 << 16
+COLLECTED: Final = 256  # extents that one call of `collect` returns, at most
 
 
 class MissingPages:
     """The map of one server."""
 
-    def __init__(self, data: Path, inodes: Mapping[str, int]) -> None:
-        """Open the map in the data directory `data`. `inodes` are those of its files, by their paths in the image."""
-        self._file, self.data, self.inodes = data / MAP, data, inodes
-        self._paths = {inode: path for path, inode in inodes.items()}
-        self._is_on_one_device = True  # `create` finds out
-        self._renamed: dict[str, Path] = {}  # where files were last found that are not at their path in the image
-        with self._file.open("rb+") as file:
-            self._map = mmap.mmap(file.fileno(), 0)
-        _, _, self._slots, _, evicts, *_, socket = _HEAD.unpack_from(self._map)
-        self.evicts, self.socket = bool(evicts), Path(os.fsdecode(socket.rstrip(b"\0")))
-        self._address = ctypes.addressof(ctypes.c_char.from_buffer(self._map))
+    def __init__(self, data: Path) -> None:
+        """Open the map of the data directory `data`."""
+        self.data = data
+        self._file = data / FOLDER / "map"
+        self._descriptor = os.open(self._file, os.O_RDWR)
+        weakref.finalize(self, os.close, self._descriptor)
+        length = layout.Head.from_buffer_copy(os.pread(self._descriptor, layout.TABLE_AT, 0)).length
+        self._address = _map_beyond_end(self, self._descriptor, length)
+        self.head = layout.Head.from_address(self._address)  # valid for as long as this object exists
 
     @classmethod
-    def create(cls, data: Path, paths: Iterable[str], *, sockets: Path, evicts: bool = False) -> Self:
-        """Create the map in the data directory `data`. All pages of `paths`, files in it, are missing.
+    def create(cls, data: Path, rules: FileRules, *, sockets: Path, extents: int = 0) -> Self:
+        """Create an empty map in the data directory `data`, whose files have about so many `extents`.
 
-        The server asks for them on a socket in the folder `sockets`, which its user has to be able to enter. With
-        `evicts`, pages can be evicted. Raise OSError if there is no space for the map.
+        The server reaches the agent by sockets in the folder `sockets`, which its user has to be able to enter. Raise
+        OSError if there is no space for the map.
         """
-        found = {path: os.stat(f"{data}/{path}") for path in paths}
-        extents = sum(count_extents(info.st_size) for info in found.values())
-        slots, device = 1 << (2 * extents).bit_length(), min(info.st_dev for info in found.values())
-        with (data / MAP).open("xb+") as file:
-            # A full disk would kill a process that writes into a hole of the map
-            os.posix_fallocate(file.fileno(), 0, _TABLE + slots * _SLOT + extents * _BITS * (4 if evicts else 2))
-            file.write(_HEAD.pack(MAGIC, device, slots, 0, evicts, 0, 0, 0, os.fsencode(sockets / SOCKET)))
-        (data / MAP).chmod(0o666)
-        created = cls(data, {path: info.st_ino for path, info in found.items()})
-        created._is_on_one_device = all(info.st_dev == device for info in found.values())
-        for info in found.values():
-            for extent in range(count_extents(info.st_size)):
-                _library().borealis_add(created._address, info.st_ino, extent, count_pages(info.st_size, extent))
-        return created
-
-    def drop_claims(self) -> None:
-        """Count pages as missing again that a killed process was writing. No other process may use the map."""
-        for claims in range(_TABLE + self._slots * _SLOT, len(self._map), _BITS * (4 if self.evicts else 2)):
-            self._map.move(claims, claims + _BITS, _BITS)
+        chains = max(LEAST_CHAINS, 1 << extents.bit_length())
+        size = layout.TABLE_AT + 8 * chains
+        head = layout.Head(
+            magic=layout.MAGIC,
+            device=data.stat().st_dev,
+            length=size + (2 * extents + GROWTH) * layout.EXTENT_BYTES,
+            chains=chains,
+            phase=1,
+            page_socket=os.fsencode(sockets / ".s.pages"),
+            space_socket=os.fsencode(sockets / ".s.space"),
+            data=os.fsencode(data.resolve()) + b"/",
+            table_files=_render_patterns(rules.table_files),
+            temporary_files=_render_patterns(rules.temporary_files),
+        )
+        (data / FOLDER).mkdir()
+        with (data / FOLDER / "map").open("xb") as file:
+            # A full disk would end a process that writes into a hole, and must not prevent the first evictions
+            os.posix_fallocate(file.fileno(), 0, size + COLLECTED * layout.EXTENT_BYTES)
+            os.fchmod(file.fileno(), 0o666)
+            file.write(head)
+        return cls(data)
 
     @property
     def environment(self) -> Mapping[str, str]:
@@ -88,113 +80,122 @@ class MissingPages:
         return {"LD_PRELOAD": name_library(LIBRARY), VARIABLE: str(self._file)}
 
     @property
+    def page_socket(self) -> Path:
+        """Return where the server asks for missing pages."""
+        return Path(os.fsdecode(self.head.page_socket))
+
+    @property
+    def space_socket(self) -> Path:
+        """Return where the server asks for space on the disk."""
+        return Path(os.fsdecode(self.head.space_socket))
+
+    @property
     def native_parts(self) -> tuple[int, int, int]:
-        """Return the addresses of the map, and of the functions behind `fill` and `of`."""
-        return self._address, find_address(_library(), "borealis_fill"), find_address(_library(), "borealis_unclaimed")
+        """Return the addresses of the map, and of the functions behind `fill` and `unclaimed`."""
+        library = load_library()
+        return self._address, find_address(library, "borealis_fill"), find_address(library, "borealis_unclaimed")
 
     def is_honoured_by(self, program: str, account: Account | None) -> bool:
-        """Return whether a program that this account runs loads the library and can tell the files apart.
-
-        Otherwise the program would read zeros in place of missing pages.
-        """
+        """Return whether a program that this account runs loads the library. Otherwise it would read holes as zeros."""
         Launcher().run([program, "--version"], account, cwd=self.data, variables=self.environment)
-        return self._is_on_one_device and struct.unpack_from("=Q", self._map, _USERS_AT)[0] > 0
+        return bool(self.head.users)
 
     @property
     def left(self) -> int:
-        """Return how many pages are still missing."""
-        return int(struct.unpack_from("=Q", self._map, _MISSING_AT)[0])
+        """Return how many pages are missing."""
+        return int(self.head.missing)
 
-    def path(self, inode: int) -> str:
-        """Return the path of a file in the map. Raise KeyError if there is none."""
-        return self._paths[inode]
+    def add(self, inode: int, extents: range, *, absent: int = 0) -> None:
+        """Add extents of a file, of which the first `absent` pages are missing. All others count as written."""
+        self._call("add", inode, self._descriptor, extents.start, extents.stop, absent)
 
-    def has_moved(self, path: str) -> bool:
-        """Return whether the server has renamed or deleted a file. Here it keeps the path that it has in the image."""
-        return not self._is_at(f"{self.data}/{path}", path)
+    def remove(self, inode: int, extents: int) -> None:
+        """Remove all extents of a file that nobody has open, or that has no missing page."""
+        self._call("remove", inode, extents)
 
-    def of(self, path: str, extent: int) -> int:
-        """Return a bitmap of the extent's pages that are neither fetched nor being written. Threads may call it."""
-        pages = (ctypes.c_uint64 * (EXTENT_PAGES // _WORD))()
-        _library().borealis_unclaimed(self._address, self.inodes[path], extent, pages)
-        return int.from_bytes(bytes(pages), "little")
+    def recycle(self) -> None:
+        """Free the memory of removed extents. While a call on a file takes long, that is left to the next time."""
+        try:
+            self._call("recycle")
+        except OSError as error:
+            if error.errno != errno.EBUSY:
+                raise
 
-    def fill(self, path: str, stretches: Iterable[tuple[int, memoryview]]) -> None:
-        """Write those pages that are missing. Each stretch is an offset in the file, and whole pages.
+    def drop_claims(self) -> None:
+        """Count pages as missing again that a killed process was writing. No other process may use the map."""
+        self._call("drop_claims")
 
-        Raise OSError if the disk does not take them. What the server has written, or deleted, stays as it is.
+    def unclaimed(self, inode: int, extent: int) -> int:
+        """Return the pages of an extent that are neither on the disk nor being written, as bits."""
+        return ALL & ~self._read_bits(inode, extent, Bit.CLAIMED)
+
+    def present(self, inode: int, extent: int) -> int:
+        """Return the pages of an extent that are on the disk. Those behind the end of the file count, too."""
+        return self._read_bits(inode, extent, Bit.PRESENT)
+
+    def take_used(self, inode: int, extent: int) -> int:
+        """Return the pages of an extent that were read, written or filled since the last call."""
+        pages = layout.Bits()
+        self._call("take_used", inode, extent, pages)
+        return parse_bits(pages)
+
+    def collect(self) -> list[tuple[int, int, int]]:
+        """Return extents in which pages were written or filled: inode, number, and the pages written since last time.
+
+        If there are COLLECTED of them, there may be more.
         """
-        if self.has_moved(path):
-            self._find_renamed(path)
-        with self._opened(path) as file:
-            if file is None:
-                return
-            for offset, content in stretches:
-                first, count = offset // PAGE, len(content) // PAGE
-                self._call("fill", path, file, first, count, bytes(content))
+        found = (layout.Pages * COLLECTED)()
+        count = self._call("collect", found, COLLECTED)
+        return [(each.inode, each.number, parse_bits(each.bits)) for each in found[:count]]
 
-    def evict(self, path: str, extent: int) -> int:
-        """Evict the pages of an extent that the server has never written, and has not read since the last call.
+    def fill(self, inode: int, descriptor: int, stretches: Iterable[tuple[int, memoryview]]) -> None:
+        """Write those pages into a file that are missing. Each stretch is an offset in the file, and whole pages.
 
-        Return their number. Raise OSError with EBUSY if a call on a file takes long, or with another reason if the file
-        system cannot free a part of a file.
+        Raise OSError if the disk does not take them. What the server has written stays as it is.
         """
-        with self._opened(path) as file:
-            return 0 if file is None else self._call("evict", path, extent, file)
+        for offset, content in stretches:
+            self._call("fill", inode, descriptor, offset // PAGE, len(content) // PAGE, bytes(content))
 
-    def _is_at(self, place: Path | str, path: str) -> bool:
-        try:
-            return os.stat(place).st_ino == self.inodes[path]
-        except (FileNotFoundError, NotADirectoryError):
-            return False
+    def evict(self, extents: Sequence[tuple[int, int, int, int]]) -> int:
+        """Evict pages, given as inode, descriptor, number of the extent, and bits. Return how many are gone.
 
-    def _find_renamed(self, path: str) -> None:
-        """Search for a file by its inode. If it moves meanwhile, its pages stay missing and are asked for again."""
-        if path in self._renamed and self._is_at(self._renamed[path], path):
-            return
-        places = (Path(folder, name) for folder, _, names in os.walk(self.data) for name in names)
-        if found := next((place for place in places if self._is_at(place, path)), None):
-            self._renamed[path] = found
+        Pages stay that were written since the last `collect`, or used since the last `take_used`. Raise OSError with
+        EBUSY if a call on a file takes long, or with another reason if the file system cannot free a part of a file.
+        """
+        wanted = (layout.Pages(inode, number, render_bits(pages)) for inode, _, number, pages in extents)
+        descriptors = (descriptor for _, descriptor, _, _ in extents)
+        count = len(extents)
+        return self._call("evict", (layout.Pages * count)(*wanted), (ctypes.c_int * count)(*descriptors), count)
 
-    @contextmanager
-    def _opened(self, path: str) -> Iterator[int | None]:
-        """Open a file for reading and writing during the block. None if the server has deleted it."""
-        place = self._renamed[path] if path in self._renamed and self.has_moved(path) else self.data / path
-        try:
-            file = os.open(place, os.O_RDWR)
-        except FileNotFoundError:
-            yield None
-            return
-        try:
-            yield file
-        finally:
-            os.close(file)
+    def _read_bits(self, inode: int, extent: int, bit: Bit) -> int:
+        pages = layout.Bits()
+        self._call("read_bits", inode, extent, bit, pages)
+        return parse_bits(pages)
 
-    def _call(self, function: str, path: str, *arguments: int | bytes) -> int:
-        """Call a function of the library for a file. Raise OSError if it returns an error."""
-        done = int(getattr(_library(), f"borealis_{function}")(self._address, self.inodes[path], *arguments))
+    def _call(self, function: str, *arguments: object) -> int:
+        """Call a function of the library. Raise OSError if it returns an error."""
+        done = int(getattr(load_library(), f"borealis_{function}")(self._address, *arguments))
         if done < 0:
-            raise OSError(-done, os.strerror(-done), str(self.data / path))
+            raise OSError(-done, os.strerror(-done), str(self.data))
         return done
 
 
 def is_available() -> bool:
     """Return whether the library is built and not switched off. It is built where there is a C compiler."""
-    return is_wanted() and LIBRARY.exists() and MAGIC in LIBRARY.read_bytes()
+    return is_wanted() and LIBRARY.exists() and layout.MAGIC in LIBRARY.read_bytes()
 
 
-@cache
-def _library() -> ctypes.CDLL:
-    """Return the native library. In this process it wraps no calls."""
-    library = ctypes.CDLL(str(LIBRARY))
-    number, file = ctypes.c_uint64, ctypes.c_int
-    functions: Mapping[str, tuple[Any, ...]] = {
-        "add": (number, number, number),
-        "unclaimed": (number, number, ctypes.POINTER(ctypes.c_uint64)),
-        "fill": (number, file, number, number, ctypes.c_char_p),
-        "evict": (number, number, file),
-    }
-    for name, arguments in functions.items():
-        function = getattr(library, f"borealis_{name}")
-        function.argtypes, function.restype = (ctypes.c_void_p, *arguments), ctypes.c_long
-    return library
+def _render_patterns(patterns: Iterable[str]) -> tuple[int, ...]:
+    return tuple(b"".join(pattern.encode() + b"\0" for pattern in patterns) + b"\0")
+
+
+def _map_beyond_end(owner: object, descriptor: int, length: int) -> int:
+    """Map a file with the length to which it may grow, which the module mmap refuses. Return the address."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    libc.mmap.restype = ctypes.c_ssize_t
+    size = ctypes.c_size_t(length)
+    address = libc.mmap(None, size, mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_SHARED, descriptor, ctypes.c_long(0))
+    if address == -1:
+        raise OSError(ctypes.get_errno(), "the map of missing pages cannot be mapped")
+    weakref.finalize(owner, libc.munmap, ctypes.c_void_p(address), size).atexit = False  # threads may still use it
+    return int(address)

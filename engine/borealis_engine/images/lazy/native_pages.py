@@ -2,6 +2,7 @@
 
 Invariants:
 - The library only saves time. Pages that it has not fetched stay missing, and Python fetches them.
+- The library reads only the image. It does not know an extent of which spilled pages are missing.
 - Between `take_back` and `lend`, the library writes into an extent only within a call of `fetch`.
 """
 
@@ -13,25 +14,24 @@ from collections.abc import Container, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
-from borealis_engine.client.images import Locate
 from borealis_engine.fastpath import page_layout as layout
+from borealis_engine.images.lazy.map_layout import render_bits
 from borealis_engine.images.lazy.missing_pages import MissingPages
-from borealis_engine.images.lazy.page_reader import PageReader, Wanted
+from borealis_engine.images.lazy.page_sources import ImagePages, PageSources
 from borealis_engine.images.lazy.page_workers import BlobSources, FetchWorker
-from borealis_engine.proto.pages import Layer
-from borealis_engine.proto.tree import FileTree
+from borealis_engine.images.lazy.threads import in_thread
+from borealis_engine.images.lazy.tracked_files import Extent, TrackedFile, Wanted
+from borealis_engine.proto.pages import CHUNK_PAGES, PAGE, Layer
 from borealis_engine.transport.tasks import report_end
 
-Extent: TypeAlias = tuple[str, int]  # a file, and the number of the extent
 THREADS: Final = 16  # requests that are answered at once; the kernel wakes the thread that has waited the least
 EXTENTS: Final = 8192  # that stay described, at about 2 KiB for each layer
 LEAST: Final = 1 << 20  # bytes of a file; describing a smaller one costs more than it saves
 IDLE_S: Final = 30  # seconds after which unused connections to storage nodes are closed
-UNLIMITED: Final = 1 << 62
-CREDIT: Final = 64  # requests whose pages are stored between two checks of a small disk
-_Bits: Final = ctypes.c_uint64 * layout.PAGE_WORDS
+CREDIT: Final = 4096  # requests whose pages are stored between two checks of the disk, at most
+REQUEST: Final = 3 * CHUNK_PAGES * PAGE  # bytes that one request stores, about
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,11 +46,11 @@ class _Described:
 class NativePages:
     """The native part of one `PageFaults.serve`."""
 
-    def __init__(
-        self, library: ctypes.CDLL, missing: MissingPages, tree: FileTree, reader: PageReader, locate: Locate
-    ) -> None:
-        self._library, self._missing, self._files, self._reader = library, missing, tree.files, reader
-        self._sources = BlobSources(locate, tree.decryptor.find_key if tree.decryptor else None)
+    def __init__(self, library: ctypes.CDLL, missing: MissingPages, pages: PageSources) -> None:
+        self._library = library
+        self._missing = missing  # whose memory the library uses
+        self._pages = pages
+        self._sources = BlobSources()
         self._loop = asyncio.get_running_loop()
         self._described: dict[Extent, _Described] = {}  # the oldest first
         self._held = set[Extent]()  # taken back
@@ -75,26 +75,36 @@ class NativePages:
         self._idle.clear()
         for thread in self._threads:
             if thread.is_alive():
-                await asyncio.to_thread(thread.join)
+                await in_thread(thread.join)
+
+    def allow(self, free: int) -> None:
+        """Let the library store pages until about half of `free` bytes are used, and then return to Python."""
+        self.terms.credit = min(free // 2 // REQUEST, CREDIT)
 
     def describe(self, extent: Extent) -> None:
         """Tell the library the tables that were read of an extent, and the nodes of its blobs."""
-        if self._files[extent[0]].size < LEAST:
+        if (image := self._find_image(extent)) is None:
             return
-        described = self._described.get(extent) or self._add(extent)
+        described = self._described.get(extent) or self._add(image, extent)
         for layer, native in described.layers:
-            if not native.table and (table := self._reader.find_table(layer)) is not None:
+            if not native.table and (table := image.reader.find_table(layer)) is not None:
                 native.table = _keep(described.texts, table)
-            self._sources.choose(layer.piece.blob)
+            self._sources.choose(layer.piece.blob, image)
         if extent not in self._held:
             self._library.faults_lend(self._faults, described.native)
 
     async def take_back(self, extents: Sequence[Extent]) -> None:
         """Wait until no thread of the library writes into these extents. Call `lend` afterwards, in any case."""
         self._held.update(extents)
-        take_back = partial(self._library.faults_take_back, self._faults)
-        for native in [each.native for each in self._find(extents) if not take_back(each.native, 0)]:
-            await asyncio.to_thread(take_back, native, 1)
+        await self._withdraw(self._find(extents))
+
+    async def forget(self, extents: Iterable[Extent]) -> None:
+        """Drop the descriptions of extents, once no thread of the library uses them."""
+        await self._withdraw([self._described.pop(extent) for extent in extents if extent in self._described])
+
+    async def forget_files(self, files: Container[TrackedFile]) -> None:
+        """Call `forget` for all extents of some files."""
+        await self.forget([extent for extent in self._described if extent[0] in files])
 
     def lend(self, extents: Sequence[Extent]) -> None:
         """Let the library answer the requests for pages of these extents again."""
@@ -107,17 +117,21 @@ class NativePages:
 
         Raise what `PageReader.read` raises, and TimeoutError if the tables of their chunks take longer than `seconds`.
         """
-        if not (wanted := {each: pages for each, pages in wanted.items() if self._files[each[0]].size >= LEAST}):
+        image = self._pages.image
+        wanted = {extent: pages for extent, pages in wanted.items() if self._find_image(extent)}
+        if image is None or not wanted:
             return
         async with asyncio.timeout(seconds):
-            await self._reader.read_tables(wanted)
+            await image.reader.read_tables(part for each in wanted.items() for part in image.locate(*each, shown=0))
+        if not all(self._find_image(extent) is image for extent in wanted):
+            return
         wants = (layout.PageWant * len(wanted))()
         for want, (extent, pages) in zip(wants, wanted.items(), strict=True):
             self.describe(extent)
             want.extent, want.exactly = ctypes.addressof(self._described[extent].native), extent in exactly
-            want.pages = _render_bits(pages)
+            want.pages = render_bits(pages)
         worker = self._idle.pop() if self._idle else self._make_worker()
-        await asyncio.to_thread(self._fetch, worker, wants, self._find(wanted))
+        await in_thread(self._fetch, worker, wants, self._find(wanted))
         self._idle.append(worker)
         if self._timer is not None:
             self._timer.cancel()
@@ -136,24 +150,38 @@ class NativePages:
             returned = self._lent[ctypes.addressof(asker)] = self._loop.create_future()
             await returned
 
+    async def _withdraw(self, extents: Sequence[_Described]) -> None:
+        take_back = partial(self._library.faults_take_back, self._faults)
+        if used := [each for each in extents if not take_back(each.native, 0)]:
+            await in_thread(lambda: [take_back(each.native, 1) for each in used])
+
+    def _find_image(self, extent: Extent) -> ImagePages | None:
+        """Return the image if the library may fetch the pages of an extent from it."""
+        image = self._pages.image
+        if image is None or image.image.locate is None or self._pages.spilled.pages_of(extent):
+            return None
+        return image if image.size_of(extent[0]) >= LEAST else None
+
     def _find(self, extents: Iterable[Extent]) -> list[_Described]:
         return [self._described[extent] for extent in extents if extent in self._described]
 
-    def _add(self, extent: Extent) -> _Described:
+    def _add(self, image: ImagePages, extent: Extent) -> _Described:
         if len(self._described) >= EXTENTS:
             self._forget_oldest()
-        (path, number), found, texts = extent, self._reader.find_layers(*extent), list[bytes]()
+        file, number = extent
+        found = image.find_layers(file, number)
+        texts = list[bytes]()
         layers = (layout.PageLayer * len(found))()
         for native, (layer, live) in zip(layers, found, strict=True):
-            native.pages, native.live = _render_bits(layer.pages), _render_bits(live)
+            native.pages, native.live = render_bits(layer.pages), render_bits(live)
             native.offset = layer.piece.offset + layer.table.size
-            native.source = ctypes.addressof(self._sources.choose(layer.piece.blob))
+            native.source = ctypes.addressof(self._sources.choose(layer.piece.blob, image))
         described = self._described[extent] = _Described(
             native=layout.PageExtent(
-                inode=self._missing.inodes[path],
+                inode=file.inode,
                 number=number,
-                file=_keep(texts, os.fsencode(self._missing.data / path)),
-                path=_keep(texts, path.encode()),
+                file=_keep(texts, os.fsencode(file.place)),
+                path=_keep(texts, image.paths[file].encode()),
                 layers=ctypes.addressof(layers),
                 count=len(layers),
             ),
@@ -201,10 +229,6 @@ class NativePages:
     def _return(self, asker: int) -> None:
         if not (returned := self._lent.pop(asker)).done():
             returned.set_result(None)
-
-
-def _render_bits(pages: int) -> "ctypes.Array[ctypes.c_uint64]":
-    return _Bits.from_buffer_copy(pages.to_bytes(ctypes.sizeof(_Bits), "little"))
 
 
 def _keep(texts: list[bytes], text: bytes) -> int | None:

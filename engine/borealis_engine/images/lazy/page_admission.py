@@ -14,7 +14,7 @@ class PageAdmission:
     """The choice for one attachment."""
 
     def __init__(self) -> None:
-        self.is_full = False  # pages were evicted
+        self.is_full = False  # each stored page displaces another one
         self._turns = cycle(range(ONE_IN))
 
     def admits(self) -> bool:

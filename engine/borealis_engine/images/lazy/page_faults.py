@@ -1,32 +1,33 @@
-"""Fetches the missing pages of a lazily attached instance: those that the server waits for, and then all others.
+"""Fetches the missing pages of a data directory: those that the server waits for, and on request all others.
 
-On a disk that is smaller than the database, nothing else is fetched, and pages are evicted.
-
-Invariant: the server gets a page of the image or an error, never zeros. A storage node that fails or hangs costs time,
-because others have the page as well.
+Invariants:
+- The server gets a page as it last wrote it, or as the image has it, or an error; never zeros. A storage node that
+  fails or hangs costs time, because others have the page as well.
+- No page of an extent is evicted while any is fetched. Otherwise a slow fetch could bring an outdated version.
 """
 
 import asyncio
 import logging
 import time
 from collections import defaultdict, deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
+from itertools import chain
 from typing import Final
 
 from borealis_engine import fastpath
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
-from borealis_engine.client.images import Locate
-from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.images.image_reader import Read, Stretch, each_in_parallel
-from borealis_engine.images.lazy.missing_pages import MissingPages
-from borealis_engine.images.lazy.native_pages import CREDIT, UNLIMITED, NativePages
+from borealis_engine.images.image_reader import each_in_parallel
+from borealis_engine.images.lazy.missing_pages import ALL
+from borealis_engine.images.lazy.native_pages import NativePages
 from borealis_engine.images.lazy.page_admission import ONE_IN, PageAdmission
 from borealis_engine.images.lazy.page_questions import PageQuestions
-from borealis_engine.images.lazy.page_reader import PageReader, Wanted
+from borealis_engine.images.lazy.page_runs import join_runs, read_runs, split_range
+from borealis_engine.images.lazy.page_sources import Contents, ImagePages, PageSources
+from borealis_engine.images.lazy.threads import in_thread
+from borealis_engine.images.lazy.tracked_files import Extent, TrackedFile, TrackedFiles, Wanted
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
-from borealis_engine.proto.tree import FileTree, count_extents
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
@@ -36,65 +37,49 @@ BATCH_S: Final = 3.0  # seconds after which a batch is given up: one unreachable
 WARM: Final = 64  # pages of an extent; if the server has needed so many, it will need most chunks again
 STEP: Final = 256  # pages that the background fetches at once
 AT_ONCE: Final = 4  # extents that `fetch_all` fetches at once
+AWAITED_S: Final = 0.2  # seconds for which pages stay after their fetch: a process needs all of its read at once
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
 
 
-class PageFaults:
-    """The missing pages of one attachment, and where they come from."""
+async def _has_space(size: int) -> int:
+    return 1 << 62
 
-    def __init__(self, missing: MissingPages, tree: FileTree, read: Read, locate: Locate | None = None) -> None:
-        """`tree` has the files with missing pages. With `locate`, the native library fetches most of them."""
-        self.map, self.paths = missing, frozenset(tree.files)
-        self._await_space: Callable[[], Awaitable[None]] | None = None  # see `before_each_fetch`
+
+class PageFaults:
+    """The missing pages of one data directory."""
+
+    def __init__(self, files: TrackedFiles, sources: PageSources) -> None:
+        self.files = files
+        self.map = files.map
+        self.sources = sources
+        # Waits for space for so many bytes, and returns how many are free for pages. OSError if the disk stays full
+        self.await_space: Callable[[int], Awaitable[int]] = _has_space
         self.error = ""  # the file whose pages cannot be read, and why; `_probe` empties it
-        self._tree, self._locate = tree, locate
         self.native: NativePages | None = None  # only within `serve`
         self._serving = False  # within `serve`, which ends all tasks
-        self._reader = PageReader(tree, read)
         self._admission = PageAdmission()
-        self._locked: dict[tuple[str, int], asyncio.Event] = {}  # locked extents; the event is set at the release
+        self._locked: dict[Extent, asyncio.Event] = {}  # locked extents; the event is set at the release
+        self._awaited: dict[object, Wanted] = {}  # the pages of each recent request of the server
         self._tasks = set[asyncio.Task[object]]()  # the fetches of hinted pages, and `_probe`
-        self._expected = asyncio.Queue[tuple[str, int]](HINTS)  # file and page of each hint from the server
+        self._expected = asyncio.Queue[tuple[TrackedFile, int]](HINTS)  # file and page of each hint from the server
 
     @property
     def left(self) -> int:
-        """Return how many pages are still missing."""
+        """Return how many pages are missing."""
         return self.map.left
 
     @property
     def evicts(self) -> bool:
-        """Return whether pages can be evicted."""
-        return self.map.evicts
-
-    @property
-    def size(self) -> int:
-        """Return the size in bytes of all files that may lack pages."""
-        return sum(file.size for file in self._tree.files.values())
-
-    @property
-    def extents(self) -> Iterator[tuple[str, int]]:
-        """Yield the path and number of each extent that may lack pages."""
-        for path, file in self._tree.files.items():
-            yield from ((path, extent) for extent in range(count_extents(file.size)))
-
-    @property
-    def has_eviction(self) -> bool:
-        """Return whether something evicts pages, so that a page that is here now may be missing later."""
-        return self._await_space is not None
-
-    def before_each_fetch(self, await_space: Callable[[], Awaitable[None]] | None) -> None:
-        """Have each fetch wait for `await_space`, which raises OSError if the disk stays full. None ends that."""
-        self._await_space = await_space
-        if self.native is not None:
-            self.native.terms.credit = 0
+        """Return whether the disk does not hold all pages. Once that was so, it stays so."""
+        return bool(self.map.head.evicts)
 
     @asynccontextmanager
     async def serve(self) -> AsyncIterator[None]:
         """Answer the server's processes during the block."""
-        if self._locate is not None and (library := fastpath.library()) is not None:
-            self.native = NativePages(library, self.map, self._tree, self._reader, self._locate)
+        if (library := fastpath.library()) is not None:
+            self.native = NativePages(library, self.map, self.sources)
         questions = PageQuestions(
-            self.map, self.native, fetch=self._try, read_past_disk=self._read_past_disk, expect=self._expect
+            self.files, self.native, fetch=self._try, read_past_disk=self._read_past_disk, expect=self._expect
         )
         self._serving = True
         self._tasks.add(start_task(self._fetch_expected(), "the prefetching of pages"))
@@ -102,24 +87,28 @@ class PageFaults:
             async with questions.listen():
                 yield
         finally:
-            self._serving, self.native = False, None
+            self._serving = False
+            self.native = None
             await stop_tasks(*self._tasks)
 
     async def fill(self) -> None:
-        """Fetch all missing pages. After each step, sleep for as long as the step took.
+        """Fetch all pages of the image, unless the disk turns out too small. After each step, sleep for as long.
 
         Raise BlobAbsent if the storage nodes have lost some, after all others were fetched. Raise BlobUnavailable,
         ManifestMalformed or OSError at once.
         """
         lost = None
-        for step in _plan_steps(self._tree):
+        for step in _plan_steps(self.sources.image):
             at = time.monotonic()
+            await self.await_space(STEP * PAGE)
+            if self.evicts:
+                break
             if len(step) > 1:
                 with suppress(BlobUnavailable, ManifestMalformed):  # each file reports its own error below
                     await self._fetch_together(step)
-            for (path, extent), pages in self._find_missing(step).items():
+            for (file, extent), pages in self._find_missing(step).items():
                 try:
-                    await self.fetch_pages(path, extent, pages)
+                    await self.fetch_pages(file, extent, pages)
                 except BlobAbsent as error:
                     lost = error
             await asyncio.sleep(time.monotonic() - at)
@@ -127,45 +116,108 @@ class PageFaults:
             raise lost
 
     async def fetch_all(self) -> None:
-        """Fetch all pages as fast as possible. A failure is only logged: a later read of the page reports it."""
+        """Do what `fill` does, as fast as possible. A failure is only logged: a later read of the page reports it."""
 
-        async def fetch(extent: tuple[str, int]) -> None:
-            path, number = extent
-            await self._try(path, number * EXTENT_PAGES, EXTENT_PAGES)
+        async def fetch(extent: Extent) -> None:
+            file, number = extent
+            if not self.evicts:
+                await self._try(file, number * EXTENT_PAGES, EXTENT_PAGES)
 
-        await each_in_parallel(self.extents, fetch, AT_ONCE)
+        await each_in_parallel(self.sources.image.extents if self.sources.image else (), fetch, AT_ONCE)
 
     async def fetch_hot(self, hot: Iterable[tuple[str, int, int]]) -> None:
-        """Fetch pages that are probably read soon, at the pace of `fill`.
+        """Fetch pages that are probably read soon, at the pace of `fill`, until the disk is full.
 
-        `hot` has the file, the number of the extent, and its pages as bits. Raise what `fill` raises.
+        `hot` has the path, the number of the extent, and its pages as bits. Raise what `fill` raises.
         """
-        began, before = time.monotonic(), self.left
-        known = ((path, extent, pages) for path, extent, pages in hot if path in self._tree.files)
-        for path, extent, pages in known:
+        began = time.monotonic()
+        fetched = 0
+        files = self.sources.image.files if self.sources.image else {}
+        for file, extent, pages in ((files[path], extent, pages) for path, extent, pages in hot if path in files):
             for first in range(0, EXTENT_PAGES, STEP):
                 at = time.monotonic()
-                if self._await_space is not None:
-                    await self._await_space()
-                await self.fetch_pages(path, extent, pages & _window(first, STEP))
+                step = pages & split_range(first, STEP)[0] & self.files.missing(file, extent)
+                if step and not self._admission.is_full:
+                    await self.fetch_pages(file, extent, step)
+                    fetched += step.bit_count()
                 await asyncio.sleep(time.monotonic() - at)
-        log.info("fetched %d hot pages after %.1f s", before - self.left, time.monotonic() - began)
+        log.info("fetched %d hot pages after %.1f s", fetched, time.monotonic() - began)
 
-    async def evict(self, path: str, extent: int) -> int:
-        """Call `MissingPages.evict` while no page of the extent is fetched. Return the number of evicted pages."""
-        async with self._lock([(path, extent)]):
-            evicted = await asyncio.to_thread(self.map.evict, path, extent)
-        self._admission.is_full |= evicted > 0
-        if evicted and self.native is not None:
-            self.native.terms.stores_one_in = ONE_IN
-        return evicted
+    async def fetch_pages(self, file: TrackedFile, extent: int, pages: int) -> None:
+        """Fetch what is missing of some pages of one extent, given as bits."""
+        try:
+            await self._fetch_together({(file, extent): pages})
+        except (BlobUnavailable, ManifestMalformed) as error:
+            self._report(file, extent, pages, error)
+            raise
+
+    async def read_pages(self, file: TrackedFile, extent: int, pages: int) -> list[tuple[int, bytes]]:
+        """Return what `read_runs` would for a complete file, without storing a page. The server must not write."""
+
+        def join(copies: Contents, present: int) -> list[tuple[int, bytes]]:
+            with file.opened() as descriptor:
+                here = [] if descriptor is None else read_runs(descriptor, extent, present)
+            return here if present == pages else join_runs(extent, pages, chain(here, copies[file]))
+
+        async with self._lock([(file, extent)]):
+            present = pages & self.map.present(file.inode, extent)
+            wanted = {(file, extent): pages & ~present}
+            return await in_thread(join, await self.sources.read(wanted, exactly=wanted), present)
+
+    def note_full(self, *, is_full: bool) -> None:
+        """Say whether each stored page displaces another one. Then most scattered reads pass the disk."""
+        self._admission.is_full = is_full
+        if self.native is not None:
+            self.native.terms.stores_one_in = ONE_IN if is_full else 1
+
+    async def evict(self, wanted: Wanted) -> int:
+        """Call `MissingPages.evict`, but not for pages that were just asked for, or extents with a fetch under way.
+
+        The caller has `files.lock`.
+        """
+        chosen = dict(wanted)
+        for awaited in self._awaited.values():
+            for extent in awaited.keys() & chosen.keys():
+                chosen[extent] &= ~awaited[extent]
+        if not (free := {extent: pages for extent, pages in chosen.items() if pages and extent not in self._locked}):
+            return 0
+        async with self._lock(free):
+            if self.native is not None:
+                await self.native.forget([extent for extent in free if self.sources.spilled.pages_of(extent)])
+            return await in_thread(self.files.evict, free)
+
+    async def forget(self, files: Collection[TrackedFile]) -> None:
+        """Call `TrackedFiles.forget`, after which the files have no source. The caller has `files.lock`."""
+        if (image := self.sources.image) is not None:
+            for file in files:
+                image.files.pop(image.paths.pop(file, ""), None)
+        if self.native is not None:
+            await self.native.forget_files(set(files))
+        await in_thread(self.files.forget, files)
+
+    async def change_image(self, image: ImagePages) -> None:
+        """Take pages from another image. The caller has `files.lock`, and has saved those that it lacks."""
+        self.sources.image = image
+        if self.native is not None:
+            await self.native.forget_files(set(self.files))
+
+    async def leave_image(self) -> bool:
+        """Stop tracking the image's files if all pages are here. Return whether the image is needed no more."""
+        async with self.files.lock:
+            if self.left or self.evicts:
+                return False
+            if (image := self.sources.image) is not None:
+                self.sources.image = None
+                await self.forget(list(image.paths))
+            return True
 
     @asynccontextmanager
-    async def _lock(self, extents: Collection[tuple[str, int]]) -> AsyncIterator[list[tuple[str, int]]]:
+    async def _lock(self, extents: Collection[Extent]) -> AsyncIterator[list[Extent]]:
         """Lock those of the extents that are free, at least one, so that no page is fetched twice. Yield them."""
         while not (free := [extent for extent in extents if extent not in self._locked]):
             await self._locked[next(iter(extents))].wait()
-        ended, native = asyncio.Event(), self.native
+        ended = asyncio.Event()
+        native = self.native
         self._locked |= dict.fromkeys(free, ended)
         try:
             if native is not None:
@@ -178,58 +230,49 @@ class PageFaults:
                 del self._locked[extent]
             ended.set()
 
-    async def _read_past_disk(self, path: str, first: int, count: int) -> bytes | None:
+    async def _read_past_disk(self, file: TrackedFile, first: int, count: int) -> bytes | None:
         """Return the pages of a scattered read, or None if they are to be stored."""
         if self._admission.admits():
             with suppress(OSError):  # no space: a read that can do without must not fail for that
-                if self._await_space is not None:
-                    await self._await_space()
+                await self.await_space(count * PAGE)
                 return None
+        wanted = _split(file, first, count)
+        if self._find_missing(wanted) != wanted:  # another process has been faster
+            return None
         with suppress(BlobUnavailable, ManifestMalformed):  # the fetch reports it
-            return await self._reader.read_content(path, first, count)
+            return await self.sources.read_content(file, wanted)
         return None
 
-    def _expect(self, path: str, first: int, count: int) -> None:
+    def _expect(self, file: TrackedFile, first: int, count: int) -> None:
         """Note pages that the server is going to read."""
         with suppress(asyncio.QueueFull):
             for page in range(first, first + count):
-                self._expected.put_nowait((path, page))
+                self._expected.put_nowait((file, page))
 
     async def _fetch_expected(self) -> None:
         """Fetch expected pages until cancelled. Those that are announced during one fetch make up the next one."""
         while True:
-            batch, wanted = [await self._expected.get()], defaultdict[tuple[str, int], int](int)
+            batch = [await self._expected.get()]
             batch += (self._expected.get_nowait() for _ in range(min(self._expected.qsize(), BATCH - 1)))
-            for path, page in batch:
-                wanted[path, page // EXTENT_PAGES] |= 1 << page % EXTENT_PAGES
+            wanted = defaultdict[Extent, int](int)
+            for file, page in batch:
+                wanted[file, page // EXTENT_PAGES] |= 1 << page % EXTENT_PAGES
             with suppress(BlobUnavailable, ManifestMalformed, OSError):  # the read meets the error, and reports it
-                if self._await_space is not None:
-                    await self._await_space()
-                elif self.evicts and (disk := DiskSpace.of(self.map.data)).free < disk.size // 4:
-                    continue  # nothing evicts here, and a server also announces pages that it never reads
                 await self._fetch_together(wanted, hinted=True)
 
-    async def _try(self, path: str, first: int, count: int) -> bool:
+    async def _try(self, file: TrackedFile, first: int, count: int) -> bool:
         """Fetch the missing ones of `count` pages from `first` on. Return False if that fails."""
+        request = object()
+        wanted = self._awaited[request] = _split(file, first, count)
         try:
-            if self._await_space is not None:
-                await self._await_space()
-            if self.native is not None:
-                self.native.terms.credit = CREDIT if self.has_eviction else UNLIMITED
-            for extent in range(first // EXTENT_PAGES, (first + count - 1) // EXTENT_PAGES + 1):
-                await self.fetch_pages(path, extent, _window(first - extent * EXTENT_PAGES, count))
+            for (_, extent), pages in wanted.items():
+                await self.fetch_pages(file, extent, pages)
         except (BlobUnavailable, ManifestMalformed, OSError) as error:
-            log.error("pages from %d on of %s are unavailable: %s", first, path, error)
+            log.error("pages from %d on of %s are unavailable: %s", first, self.sources.describe(file), error)
             return False
+        finally:
+            asyncio.get_running_loop().call_later(AWAITED_S, self._awaited.pop, request)
         return True
-
-    async def fetch_pages(self, path: str, extent: int, pages: int) -> None:
-        """Fetch what is missing of some pages of one extent, given as bits."""
-        try:
-            await self._fetch_together({(path, extent): pages})
-        except (BlobUnavailable, ManifestMalformed) as error:
-            self._report(path, extent, pages, error)
-            raise
 
     async def _fetch_together(self, wanted: Wanted, *, hinted: bool = False) -> None:
         """Fetch what is missing of pages of any extents, with few requests.
@@ -238,59 +281,69 @@ class PageFaults:
         So the other pages of their chunks are written only in extents of which it has needed many.
         """
         left = dict(wanted)
+        if count := sum(pages.bit_count() for pages in self._find_missing(left).values()):
+            free = await self.await_space(count * PAGE)
+            if self.native is not None:
+                self.native.allow(free)
         while left:
             async with self._lock(left) as locked:
                 missing = self._find_missing({extent: left.pop(extent) for extent in locked})
-                cold = {each for each in missing if hinted and (self.evicts or _is_cold(self.map.of(*each)))}
+                cold = {each for each in missing if hinted and (self.evicts or _is_cold(self.files.missing(*each)))}
                 if missing and self.native is not None:
                     await self.native.fetch(missing, cold, seconds=BATCH_S if hinted else None)
                     missing = self._find_missing(missing)
                 if missing:
                     async with asyncio.timeout(BATCH_S if hinted else None):
-                        files = await self._reader.read(missing, exactly=cold)
-                    await asyncio.to_thread(self._write, files)
+                        contents = await self.sources.read(missing, exactly=cold)
+                    await in_thread(self._write, contents)
 
     def _find_missing(self, wanted: Wanted) -> Wanted:
-        return {extent: missing for extent, pages in wanted.items() if (missing := pages & self.map.of(*extent))}
+        return {extent: missing for extent, pages in wanted.items() if (missing := pages & self.files.missing(*extent))}
 
-    def _write(self, files: Mapping[str, Iterable[Stretch]]) -> None:
-        for path, stretches in files.items():
-            self.map.fill(path, stretches)
+    def _write(self, contents: Contents) -> None:
+        for file, stretches in contents.items():
+            with file.opened() as descriptor:
+                if descriptor is not None:
+                    self.map.fill(file.inode, descriptor, stretches)
 
-    def _report(self, path: str, extent: int, pages: int, error: Exception) -> None:
+    def _report(self, file: TrackedFile, extent: int, pages: int, error: Exception) -> None:
         """Keep the first error in `error` for as long as its pages cannot be read."""
         if self._serving and not self.error:
-            self.error = f"{path}: {error}"
-            task = start_task(self._probe(path, extent, pages), "the probe for missing pages")
+            self.error = f"{self.sources.describe(file)}: {error}"
+            task = start_task(self._probe(file, extent, pages), "the probe for missing pages")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    async def _probe(self, path: str, extent: int, pages: int) -> None:
+    async def _probe(self, file: TrackedFile, extent: int, pages: int) -> None:
         """Clear `error` once the pages can be read, or are not missing. On a small disk there may be no other retry."""
         while self.error:
             await asyncio.sleep(PROBE_S)
             with suppress(BlobUnavailable, ManifestMalformed):
-                files = await self._reader.read(self._find_missing({(path, extent): pages}))
-                await asyncio.to_thread(deque, files.get(path, ()), 0)  # unpacks the chunks, and keeps none
+                contents = await self.sources.read(self._find_missing({(file, extent): pages}))
+                await in_thread(deque, contents.get(file, ()), 0)  # unpacks the chunks, and keeps none
                 self.error = ""
 
 
-def _plan_steps(tree: FileTree) -> Iterator[Wanted]:
-    """Yield all pages, about STEP at a time. Small files share a step."""
-    step, count = dict[tuple[str, int], int](), 0
-    for path, file in tree.files.items():
-        for first in range(0, file.size // PAGE, STEP):
-            step[path, first // EXTENT_PAGES] = _window(first % EXTENT_PAGES, STEP)
-            if (count := count + min(STEP, file.size // PAGE - first)) >= STEP:
+def _split(file: TrackedFile, first: int, count: int) -> Wanted:
+    return {(file, extent): pages for extent, pages in split_range(first, count).items()}
+
+
+def _plan_steps(image: ImagePages | None) -> Iterator[Wanted]:
+    """Yield all pages of an image, about STEP at a time. Small files share a step."""
+    step = dict[Extent, int]()
+    count = 0
+    for file in list(image.paths) if image else ():
+        assert image is not None
+        pages = image.size_of(file) // PAGE
+        for first in range(0, pages, STEP):
+            step[file, first // EXTENT_PAGES] = split_range(first % EXTENT_PAGES, STEP)[0]
+            count += min(STEP, pages - first)
+            if count >= STEP:
                 yield step
-                step, count = {}, 0
+                step = {}
+                count = 0
     yield step
 
 
 def _is_cold(missing: int) -> bool:
-    return missing.bit_count() > EXTENT_PAGES - WARM
-
-
-def _window(first: int, count: int) -> int:
-    """Return `count` pages from `first` on as bits of an extent. `first` may lie before the extent."""
-    return ((1 << first + count) - 1) >> max(0, first) << max(0, first)
+    return (ALL & ~missing).bit_count() < WARM

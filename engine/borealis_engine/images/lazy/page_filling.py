@@ -42,7 +42,8 @@ async def warm_up(
     """
     await serving.wait()  # until then, replay needs the CPU and the storage nodes
     with suppress(BlobUnavailable, ManifestMalformed, OSError):  # The server asks for them if it needs them
-        await faults.fetch_hot(parse_hot_pages(await recall_hot_pages(members)))
+        if faults.left:
+            await faults.fetch_hot(parse_hot_pages(await recall_hot_pages(members)))
     on_warm()
     if not stays_sparse(faults, members.config):
         await fill_pages(faults, choice, history=history, halt=halt)
@@ -51,14 +52,14 @@ async def warm_up(
 async def fill_pages(
     faults: PageFaults, choice: ImageChoice, *, history: Callable[[], History], halt: Callable[[], Awaitable[None]]
 ) -> None:
-    """Fetch all missing pages, and release their image.
+    """Fetch all missing pages, and release their image, unless the disk turns out too small for them.
 
     If the storage nodes have lost some, and there is a newer image, stop the server. Storage nodes keep an image for as
     long as its pin is renewed. So they lose it only if this process was silent for long, or all copies of a blob were
     damaged.
     """
     began, missing = time.monotonic(), faults.left
-    while faults.left:
+    while faults.left and not faults.evicts:
         try:
             await faults.fill()
         except (BlobUnavailable, ManifestMalformed, OSError) as error:
@@ -68,5 +69,6 @@ async def fill_pages(
                 await halt()
                 return
             await asyncio.sleep(AGAIN_S)
-    log.info("fetched the last of %d pages after %.1f s", missing, time.monotonic() - began)
-    choice.release_pages()
+    if faults.sources.image is not None and await faults.leave_image():
+        log.info("fetched the last of %d pages after %.1f s", missing, time.monotonic() - began)
+        choice.release_pages()

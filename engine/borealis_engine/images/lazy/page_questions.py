@@ -6,23 +6,22 @@ connection.
 
 import asyncio
 import errno
-import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from borealis_engine.fastpath.page_layout import PageAsker
-from borealis_engine.images.lazy.missing_pages import ANSWER, CONTENT, EXPECT, QUESTION, READ, MissingPages
+from borealis_engine.images.lazy.map_layout import ANSWER, CONTENT, EXPECT, QUESTION, READ
 from borealis_engine.images.lazy.native_pages import NativePages
 from borealis_engine.images.lazy.read_ahead import ReadAhead
+from borealis_engine.images.lazy.server_socket import accept_connections
+from borealis_engine.images.lazy.tracked_files import TrackedFile, TrackedFiles
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT_PAGES
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
-log = logging.getLogger(__name__)
 AHEAD: Final = 2 * EXTENT_PAGES  # pages that are fetched while a scan works on earlier ones
-ACCEPT_AGAIN_S: Final = 0.5  # seconds after the process has run out of file descriptors
 
 
 class PageQuestions:
@@ -30,50 +29,37 @@ class PageQuestions:
 
     def __init__(
         self,
-        missing: MissingPages,
+        files: TrackedFiles,
         native: NativePages | None,
         *,
-        fetch: Callable[[str, int, int], Awaitable[bool]],
-        read_past_disk: Callable[[str, int, int], Awaitable[bytes | None]],
-        expect: Callable[[str, int, int], None],
+        fetch: Callable[[TrackedFile, int, int], Awaitable[bool]],
+        read_past_disk: Callable[[TrackedFile, int, int], Awaitable[bytes | None]],
+        expect: Callable[[TrackedFile, int, int], None],
     ) -> None:
         """`fetch` returns whether the pages are stored. `read_past_disk` returns None if they have to be."""
-        self._missing, self._native = missing, native
+        self._files = files
+        self._native = native
         self._fetch, self._read_past_disk, self._expect = fetch, read_past_disk, expect
         self._tasks = set[asyncio.Task[object]]()
 
     @asynccontextmanager
     async def listen(self) -> AsyncIterator[None]:
         """Accept connections during the block."""
-        self._missing.socket.unlink(missing_ok=True)
-        with socket.socket(socket.AF_UNIX) as listener:
-            listener.bind(str(self._missing.socket))
-            self._missing.socket.chmod(0o666)
-            listener.listen(socket.SOMAXCONN)
-            listener.setblocking(False)
-            accepting = start_task(self._accept(listener), "the socket for missing pages")
-            try:
+        try:
+            async with accept_connections(self._files.map.page_socket, self._begin, "missing pages"):
                 yield
-            finally:
-                await asyncio.shield(start_task(self._close(accepting), "the closing of the socket for missing pages"))
+        finally:
+            await asyncio.shield(start_task(self._close(), "the closing of the socket for missing pages"))
 
-    async def _close(self, accepting: asyncio.Task[None]) -> None:
-        await stop_tasks(accepting)
+    async def _close(self) -> None:
         if self._native is not None:
             await self._native.aclose()
         await stop_tasks(*self._tasks)
 
-    async def _accept(self, listener: socket.socket) -> None:
-        while True:
-            try:
-                connection, _ = await asyncio.get_running_loop().sock_accept(listener)
-            except OSError as error:
-                log.warning("a request for missing pages has to wait: %s", error)
-                await asyncio.sleep(ACCEPT_AGAIN_S)
-                continue
-            task = start_task(self._converse(connection), "the answers to requests for pages")
-            task.add_done_callback(lambda _, closing=connection: closing.close())  # type: ignore[misc]
-            self._watch(task)
+    def _begin(self, connection: socket.socket) -> None:
+        task = start_task(self._converse(connection), "the answers to requests for pages")
+        task.add_done_callback(lambda _: connection.close())
+        self._watch(task)
 
     def _watch(self, task: asyncio.Task[object]) -> None:
         self._tasks.add(task)
@@ -86,33 +72,37 @@ class PageQuestions:
         with suppress(ConnectionError):
             while len(question := await loop.sock_recv(connection, QUESTION.size)) == QUESTION.size:
                 inode, first, count, kind, _ = QUESTION.unpack(question)
-                path = self._missing.path(inode)
-                if kind == EXPECT:
-                    self._expect(path, first, count)
+                if (file := self._files.by_inode.get(inode)) is None:  # all its pages have come meanwhile
+                    await loop.sock_sendall(connection, b"" if kind == EXPECT else ANSWER.pack(0))
                     continue
-                wanted = ahead.widen(path, first, count)
+                if kind == EXPECT:
+                    self._expect(file, first, count)
+                    continue
+                wanted = ahead.widen(inode, first, count)
                 if ahead.is_scanning and (next_extents is None or next_extents.done()):
-                    next_extents = start_task(self._read_ahead(path, first + wanted), "the reading of pages ahead")
+                    next_extents = start_task(self._read_ahead(file, first + wanted), "the reading of pages ahead")
                     self._watch(next_extents)
-                await loop.sock_sendall(connection, await self._answer(kind, path, first, count, wanted))
+                await loop.sock_sendall(connection, await self._answer(kind, file, first, count, wanted))
                 if self._native is not None and not ahead.is_scanning:
-                    await self._lend(self._native, asker, ahead, path, first)
+                    await self._lend(self._native, asker, ahead, file, first)
 
-    async def _read_ahead(self, path: str, first: int) -> None:
-        await asyncio.gather(*(self._fetch(path, first + at, EXTENT_PAGES) for at in range(0, AHEAD, EXTENT_PAGES)))
+    async def _read_ahead(self, file: TrackedFile, first: int) -> None:
+        await asyncio.gather(*(self._fetch(file, first + at, EXTENT_PAGES) for at in range(0, AHEAD, EXTENT_PAGES)))
 
-    async def _answer(self, kind: int, path: str, first: int, count: int, wanted: int) -> bytes:
+    async def _answer(self, kind: int, file: TrackedFile, first: int, count: int, wanted: int) -> bytes:
         is_scattered = kind == READ and wanted == CHUNK_PAGES
-        if is_scattered and (content := await self._read_past_disk(path, first, count)) is not None:
+        if is_scattered and (content := await self._read_past_disk(file, first, count)) is not None:
             return ANSWER.pack(CONTENT) + content
-        is_done = await self._fetch(path, first, wanted) or (wanted > count and await self._fetch(path, first, count))
+        is_done = await self._fetch(file, first, wanted) or (wanted > count and await self._fetch(file, first, count))
         return ANSWER.pack(0 if is_done else errno.EIO)
 
-    async def _lend(self, native: NativePages, asker: PageAsker, ahead: ReadAhead, path: str, first: int) -> None:
+    async def _lend(
+        self, native: NativePages, asker: PageAsker, ahead: ReadAhead, file: TrackedFile, first: int
+    ) -> None:
         """Leave the connection to the library, and keep track of where a scan would continue."""
         with suppress(ManifestMalformed):  # the fetch has reported it
-            native.describe((path, first // EXTENT_PAGES))
-        lent = asker.inode, asker.scan_from, asker.scan_to = self._missing.inodes[path], *ahead.window
+            native.describe((file, first // EXTENT_PAGES))
+        lent = asker.inode, asker.scan_from, asker.scan_to = file.inode, *ahead.window
         await native.listen(asker)
         if (asker.inode, asker.scan_from, asker.scan_to) != lent:
-            ahead.restart(self._missing.path(asker.inode), asker.scan_from)
+            ahead.restart(asker.inode, asker.scan_from)

@@ -12,8 +12,9 @@ from collections.abc import Callable
 from typing import Final
 
 from borealis_engine.client.hedging import SILENCE_S
-from borealis_engine.client.images import BlobHost, Locate
+from borealis_engine.client.images import BlobHost
 from borealis_engine.fastpath import page_layout as layout
+from borealis_engine.images.lazy.page_sources import ImagePages
 from borealis_engine.transport.dial import ANSWER_S, dial_blocking
 from borealis_engine.transport.errors import NetError
 from borealis_engine.transport.wire import Wire, identity
@@ -24,11 +25,9 @@ PAUSE_S: Final = {layout.PAGES_REFUSED: 5.0, layout.PAGES_CLOSED: 0.5}  # second
 
 
 class BlobSources:
-    """The storage node of each blob of one image. Threads may only call `find_host`."""
+    """The storage node of each blob of the images of one directory. Threads may only call `find_host`."""
 
-    def __init__(self, locate: Locate, find_key: Callable[[str], bytes] | None) -> None:
-        """`find_key` is None for a plain image."""
-        self._locate, self._find_key = locate, find_key
+    def __init__(self) -> None:
         self._sources: dict[str, layout.BlobSource] = {}  # never removed: layers point to them
         self._paused: dict[str, float] = {}  # until when, by the monotonic clock
         self._nodes: dict[object, int] = {}  # by volume and member id; a new address ends the old connections anyway
@@ -38,14 +37,17 @@ class BlobSources:
         """Return the storage node that has a number."""
         return self._hosts[node]
 
-    def choose(self, blob: str) -> layout.BlobSource:
-        """Return the source of a blob, after choosing its node again if that is due."""
+    def choose(self, blob: str, image: ImagePages) -> layout.BlobSource:
+        """Return the source of a blob of an image, after choosing its node again if that is due."""
+        decryptor = image.tree.decryptor
+        locate = image.image.locate
+        assert locate is not None
         if (source := self._sources.get(blob)) is None:
-            source = self._sources[blob] = layout.BlobSource(encrypted=self._find_key is not None)
+            source = self._sources[blob] = layout.BlobSource(encrypted=decryptor is not None)
             source.name[:] = blob.encode()
-            source.key[:] = self._find_key(blob) if self._find_key else bytes(32)
+            source.key[:] = decryptor.find_key(blob) if decryptor else bytes(32)
         now = time.monotonic()
-        if now > max(source.until, self._paused.get(blob, 0)) and (host := self._locate(blob)) is not None:
+        if now > max(source.until, self._paused.get(blob, 0)) and (host := locate(blob)) is not None:
             key = host.connections, host.member.id
             if (node := self._nodes.setdefault(key, len(self._nodes))) < layout.PAGE_NODES:
                 self._hosts[node], endpoint = host, host.connections.endpoint

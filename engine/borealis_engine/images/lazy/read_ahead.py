@@ -11,7 +11,8 @@ class ReadAhead:
     """How much to fetch for one process. That doubles with each request of a scan, up to an extent."""
 
     def __init__(self) -> None:
-        self._pages, self._next = CHUNK_PAGES, ("", 0)
+        self._pages = CHUNK_PAGES
+        self._next = (0, 0)  # the inode of the last file, and the page behind the last fetch
 
     @property
     def is_scanning(self) -> bool:
@@ -23,16 +24,16 @@ class ReadAhead:
         """Return the pages [from, to) of the last file at which a request would continue a scan."""
         return self._next[1], self._next[1] + SKIP * self._pages
 
-    def restart(self, path: str, end: int) -> None:
+    def restart(self, inode: int, end: int) -> None:
         """Note that the process has read a few pages up to `end` without a call of `widen`."""
-        self._pages, self._next = CHUNK_PAGES, (path, end)
+        self._pages, self._next = CHUNK_PAGES, (inode, end)
 
-    def widen(self, path: str, first: int, count: int) -> int:
+    def widen(self, inode: int, first: int, count: int) -> int:
         """Return how many pages to fetch when the process waits for `count` pages from `first` on."""
-        goes_on = path == self._next[0] and first in range(*self.window)
+        goes_on = inode == self._next[0] and first in range(*self.window)
         self._pages = min(2 * self._pages, EXTENT_PAGES) if goes_on else CHUNK_PAGES
         wanted = max(count, self._pages)
         if self.is_scanning:  # up to the end of an extent, because the next one is fetched meanwhile
             wanted = count + -(first + count) % EXTENT_PAGES
-        self._next = path, first + wanted
+        self._next = inode, first + wanted
         return wanted

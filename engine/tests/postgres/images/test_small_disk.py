@@ -1,21 +1,16 @@
 """An instance whose disk is smaller than the database."""
 
-import asyncio
 import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
-import psycopg
 import pytest
-from borealis_engine.agent.counters import Counters
 from borealis_engine.contract.volume import Epoch
-from borealis_engine.host.errors import InstanceError
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.lazy.missing_pages import is_available
-from borealis_engine.images.lazy.page_eviction import PageEviction
 from borealis_engine.images.starting_image import LaterImage
+from borealis_engine.images.testing import MemorySpill
 from borealis_engine.postgres.image_files import FILES
 from borealis_engine.postgres.testing import MemoryVolume
 from borealis_engine.postgres.testing.writer import make_writer
@@ -47,7 +42,7 @@ def small_disk(folder: Path) -> Iterator[Path]:
     subprocess.run(["umount", "--lazy", str(path)], check=True)
 
 
-async def test_an_instance_reads_more_than_its_disk_holds_until_that_is_full_of_changes(
+async def test_an_instance_reads_and_changes_more_than_its_disk_holds(
     folder: Path, attach: Attach, volume: MemoryVolume, small_disk: Path
 ) -> None:
     """A complete standby replays its log, and must have the same rows."""
@@ -70,14 +65,11 @@ async def test_an_instance_reads_more_than_its_disk_holds_until_that_is_full_of_
         3,
         later=LaterImage(image.name, image.manifest, maker.images.read, lazily=True),
         parameters={"max_wal_size": "16MB"},
+        open_spill=MemorySpill,
     )
     await small.start(ignore)
     assert small.faults is not None
     assert small.faults.evicts
-    counters = Counters()
-    working = asyncio.create_task(
-        PageEviction(small.faults, lambda: small.server.working_space, counters.evict, small.server.stop).run()
-    )
     await replayed(small, volume.end)
     await writer.stop()
     await make_writer(small.server, volume, Epoch(3))
@@ -86,16 +78,16 @@ async def test_an_instance_reads_more_than_its_disk_holds_until_that_is_full_of_
         for name in TABLES:
             await run(small, f"update {name} set j = j + 1 where i % 50 = {number}")
             assert await run(small, SUMS.format(name)) == [(ROWS, ROWS * (ROWS + 1) // 2, ROWS // 50 * (number + 1))]
-    assert counters.evicted_pages * 8192 > DISK * MIB
+    assert small.cache.usage.evicted_pages * 8192 > DISK * MIB
     await run(small, CHECKS)
     await replayed(standby, volume.end)
     for name in TABLES:
         assert await run(small, SUMS.format(name)) == await run(standby, SUMS.format(name))
-    assert not working.done()
 
-    with suppress(InstanceError, psycopg.Error):
-        while True:
-            await run(small, "insert into a select * from b", "checkpoint")
-    async with asyncio.timeout(60):
-        await working
-    assert not small.server.process.alive
+    for _ in range(8):
+        await run(small, "insert into a select * from b", "checkpoint")
+    assert await run(small, "select count(*) from (select s from a order by s, i, j offset 0) sorted") == [(9 * ROWS,)]
+    assert small.cache.usage.spilled_pages * 8192 > DISK * MIB
+    await run(small, CHECKS)
+    await replayed(standby, volume.end)
+    assert await run(small, SUMS.format("a")) == await run(standby, SUMS.format("a"))

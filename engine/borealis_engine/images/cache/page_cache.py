@@ -1,0 +1,220 @@
+"""The disk of one data directory as a cache of the database (docs/design/cache.md)."""
+
+import asyncio
+import logging
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import Any, Final, Self
+
+from borealis_engine.client.errors import BlobAbsent
+from borealis_engine.images.cache.eviction import Eviction
+from borealis_engine.images.cache.file_survey import SpillableFiles
+from borealis_engine.images.cache.file_tracking import FileTracking
+from borealis_engine.images.cache.rebase import Fence, Rebase
+from borealis_engine.images.cache.space_keeper import SpaceKeeper
+from borealis_engine.images.cache.space_requests import answer_space_requests
+from borealis_engine.images.cache.spill_store import OpenSpill, SpillStore
+from borealis_engine.images.cache.spilled_pages import SpilledPages
+from borealis_engine.images.cache.usage import CacheUsage
+from borealis_engine.images.file_rules import FileRules
+from borealis_engine.images.image_reader import read_tree
+from borealis_engine.images.lazy.missing_pages import MissingPages
+from borealis_engine.images.lazy.page_faults import AWAITED_S, PageFaults
+from borealis_engine.images.lazy.page_runs import split_range
+from borealis_engine.images.lazy.page_sources import ImagePages, PageSources
+from borealis_engine.images.lazy.tracked_files import TrackedFile, TrackedFiles
+from borealis_engine.images.starting_image import LaterImage
+from borealis_engine.proto.tree import FileTree, count_extents
+from borealis_engine.transport.tasks import start_task, stop_tasks
+
+log = logging.getLogger(__name__)
+DISCARD_ATTEMPTS: Final = 5  # a session that reads the page meanwhile keeps it on the disk
+
+
+class PageCache:
+    """The pages of one data directory, wherever they are."""
+
+    def __init__(self, files: TrackedFiles, rules: FileRules, image: ImagePages | None, store: SpillStore) -> None:
+        self.spilled = SpilledPages(store)
+        self.faults = PageFaults(files, PageSources(image, self.spilled))
+        self._files = files
+        self._rules = rules
+        self._eviction = Eviction(self.faults, self.spilled)
+        self._tracking = FileTracking(self.faults, self.spilled, SpillableFiles(files.map.data, rules))
+        self._keeper = SpaceKeeper(self.faults, self.spilled, self._eviction, self._tracking)
+        self._keeping: asyncio.Task[None] | None = None  # within `serve`, until `freeze`
+        self._fence: Fence | None = None  # the last one
+        self._is_closed = False
+
+    @classmethod
+    def create(
+        cls,
+        data: Path,
+        rules: FileRules,
+        store: SpillStore,
+        *,
+        sockets: Path,
+        source: tuple[LaterImage, FileTree] | None = None,
+        absent: Iterable[str] = (),
+        evicts: bool = False,
+    ) -> Self:
+        """Create the cache of a new directory. All pages of the files `absent` are in the image `source`. This blocks.
+
+        `sockets` is that of `MissingPages.create`. With `evicts`, the disk is known to be too small. Raise OSError if
+        the disk does not take the map or the links.
+        """
+        sizes = {path: source[1].files[path].size for path in absent} if source else {}
+        missing = MissingPages.create(data, rules, sockets=sockets, extents=sum(map(count_extents, sizes.values())))
+        missing.head.evicts = evicts
+        files = TrackedFiles(missing)
+        paths = {files.track(path, is_absent=True): path for path in sizes}
+        return cls(files, rules, ImagePages(*source, paths) if source and paths else None, store)
+
+    def dump(self) -> dict[str, Any]:
+        """Return what `load` needs besides the image, as JSON values. The cache must be frozen."""
+        paths = self.faults.sources.image.paths if self.faults.sources.image else {}
+        files = [[file.inode, file.place, file.extents, paths.get(file)] for file in self._files]
+        store = self.spilled.store
+        return {"files": files, "spilled": self.spilled.dump(), "lease": store.lease, "store": store.dump()}
+
+    @classmethod
+    def load(
+        cls,
+        dumped: Mapping[str, Any],
+        data: Path,
+        rules: FileRules,
+        open_spill: OpenSpill,
+        source: tuple[LaterImage, FileTree] | None,
+    ) -> Self:
+        """Return the frozen cache of another process, whose image is `source`."""
+        store = open_spill(dumped["lease"])
+        store.load(dumped["store"])
+        missing = MissingPages(data)
+        missing.drop_claims()
+        found = {
+            TrackedFile(inode=inode, place=place, extents=extents): path
+            for inode, place, extents, path in dumped["files"]
+        }
+        paths = {file: path for file, path in found.items() if path is not None}
+        cache = cls(TrackedFiles(missing, found), rules, ImagePages(*source, paths) if source else None, store)
+        cache.spilled.load(dumped["spilled"], cache._files.by_inode)
+        return cache
+
+    @property
+    def environment(self) -> Mapping[str, str]:
+        """Return the variables with which each program has to start that reads or writes the files."""
+        return self._files.map.environment
+
+    @property
+    def image(self) -> LaterImage | None:
+        """Return the image that the volume has to keep for this directory, if any."""
+        return self.faults.sources.image.image if self.faults.sources.image else None
+
+    @property
+    def wants_rebase(self) -> bool:
+        """Return whether a newer image could free spilled pages or an older image, or spare the spill of pages."""
+        return self.faults.evicts
+
+    @property
+    def usage(self) -> CacheUsage:
+        """Return the present figures."""
+        head = self._files.map.head
+        return CacheUsage(
+            size=self._tracking.used + self._keeper.spare,
+            used=self._tracking.used,
+            spilled=self.spilled.size,
+            reads=head.reads,
+            misses=min(head.misses, head.reads),
+            evicted_pages=self._eviction.evicted,
+            spilled_pages=self.spilled.written,
+            waited_s=self._keeper.waited_s,
+            refusal=self._keeper.refusal,
+        )
+
+    @asynccontextmanager
+    async def serve(
+        self, *, halt: Callable[[], Awaitable[None]], is_writer: Callable[[], bool] = lambda: False
+    ) -> AsyncIterator[None]:
+        """Answer the server's processes, and keep space free, during the block.
+
+        `halt` stops the server. It is called if spilled pages are lost, since only a new directory can replace them.
+        """
+        lost = asyncio.Queue[BlobAbsent]()
+
+        async def halt_after_loss() -> None:
+            log.error("spilled pages are lost, so the instance restarts from a page image: %s", await lost.get())
+            await halt()
+
+        self.spilled.on_lost = lost.put_nowait
+        self._keeper.is_writer = is_writer
+        self.faults.await_space = self._keeper.await_space
+        self._keeping = start_task(self._keeper.run(), "the eviction of pages")
+        watching = start_task(halt_after_loss(), "the watch for lost pages")
+        try:
+            async with self.faults.serve(), answer_space_requests(self._files.map.space_socket, self._keeper.admit):
+                yield
+        finally:
+            await stop_tasks(watching)
+            await self.freeze()
+
+    async def freeze(self) -> None:
+        """Spill and evict no more pages, after the server has ended. All pages can still be read."""
+        keeping, self._keeping = self._keeping, None
+        if keeping is not None:
+            await stop_tasks(keeping)
+            self._tracking.close()
+
+    async def aclose(self) -> None:
+        """Give up the spilled pages. A second call does nothing."""
+        await self.freeze()
+        if not self._is_closed:
+            self._is_closed = True
+            await self.spilled.store.aclose()
+
+    async def make_space(self, size: int) -> None:
+        """Wait until the agent can write `size` bytes to the disk. Raise OSError if no more pages can be evicted."""
+        await self.faults.await_space(size)
+
+    async def begin_fence(self, *, exact: bool = False) -> Fence:
+        """Begin to note which pages are written, for a later `rebase`. That ends an earlier fence.
+
+        With `exact`, the server is quiesced, and the image will have the bytes that the files have now.
+        """
+        async with self._files.lock:
+            self._fence = Fence(files=await self._tracking.survey(tracks=True), is_exact=exact)
+            await self._eviction.collect()
+            for file in self._files:
+                file.recent.clear()
+            return self._fence
+
+    async def rebase(self, fence: Fence, image: LaterImage) -> None:
+        """Take from `image` the pages that were not written since the last fence. The older image is then not needed.
+
+        Raise BlobUnavailable, ManifestMalformed or OSError, after which the older image is still in use.
+        """
+        assert fence is self._fence, "a later fence has ended this one"
+        tree = await read_tree(image.manifest, image.read, image.keys)
+        await Rebase(self.faults, self.spilled, self._eviction, self._rules, fence).run(image, tree)
+
+    async def discard(self, path: str, first: int, count: int) -> bool:
+        """Evict damaged pages, so that the next read fetches them. Return False unless they have a copy."""
+        async with self._files.lock:
+            try:
+                file = self._files.by_inode[os.stat(self._files.map.data / path).st_ino]
+            except (FileNotFoundError, KeyError):
+                return False
+            wanted = {(file, number): pages for number, pages in split_range(first, count).items()}
+            if any(number >= file.extents for _, number in wanted):
+                return False
+            for _ in range(DISCARD_ATTEMPTS):
+                await self._eviction.collect()
+                for _, number in wanted:
+                    self._files.map.take_used(file.inode, number)
+                with suppress(OSError):  # the caller has another remedy
+                    await self._eviction.evict(wanted)
+                if not any(pages & ~self._files.missing(*extent) for extent, pages in wanted.items()):
+                    return True
+                await asyncio.sleep(AWAITED_S)
+            return False

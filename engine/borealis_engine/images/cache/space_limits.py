@@ -1,0 +1,41 @@
+"""How much of a disk stays free for the log, and when pages have to go. Pure."""
+
+from dataclasses import dataclass
+from typing import Final, Self
+
+from borealis_engine.host.disk_space import DiskSpace
+
+MIB: Final = 1 << 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SpaceLimits:
+    """Free bytes of a disk, from the most to the least."""
+
+    ample: int  # below this, pages are evicted in the background
+    reserve: int  # below this, the writes and fetches of pages wait
+    own_reserve: int  # `reserve` without the kubelet's part, for whose sake nothing fails
+    least: int  # below this, the writes of the log wait too
+
+    @classmethod
+    def of(cls, disk: DiskSpace) -> Self:
+        """Return the limits of a disk.
+
+        The reserve need not hold all the log, because pages make way as the log grows. It has to last while they do.
+        """
+        reserve = _clamp(disk.size // 8, min(64 * MIB, disk.size // 3), 1024 * MIB)
+        return cls(
+            ample=disk.kept + reserve + reserve // 2,
+            reserve=disk.kept + reserve,
+            own_reserve=reserve,
+            least=reserve // 2,
+        )
+
+
+def choose_least_cache(disk: DiskSpace) -> int:
+    """Return the bytes of pages that stay on a disk which others fill. With fewer, a server would hardly advance."""
+    return min(32 * MIB, disk.size // 16)
+
+
+def _clamp(value: int, lowest: int, highest: int) -> int:
+    return max(lowest, min(value, highest))

@@ -1,0 +1,25 @@
+"""The threads that read, write and evict pages.
+
+They are not those of the event loop, because a capture may occupy all of these while it waits for pages.
+"""
+
+import asyncio
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Final, TypeVar, TypeVarTuple
+
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
+_THREADS: Final = ThreadPoolExecutor(8, "cache")
+
+
+async def in_thread(work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
+    """Call `work` in a thread. A cancellation waits for its end, so that the caller's locks last as long."""
+    working = asyncio.get_running_loop().run_in_executor(_THREADS, work, *arguments)
+    try:
+        return await asyncio.shield(working)
+    finally:
+        while not working.done():
+            with suppress(asyncio.CancelledError):  # the first cancellation is on its way already
+                await asyncio.wait([working])

@@ -1,0 +1,140 @@
+"""The files that are in the map of missing pages.
+
+Invariant: a file keeps its inode for as long as it is in the map. The agent has a hard link to it, or a descriptor if
+it has no name. So the server may rename, replace and delete it by any call: no other file gets its pages, and a process
+that has it open goes on reading them.
+"""
+
+import asyncio
+import fcntl
+import os
+import secrets
+import signal
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from borealis_engine.images.lazy.missing_pages import FOLDER, MissingPages
+from borealis_engine.proto.pages import PAGE
+from borealis_engine.proto.tree import count_extents
+
+
+@dataclass(eq=False, slots=True, kw_only=True)
+class TrackedFile:
+    """One file, whatever its names are. Sets of pages are bits, by the number of their extent."""
+
+    inode: int
+    place: str  # the path by which the agent opens it
+    holder: int | None = None  # the descriptor that keeps a file without a name
+    extents: int = 0  # that are in the map
+    is_forgotten: bool = False
+    unsaved: dict[int, int] = field(default_factory=dict)  # pages that may not be evicted before they are spilled
+    recent: dict[int, int] = field(default_factory=dict)  # pages that were written since the last fence
+
+    @contextmanager
+    def opened(self) -> Iterator[int | None]:
+        """Open it for reading and writing during the block. Yield None if it was forgotten."""
+        try:
+            descriptor = os.open(self.place, os.O_RDWR)
+        except OSError:
+            if not self.is_forgotten:
+                raise
+            yield None
+            return
+        try:
+            yield None if self.is_forgotten else descriptor  # the number of `holder` may be another file's by now
+        finally:
+            os.close(descriptor)
+
+    @property
+    def has_name(self) -> bool:
+        """Return whether the server can still open it."""
+        return self.holder is None and os.stat(self.place).st_nlink > 1
+
+    @property
+    def is_open(self) -> bool:
+        """Return whether a process has it open, or the file system cannot tell. Only then is a lease refused."""
+        with self.opened() as descriptor:
+            assert descriptor is not None
+            try:
+                fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)  # SIGIO would end this process
+                fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+            except OSError:
+                return True
+            fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+            return False
+
+
+Extent: TypeAlias = tuple[TrackedFile, int]  # a file, and the number of the extent
+Wanted: TypeAlias = Mapping[Extent, int]  # pages as bits
+
+
+class TrackedFiles:
+    """The tracked files of one data directory. The methods that change them block, and need `lock`."""
+
+    def __init__(self, missing: MissingPages, files: Iterable[TrackedFile] = ()) -> None:
+        self.map = missing
+        self.lock = asyncio.Lock()  # also of `unsaved`, `recent` and the spilled pages, and of each eviction
+        self.by_inode = {file.inode: file for file in files}
+
+    def __iter__(self) -> Iterator[TrackedFile]:
+        return iter(list(self.by_inode.values()))
+
+    def missing(self, file: TrackedFile, extent: int) -> int:
+        """Return the pages of an extent that are neither on the disk nor being written. Threads may call it."""
+        return 0 if file.is_forgotten else self.map.unclaimed(file.inode, extent)
+
+    def track(self, path: str, *, is_absent: bool = False) -> TrackedFile:
+        """Track the file that has a path now. With `is_absent`, it is new and all its pages are missing.
+
+        Raise FileNotFoundError if there is none.
+        """
+        link = f"{self.map.data}/{FOLDER}/{secrets.token_hex(8)}"
+        os.link(f"{self.map.data}/{path}", link)
+        info = os.stat(link)
+        if file := self.by_inode.get(info.st_ino):
+            os.unlink(link)
+        else:
+            file = self.by_inode[info.st_ino] = TrackedFile(inode=info.st_ino, place=link)
+        self.extend(file, info.st_size, absent=info.st_size // PAGE if is_absent else 0)
+        return file
+
+    def track_nameless(self, descriptor: int) -> TrackedFile:
+        """Track a file that has no name. The caller keeps its descriptor."""
+        info = os.fstat(descriptor)
+        if (file := self.by_inode.get(info.st_ino)) is None:
+            holder = os.open(f"/proc/self/fd/{descriptor}", os.O_PATH)  # which a lease does not count as open
+            file = TrackedFile(inode=info.st_ino, place=f"/proc/self/fd/{holder}", holder=holder)
+            self.by_inode[file.inode] = file
+        self.extend(file, info.st_size)
+        return file
+
+    def extend(self, file: TrackedFile, size: int, *, absent: int = 0) -> None:
+        """Put all extents of a file of `size` bytes into the map."""
+        added = range(file.extents, count_extents(size))
+        if added:
+            file.extents = added.stop  # also if only some find space: `forget` has to remove those
+            self.map.add(file.inode, added, absent=absent)
+
+    def evict(self, wanted: Wanted) -> int:
+        """Call `MissingPages.evict` for the pages of any extents."""
+        with ExitStack() as stack:
+            descriptors = {file: stack.enter_context(file.opened()) for file in {file for file, _ in wanted}}
+            extents = ((file.inode, descriptors[file], number, pages) for (file, number), pages in wanted.items())
+            return self.map.evict(
+                [(inode, fd, number, pages) for inode, fd, number, pages in extents if fd is not None]
+            )
+
+    def forget(self, files: Iterable[TrackedFile]) -> None:
+        """Take files out of the map. Each is complete, or nobody can read it any more."""
+        for file in files:
+            file.is_forgotten = True
+            self.map.remove(file.inode, file.extents)
+            del self.by_inode[file.inode]
+            if file.holder is not None:
+                os.close(file.holder)
+            else:
+                with suppress(FileNotFoundError):  # the whole directory is being deleted
+                    os.unlink(file.place)
+        self.map.recycle()

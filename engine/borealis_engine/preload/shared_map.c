@@ -1,0 +1,94 @@
+/* Maps the table of missing pages into a process of the server, and tells the agent when a call on a file begins and ends.
+
+   A process never waits within a call, so that the agent does not have to wait for long. What it has seen before a wait
+   no longer counts. Each thread counts as a process of its own here. */
+#include "shared_map.h"
+
+#include <pthread.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define STRIDE 4099 /* entries between those of neighbouring process ids, which would otherwise share a cache line */
+
+struct map *map;
+
+int has_map(void) {
+  static int looked;
+  if (!looked) {
+    looked = 1;
+    struct map *head = map_table("BOREALIS_MISSING_PAGES", MISSING_MAGIC);
+    struct map *whole = head ? mremap(head, sizeof *head, head->length, MREMAP_MAYMOVE) : NULL;
+    if (whole == MAP_FAILED) die(strerror(errno));
+    if (whole) __atomic_fetch_add(&whole->users, 1, __ATOMIC_RELAXED);
+    map = whole;
+  }
+  return map != NULL;
+}
+
+static __thread struct process *self;        /* NULL until the first call of this thread */
+static __thread volatile sig_atomic_t depth; /* a signal handler may interrupt a call with another one */
+
+static void forget_parent(void) {
+  self = NULL;
+  depth = 0;
+}
+
+/* The linker only warns of a library that it cannot load, and the server would read holes. So the agent looks at `users`. */
+__attribute__((constructor)) static void show_up(void) {
+  if (has_map() && pthread_atfork(NULL, NULL, forget_parent)) die("out of memory");
+}
+
+static struct process *find_entry(void) {
+  uint64_t pid = (uint64_t)gettid(); /* `kill` finds a thread by it, too */
+  for (uint64_t at = pid * STRIDE;; at += STRIDE) {
+    struct process *entry = &map->processes[at % PROCESSES];
+    uint64_t owner = get(&entry->pid);
+    if (owner && owner != pid && !is_dead(owner)) continue;
+    if (!__atomic_compare_exchange_n(&entry->pid, &owner, pid, 0, __ATOMIC_SEQ_CST, __ATOMIC_RELAXED)) continue;
+    put(&entry->call, 0); /* the dead one may have left a call */
+    return entry;
+  }
+}
+
+void begin_call(void) {
+  static __thread uint64_t calls;
+  if (!self) self = find_entry();
+  depth++;
+  if (!get(&self->call)) put(&self->call, ++calls); /* the agent sees this call, or this call sees the agent's marks */
+}
+
+void end_call(void) {
+  if (depth && !--depth) __atomic_store_n(&self->call, 0, __ATOMIC_RELEASE);
+}
+
+int leave_calls(void) {
+  int before = depth;
+  if (before) {
+    depth = 1;
+    end_call();
+  }
+  return before;
+}
+
+void resume_calls(int before) {
+  if (!before) return;
+  begin_call();
+  depth = before;
+}
+
+int connect_to(const char *path) {
+  struct sockaddr_un address = {.sun_family = AF_UNIX};
+  memcpy(address.sun_path, path, sizeof address.sun_path);
+  int line = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  while (line >= 0 && connect(line, (struct sockaddr *)&address, sizeof address)) {
+    if (errno != EAGAIN && errno != EINTR) {
+      close(line);
+      return -1;
+    }
+    nap(); /* many processes ask at once */
+  }
+  return line;
+}
