@@ -102,7 +102,7 @@ class Attachment:
         self._connections = Connections(members)  # for second opinions on D
         self.state = RoleState(on_change, self._note_ready)
         self.counters = Counters()
-        self.cache_report = CacheReport(setup.data)
+        self.cache_report = CacheReport(setup.data, lambda: members.config.spill_limit)
         self.repair = DamageRepair(setup.run, self.counters, on_change)
         self.tuning = Tuning(engine, setup, settings or Settings(), purpose, self.counters.logins, on_change)
         self.counters.load.switch(on=self.tuning.wanted.insights)
@@ -261,6 +261,8 @@ class Attachment:
         log.info("attached in %.2f s from image %s", time.monotonic() - began, name, extra={"lsn": image.log_start})
         self.counters.attachments += 1
         self.counters.follow_cache(replica.cache)
+        if cache := replica.cache:
+            self.accompany(self.cache_report.follow(lambda: cache.usage))
         return replica
 
     async def while_closed(self, reason: str) -> None:

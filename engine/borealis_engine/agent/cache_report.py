@@ -40,8 +40,9 @@ def describe_cache(now: CacheUsage, before: CacheUsage, seconds: float) -> Cache
 class CacheReport:
     """Samples the cache of each replica in turn."""
 
-    def __init__(self, data: Path) -> None:
+    def __init__(self, data: Path, spill_limit: Callable[[], int]) -> None:
         self._data = data
+        self._spill_limit = spill_limit
         self._read: Callable[[], CacheUsage] | None = None  # None while there is no replica
         self._samples: deque[tuple[float, CacheUsage]] = deque(maxlen=int(WINDOW_S / SAMPLE_S) + 1)
 
@@ -54,7 +55,10 @@ class CacheReport:
             status = describe_cache(self._read(), before, time.monotonic() - began)
         node_disk = find_node_disk()
         return replace(
-            status, shortage=DiskSpace.of(self._data).shortage, claim=node_disk.size_limit if node_disk else 0
+            status,
+            spill_limit=self._spill_limit(),
+            shortage=DiskSpace.of(self._data).shortage,
+            claim=node_disk.size_limit if node_disk else 0,
         )
 
     @property
@@ -63,6 +67,7 @@ class CacheReport:
         status = self.status
         ratios = (round(status.hit_ratio or 0, 2), round(status.wait_ratio, 2)) if status.evicting else None
         return (
+            status.spill_limit,
             status.size >> 26,
             status.spilled >> 24,
             status.is_near_limit,

@@ -33,7 +33,7 @@ AGAIN_S: Final = 0.02  # first pause after a round that has freed nothing
 REFUSED_S: Final = 30.0  # seconds for which writes wait while the storage nodes refuse pages: their claims may grow
 ROUND_PAGES: Final = 4 * BLOB_PAGES  # that one round frees, at most
 GRANT: Final = MIB  # bytes that the server may write without asking again, once nothing can be freed
-AT_LIMIT: Final = "the spilled pages have reached their limit (spec.instance.scratch.spillLimit)"
+AT_LIMIT: Final = "the spilled pages have reached their limit (spec.storage.spillLimit)"
 
 
 class SpaceKeeper:

@@ -24,7 +24,7 @@ def test_the_ratios_are_those_of_the_window():
 
 async def test_reads_alone_make_no_event_and_the_figures_end_with_the_replica(tmp_path):
     usage = BEFORE
-    report = CacheReport(tmp_path)
+    report = CacheReport(tmp_path, lambda: 1000)
     following = asyncio.create_task(report.follow(lambda: usage))
     await asyncio.sleep(0)
     idle = report.progress
