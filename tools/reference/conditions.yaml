@@ -340,7 +340,7 @@ conditions:
         Sufficient: No instance reports a problem.
       false:
         SpillRefused: An instance has reached its spill limit, or the storage nodes have no space for spilled pages. Statements that go on enlarging tables or temporary files fail.
-        SpillNearLimit: An instance has spilled 80 % of its limit. End the statement that writes most, or increase `spec.instance.scratch.size`.
+        SpillNearLimit: An instance has spilled 80 % of its limit. End the statement that writes most, or raise `spec.storage.spillLimit`.
         DiskTooSmall: An instance has less than 512 MiB of disk space. The message says whether its volume, its Kubernetes node or a limit is the cause.
     StorageSpace:
       means: The storage nodes have free space.

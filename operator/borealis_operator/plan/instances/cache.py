@@ -15,7 +15,7 @@ from borealis_operator.plan.facts import Facts, Pod
 
 CACHE_SUFFICIENT: Final = "CacheSufficient"
 SHOWN: Final = 3  # pods in the message
-_REMEDY: Final = "end the statement or transaction that writes most, or increase spec.instance.scratch.size"
+_REMEDY: Final = "end the statement or transaction that writes most, or raise spec.storage.spillLimit"
 
 
 def list_caches(facts: Facts) -> Iterator[tuple[Pod, CacheStatus]]:

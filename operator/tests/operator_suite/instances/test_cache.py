@@ -19,7 +19,7 @@ async def test_the_condition_names_the_worst_problem_with_pod_and_remedy(running
     cache = WELL
     for change, reason, words in (
         ({"shortage": "its disk is too small: enlarge it"}, "DiskTooSmall", "enlarge it"),
-        ({"spilled": 8 * GIB}, "SpillNearLimit", "spec.instance.scratch.size"),
+        ({"spilled": 8 * GIB}, "SpillNearLimit", "spec.storage.spillLimit"),
         ({"refusal": "the limit is reached"}, "SpillRefused", "the limit is reached"),
     ):
         cache = replace(cache, **change)
