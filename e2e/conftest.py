@@ -56,6 +56,7 @@ THEMES = (
     "application",
     "backup",
     "placement",
+    "small_disk",
     "serverless",
     "mysql",
     "regions",

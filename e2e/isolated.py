@@ -1,7 +1,7 @@
 """Databases for one scenario only: what the scenario writes stays in them, and they are deleted afterwards."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -19,10 +19,19 @@ PATH = f"/mnt/{SMALL}-volume"
 
 
 @contextmanager
-def database(cluster: Kind, like: Database, name: str, *, readers: int, **storage: str | int) -> Iterator[Database]:
+def database(
+    cluster: Kind,
+    like: Database,
+    name: str,
+    *,
+    readers: int,
+    instance: Mapping[str, Any] | None = None,
+    **storage: str | int,
+) -> Iterator[Database]:
     """Create a database, wait until it is whole, and delete it when the block ends; `like` has API and namespace."""
     spec: dict[str, Any] = {"engine": "postgresql", "readers": readers, "databaseName": "app"}
     spec |= {"storage": {"size": "2Gi", **storage}}
+    spec |= {"instance": instance} if instance else {}
     kind = {"apiVersion": "borealis.dev/v1alpha1", "kind": "DBCluster", "metadata": {"name": name}, "spec": spec}
     made = Database(api=like.api, namespace=like.namespace, name=name)
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(kind))

@@ -18,6 +18,7 @@ CORE_TARGETS: Final = ("test", "soak MINUTES=1")
 POOL_TARGETS: Final = (
     "sim FIRST_SEED=300 SEEDS=200",
     "soak MINUTES=1 TRAVEL=1",
+    "soak MINUTES=1 SMALL_DISKS=1",
     "soak MINUTES=1 OPERATIONS=1",
     "soak MINUTES=1 OPERATIONS=1 REGIONS=2",
     "soak MINUTES=1 ENGINE=mysql",

@@ -18,6 +18,7 @@ AREAS: Final = (  # each pattern matches the paths of an area's source and the n
     "encrypt|kms|key",
     "helm/|crds/|Dockerfile|install|release|upgrade",
     "/images/|imaging|_images|pages|materializer",
+    "cache|spill|small.disk|disk_space|node_disk",
     "console",
     "import",
     "lifecycle|rollout|stop|delet|switchover|drain|operations",

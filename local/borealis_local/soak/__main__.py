@@ -33,6 +33,7 @@ from borealis_local.soak.mysql.workload import MysqlWorkload
 from borealis_local.soak.operations.cycles import OperationsSoak, start_regions
 from borealis_local.soak.postgres.workload import PostgresWorkload
 from borealis_local.soak.report import Report
+from borealis_local.soak.small_disks import SMALL_DISKS, SmallDiskSoak, create_ballast
 from borealis_local.soak.startup import start_cluster
 from borealis_local.soak.travel import BriefTravelSoak, TravelSoak
 from borealis_local.soak.workload import DATABASE, Workload
@@ -68,7 +69,7 @@ def main() -> None:
     states = [LocalCluster(state=folder / name, scratch=folder, env=env) for name in STATES[: given.regions]]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("soak: stopped"))  # the cluster is stopped, too
     signal.signal(signal.SIGALRM, _complain)
-    signal.alarm(int(given.minutes * 60) + PATIENCE_S * given.regions)
+    signal.alarm(int(given.minutes * 60) + PATIENCE_S * (2 if given.small_disks else given.regions))
     try:
         with ExitStack() as stack:
             _run(_prepare(states, given, report, say, stack), say.began + given.minutes * 60)
@@ -145,7 +146,13 @@ def _prepare(
     workload: Workload = MysqlWorkload() if report.engine == MYSQL.name else PostgresWorkload()
     travelling = TravelSoak if given.minutes >= BRIEF_MINUTES else BriefTravelSoak
     kind = travelling if given.travel else Soak
-    start_cluster(local, {**SPEC, **workload.spec, "readers": kind.readers}, encrypted=report.encrypted)
+    spec = {**SPEC, **workload.spec}
+    if given.small_disks:
+        kind = SmallDiskSoak
+        spec |= SMALL_DISKS
+    start_cluster(local, {**spec, "readers": kind.readers}, encrypted=report.encrypted)
+    if given.small_disks:
+        create_ballast(local.uri())
     workload.create_tables(local.uri(), given.scale or min(5, max(2, int(given.minutes))))
     say("the cluster is up")
     return kind(local, workload, local.scratch, report, say)
@@ -163,6 +170,7 @@ def _arguments() -> argparse.Namespace:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--operations", action="store_true", help="with stops, switchovers and rollouts that overlap")
     mode.add_argument("--travel", action="store_true", help="with Snapshots, clones and backtracks to random times")
+    mode.add_argument("--small-disks", action="store_true", help="with a database that exceeds the instances' disks")
     parser.add_argument("--plain", action="store_true", help="without encryption")
     parser.add_argument("--report", type=Path, help="write all counts to this file, as JSON")
     parser.add_argument("--directory", type=Path, default=Path(PLACE), help=f"default {PLACE}")

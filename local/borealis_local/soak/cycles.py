@@ -59,7 +59,7 @@ class Soak:
                 self._restart()
             load.ledger.await_commit(since=time.time())
             self._await_image()
-        self._local.until(self._local.healthy, "the cluster did not become whole")
+        self._local.until(self._is_whole, "the cluster did not become whole")
         self._say("the load has ended, and the cluster is whole")
         self._audit(load, book)
         orphans = self._look_at_volume()
@@ -76,6 +76,9 @@ class Soak:
             self._check_cluster("clone")
             self._compare_checksums("clone", expected)
         self._end_comparisons()
+
+    def _is_whole(self) -> bool:
+        return self._local.healthy(self.readers)
 
     def _create_copy(self, name: str, source: Mapping[str, object]) -> None:
         """Ask for a cluster without readers that begins with the content of a source."""
@@ -186,7 +189,7 @@ class Soak:
             pods = self._injector.find_pods(Target.READER)
             return [pod for pod in pods if name_of(pod) not in before and is_ready(pod)]
 
-        self._local.until(lambda: fresh() and self._local.healthy(), "no new reader became ready")
+        self._local.until(lambda: fresh() and self._is_whole(), "no new reader became ready")
         self.report.attach_s.append(round(time.monotonic() - began, 1))
         reader = fresh()[0]
         if (image := find_attached(self._local.state, name_of(reader))[-1]) == "0":

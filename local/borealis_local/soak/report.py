@@ -30,6 +30,7 @@ class Report:
     attached: list[str] = field(default_factory=list)  # the image of each fresh reader
     most_log_mib: int = 0  # of log that a storage node kept after a cycle
     most_orphans_mib: int = 0  # of blobs that no image named, on all storage nodes together
+    most_spilled_mib: int = 0  # by all instances together, with small disks
     most_connections_per_s: float = 0.0  # at one port, for 20 s; 0 if no rate was high enough to be logged
     most_drops_per_s: float = 0.0  # the same for abandoned handshakes and refused connections
     errors: Counter[str] = field(default_factory=Counter)  # codes that clients met during failovers
@@ -68,6 +69,7 @@ class Report:
             "images": self.images,
             "most_log_mib": self.most_log_mib,
             "most_orphans_mib": self.most_orphans_mib,
+            **({"most_spilled_mib": self.most_spilled_mib} if self.most_spilled_mib else {}),
             "most_connections_per_s": self.most_connections_per_s,
             "most_drops_per_s": self.most_drops_per_s,
             "attach_s": round(statistics.median(self.attach_s), 1) if self.attach_s else "",

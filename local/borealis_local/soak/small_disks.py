@@ -1,0 +1,131 @@
+"""A soak whose database is larger than the disks of its instances, so that they evict and spill during the faults.
+
+Invariant: each statement changes both halves of `soak_ballast` alike. A page that is too old shows as a difference
+between the halves, and a wrong one as a filler that does not fit its row.
+"""
+
+import re
+import time
+from collections.abc import Iterator
+from typing import Final
+
+from borealis_engine.contract.names import SMALLEST_DISK
+
+from borealis_local.control.bootstrap import zone_of
+from borealis_local.sessions import ask
+from borealis_local.soak.changes import Changes
+from borealis_local.soak.cycles import IMAGE_S, Soak
+from borealis_local.soak.faults import Action, Fault, Moment, Target
+from borealis_local.soak.injection import PODS, Pod, name_of
+from borealis_local.statuses import CORE
+
+SMALL_DISKS: Final = {"instance": {"scratch": {"size": f"{SMALLEST_DISK >> 20}Mi"}}}  # fields of a DBCluster's spec
+BATCH: Final = 1000  # rows of each half that one statement writes
+HALF: Final = 150 * BATCH  # a page of 8 KiB has four rows, so both halves take 600 MB
+_FILLER: Final = "repeat(md5(concat(id, ':', {version})), 56)"
+_FAULTS: Final = re.compile("No space left|is full|invalid page")  # errors that no failover excuses
+_DISK_FULL: Final = "53100"  # SQLSTATE
+
+
+def create_ballast(url: str) -> None:
+    """Create and fill the table, in SQL that both engines understand."""
+    ask(url, "create table soak_numbers (n int primary key)")
+    ask(url, f"insert into soak_numbers values {', '.join(f'({n})' for n in range(2 * BATCH))}")
+    ask(url, "create table soak_ballast (id int primary key, version int not null, filler varchar(1800) not null)")
+    for first in range(0, 2 * HALF, 2 * BATCH):
+        ids = f"select n + {first} as id from soak_numbers"
+        ask(url, f"insert into soak_ballast select id, 0, {_FILLER.format(version=0)} from ({ids}) ids")
+
+
+def check_ballast(url: str) -> list[str]:
+    """Return what is wrong with the table."""
+    wrong = f"sum(case when filler = {_FILLER.format(version='version')} then 0 else 1 end)"
+    difference = f"sum(case when id < {HALF} then version else -version end)"
+    [found] = ask(url, f"select count(*), {wrong}, {difference} from soak_ballast")
+    return [] if found == (2 * HALF, 0, 0) else [f"ballast: rows, wrong fillers and lost updates are {found}"]
+
+
+class BallastChanges(Changes):
+    """Updates random ranges of the table."""
+
+    def __init__(self, url: str, seed: int) -> None:
+        super().__init__(url, seed, {"update": 1})
+
+    def _apply(self, changes: Iterator[str]) -> None:
+        for _ in changes:
+            first = self._dice.randrange(HALF - BATCH)
+            ranges = " or ".join(f"id between {at} and {at + BATCH - 1}" for at in (first, first + HALF))
+            # MySQL would see a new version in the assignments that follow it
+            values = f"filler = {_FILLER.format(version='version + 1')}, version = version + 1"
+            ask(self._url, f"update soak_ballast set {values} where {ranges}")
+
+    def _judge(self, error: Exception) -> tuple[str, bool]:
+        return type(error).__name__, not _FAULTS.search(str(error))
+
+
+class SmallDiskSoak(Soak):
+    """Each cycle also destroys a storage node beside the writer, which has its spilled pages, and darkens a zone."""
+
+    readers = 1
+
+    def finish(self) -> None:
+        """Also report a soak in which no instance has spilled, or in which a statement met a full disk."""
+        super().finish()
+        if not self.report.most_spilled_mib:
+            self._find(["no instance has spilled a page: does local mode enforce the size of the disks?"])
+        if self.report.errors[_DISK_FULL]:
+            self._find([f"{self.report.errors[_DISK_FULL]} statements have failed for a full disk"])
+
+    def _strike(self, until: float) -> None:
+        seconds = until - time.monotonic()
+        changes = BallastChanges(self._url, self.report.seed + self.report.cycles)
+        changes.start()
+        try:
+            self._note_spill()
+            self._destroy_storage_node()
+            self._darken_zone()
+            super()._strike(time.monotonic() + seconds)
+        finally:
+            changes.stop()
+        self._find(changes.findings)
+
+    def _note_spill(self) -> None:
+        spilled = sum(each.cache.spilled for each in self._statuses.instances() if each.cache) >> 20
+        self.report.most_spilled_mib = max(self.report.most_spilled_mib, spilled)
+        self._say(f"the instances have spilled {spilled} MiB")
+
+    def _destroy_storage_node(self) -> None:
+        """Delete a storage node with its disk, and wait for its replacement."""
+        self._local.until(lambda: self._injector.find_pods(Target.WRITER), "there is no writer")
+        zone = zone_of(self._injector.find_pods(Target.WRITER)[0]["spec"]["nodeName"])
+        nodes = self._injector.find_pods(Target.STORAGE)
+        name = next(name_of(pod) for pod in nodes if zone_of(pod["spec"]["nodeName"]) == zone)
+        before = self._list_members()
+        self._client.request("DELETE", f"{CORE}/persistentvolumeclaims/{name}")
+        self._client.request("DELETE", f"{PODS}/{name}")
+        self.report.faults["destroy storage"] += 1
+        self._say(f"destroy storage {name}")
+        self._local.until(
+            lambda: before - self._list_members() and self._local.status()["storage"] == "6/6",
+            f"{name} is not replaced",
+            seconds=IMAGE_S,
+        )
+        self._note_spill()
+
+    def _list_members(self) -> set[str]:
+        return {each["id"] for each in self._local.status()["storageNodes"]}
+
+    def _darken_zone(self) -> None:
+        choice = next(self._faults).choice
+        fault = Fault(action=Action.ZONE, target=Target.STORAGE, moment=Moment.ANY, choice=choice, seconds=8, pause_s=0)
+        if met := self._injector.inject(fault):
+            self.report.faults[f"{fault.action} {fault.target}"] += 1
+            self._say(f"{fault.action} {fault.target} {met} for {fault.seconds:g} s")
+
+    def _attach(self) -> Pod:
+        """Check the ballast on the instances that have been through the faults, and then on the new reader."""
+        self._find(check_ballast(self._url))
+        self._find(check_ballast(self._local.uri(reader=True)))
+        reader = super()._attach()
+        self._find(check_ballast(self._local.uri(reader=True)))
+        return reader
