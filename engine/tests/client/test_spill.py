@@ -258,6 +258,17 @@ async def test_an_image_fits_that_would_fit_without_spilled_pages(nodes, members
     assert not refusals
 
 
+async def test_a_development_volume_has_one_copy_and_a_read_waits_for_its_restart(tmp_path):
+    nodes = StorageNodes(tmp_path, count=1)
+    nodes.config = replace(nodes.config, development=True)
+    members = Members(tls=nodes.tls(ROLE_INSTANCE), identity="instance", config=nodes.config)
+    async with nodes, aclosing(SpillClient(members, zone="zone-b")) as client:
+        blobs = await put_blobs(client, 2, size=16 * MIB)
+        assert count_copies(nodes) == dict.fromkeys(blobs, 1)
+        await nodes.stop(0)
+        await asyncio.gather(read_all(client, blobs), nodes.start(0, format_disk=False))
+
+
 async def test_nodes_that_are_all_down_are_unavailable_and_not_refusing(nodes, client, monkeypatch):
     monkeypatch.setattr(copying, "PATIENCE_S", 0.3)
     await nodes.kill(*range(6))

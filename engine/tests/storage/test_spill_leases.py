@@ -13,18 +13,21 @@ from borealis_engine.client.members import Members
 from borealis_engine.client.spill import SpillClient
 from borealis_engine.client.spilling import renewal
 from borealis_engine.client.spilling.requests import converse_about_spill, get_spill, list_spill, put_spill, renew_spill
-from borealis_engine.contract.names import ROLE_INSTANCE
+from borealis_engine.contract.names import ROLE_INSTANCE, ROLE_STORAGE
 from borealis_engine.core import messages as m
 from borealis_engine.core.room import choose_reserve
 from borealis_engine.core.spill import ABANDONED_S, LEASE_S, choose_refusal_mark, choose_yield_mark
+from borealis_engine.storage import node as storage_node
 from borealis_engine.storage.space import PAGES_STAY_OFF
 from borealis_engine.storage.spill.log_rate import LogRate
+from borealis_engine.store.disk import RealDisk
+from borealis_engine.store.errors import DiskFull
 from borealis_engine.store.inspection import inspect_disk
-from borealis_engine.store.spill import FOLDER, PrivateBlobs
+from borealis_engine.store.spill import FOLDER, PrivateBlob, PrivateBlobs
 from borealis_engine.store.testing import FakeDisk
 from borealis_engine.testing import make_certificates
 from borealis_engine.testing.in_process import CLUSTER, InProcessNode
-from borealis_engine.testing.spill import cut_piece
+from borealis_engine.testing.spill import cut_piece, find_private_files
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.errors import RequestRefused
 
@@ -182,3 +185,18 @@ async def test_images_know_nothing_of_private_blobs_and_an_inspection_calls_a_to
     assert [finding.damage for finding in report.findings if finding.file.startswith(FOLDER)] == [False]
     site.disk.create(f"{FOLDER}/a.unfinished.new").close()
     assert (PrivateBlobs(site.disk).bytes_used, len(site.disk.list(FOLDER))) == (300 * KIB, 3)
+
+
+async def test_a_disk_that_is_too_full_to_be_opened_gives_up_its_private_blobs(site, tmp_path, monkeypatch):
+    def fail(*_, **__):
+        raise DiskFull("the journal: no space")
+
+    data = tmp_path / "data"
+    PrivateBlobs(RealDisk(data)).begin(PrivateBlob(lease="a", name="0" * 64, size=1)).add(b"x")
+    assert find_private_files(data)
+    monkeypatch.setattr(storage_node, "open_store", fail)
+    settings = storage_node.StorageSettings(
+        name="node", member=site.member.id, config=site.config, data=data, allow_format=False, lease_s=1.0, host=""
+    )
+    assert not storage_node.StorageNode(settings, site.tls(ROLE_STORAGE)).fit
+    assert not find_private_files(data)
