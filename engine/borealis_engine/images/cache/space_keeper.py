@@ -104,9 +104,9 @@ class SpaceKeeper:
 
         Raise OSError if the disk stays full.
         """
-        if not await self._wait(size, lambda: self._limits.reserve) and self._disk.free < self._limits.least + size:
+        if not await self._wait(size, lambda: self._limits.fetches) and self._disk.free < self._limits.least + size:
             raise OSError(errno.ENOSPC, self.refusal or os.strerror(errno.ENOSPC), str(self._faults.map.data))
-        return self.spare
+        return max(0, self._disk.free - self._limits.fetches)
 
     async def admit(self, request: SpaceRequest) -> bool:
         """Answer a request of the server. Return whether its write may go on."""

@@ -10,10 +10,11 @@ MIB: Final = 1 << 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpaceLimits:
-    """Free bytes of a disk, from the most to the least."""
+    """Levels of a disk's free space, in bytes."""
 
     ample: int  # below this, pages are evicted in the background
-    reserve: int  # below this, the writes and fetches of pages wait
+    reserve: int  # below this, the server's writes of pages wait
+    fetches: int  # below this, fetches wait. They go on while no page can be spilled, since they evict each other
     own_reserve: int  # `reserve` without the kubelet's part, for whose sake nothing fails
     least: int  # below this, the writes of the log wait too
 
@@ -27,6 +28,7 @@ class SpaceLimits:
         return cls(
             ample=disk.kept + reserve + reserve // 2,
             reserve=disk.kept + reserve,
+            fetches=disk.kept + reserve * 3 // 4,
             own_reserve=reserve,
             least=reserve // 2,
         )

@@ -1,0 +1,133 @@
+"""On a small disk, writes of pages wait for the spill, and the log keeps its reserve."""
+
+import asyncio
+
+import pytest
+from borealis_engine.client.errors import BlobUnavailable, SpillRefused
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.images.cache import space_keeper
+from borealis_engine.images.cache.space_limits import MIB, SpaceLimits
+from borealis_engine.testing.waiting import eventually
+
+from ..small_disk import mount_small_disk
+from .caches import FIRST, lay_out, needs_library
+
+pytestmark = [needs_library, pytest.mark.long]
+DISK = 96  # MiB
+FILL = """
+def block(number): return number.to_bytes(8) * (1 << 17)
+def fill(file, megabytes):
+    for number in range(megabytes): assert os.write(file, block(number)) == 1 << 20
+def check(file, megabytes):
+    for number in range(megabytes): assert os.pread(file, 1 << 20, number << 20) == block(number)
+def attempt(file, megabytes):
+    try: fill(file, megabytes)
+    except OSError as error: return errno.errorcode[error.errno]
+    return "done"
+"""
+
+
+@pytest.fixture
+async def cached(tmp_path):
+    with mount_small_disk(tmp_path / "disk", DISK * MIB) as disk:
+        cached = await lay_out(tmp_path, on=disk)
+        (cached.path / "journal").mkdir()
+        cached.is_writer = True
+        async with cached.serve(is_writer=lambda: cached.is_writer), asyncio.timeout(180):
+            yield cached
+
+
+def find_free(cached):
+    return DiskSpace.of(cached.path).free
+
+
+def find_limits(cached):
+    return SpaceLimits.of(DiskSpace.of(cached.path))
+
+
+async def test_data_that_fits_is_neither_spilled_nor_tracked(cached):
+    await cached.faults.fill()
+    assert await cached.faults.leave_image()
+    await cached.run(FILL + "fill(opened('tables/new'), 10)")
+    assert (cached.cache.usage.evicted_pages, cached.store.blobs, cached.faults.files.by_inode) == (0, {}, {})
+
+
+@pytest.mark.parametrize(
+    "file",
+    ["opened('tables/new')", "opened('sort.tmp')", "os.open('.', os.O_TMPFILE | os.O_RDWR)"],
+    ids=["table", "temporary", "nameless"],
+)
+async def test_a_file_of_three_times_the_disk_is_written_and_read(cached, file):
+    await cached.run(FILL + f"file = {file}; fill(file, {3 * DISK}); check(file, {3 * DISK})")
+    assert cached.cache.usage.spilled_pages * 8192 > 2 * DISK * MIB
+    await cached.assert_complete()
+    await cached.run("for name in ('tables/new', 'sort.tmp'): os.close(opened(name)); os.unlink(name)")
+    await eventually(lambda: not cached.store.blobs, seconds=60)
+
+
+async def test_many_small_files_are_spilled(cached):
+    script = f"""
+for number in range({DISK} * 32):
+    file = opened(f'tables/{{number}}.rows'); os.write(file, number.to_bytes(8) * 8192); os.close(file)
+for number in range(0, {DISK} * 32, 7): assert read(f'tables/{{number}}.rows', 7) == number.to_bytes(8) * 1024
+"""
+    await cached.run(script)
+
+
+async def test_a_file_is_extended_by_more_than_the_disk_at_once(cached):
+    script = f"file = opened('tables/new'); os.posix_fallocate(file, 0, {2 * DISK} << 20); fill(file, {2 * DISK})"
+    await cached.run(FILL + f"{script}; check(file, {2 * DISK})")
+
+
+async def test_pages_make_way_for_a_log_that_is_larger_than_the_reserve(cached):
+    await cached.run(FILL + f"fill(opened('tables/new'), {DISK}); fill(opened('journal/1'), {DISK * 3 // 4})")
+    await cached.run(FILL + f"os.unlink('journal/1'); check(opened('tables/new'), {DISK})")
+
+
+async def test_while_the_storage_nodes_are_unreachable_pages_wait_and_the_log_goes_on(cached):
+    cached.store.failure = BlobUnavailable("away")
+    loading = asyncio.create_task(cached.run(FILL + f"print(attempt(opened('tables/new'), {2 * DISK}))"))
+    await eventually(lambda: find_free(cached) < find_limits(cached).reserve + MIB, seconds=60)
+    await cached.run(FILL + f"fill(opened('journal/1'), 8); read({FIRST!r}, 0)")
+    assert not loading.done()
+    cached.store.failure = None
+    assert await loading == "done"
+    assert cached.cache.usage.waited_s > 0
+
+
+async def test_without_space_on_the_storage_nodes_only_the_growth_of_files_fails(cached, monkeypatch):
+    monkeypatch.setattr(space_keeper, "REFUSED_S", 0.5)
+    cached.store.failure = SpillRefused("the storage nodes are full")
+    assert await cached.run(FILL + f"print(attempt(opened('sort.tmp'), {2 * DISK}))") == "ENOSPC"
+    await cached.run(FILL + f"fill(opened('journal/1'), 8); write({FIRST!r}, 0, 7); read({FIRST!r}, 500)")
+    assert "the storage nodes are full" in cached.cache.usage.refusal
+    await cached.run("os.unlink('sort.tmp')")
+    await eventually(lambda: not cached.cache.usage.refusal, seconds=60)
+    assert await cached.run(FILL + "print(attempt(opened('sort.tmp'), 8))") == "done"
+
+
+@pytest.mark.parametrize(
+    ("is_writer", "name", "result"),
+    [
+        (True, "sort.tmp", "ENOSPC"),
+        (True, "tables/new", "ENOSPC"),
+        (False, "sort.tmp", "ENOSPC"),
+        (False, "tables/new", "done"),
+    ],
+    ids=["sort", "insert", "sort on a reader", "replay"],
+)
+async def test_at_the_limit_only_the_process_fails_that_goes_on_enlarging_files(cached, is_writer, name, result):
+    cached.is_writer = is_writer
+    cached.store.limit = 1
+    assert await cached.run(FILL + f"print(attempt(opened({name!r}), {3 * DISK}))") == result
+    assert "spec.instance.scratch.spillLimit" in cached.cache.usage.refusal
+    await cached.run(FILL + f"fill(opened('tables/small'), 2); fill(opened('journal/1'), 20); write({FIRST!r}, 0, 7)")
+    cached.store.limit = 1 << 40
+    await eventually(lambda: not cached.cache.usage.refusal, seconds=60)
+
+
+async def test_pages_go_when_another_pod_fills_the_disk(cached, monkeypatch):
+    monkeypatch.setattr(space_keeper, "REST_S", 0.1)
+    await cached.run(FILL + "fill(opened('tables/new'), 40)")
+    await asyncio.to_thread((cached.path.parent / "other").write_bytes, bytes(30 * MIB))
+    await eventually(lambda: find_free(cached) >= find_limits(cached).ample, seconds=60)
