@@ -120,7 +120,7 @@ async def test_at_the_limit_only_the_process_fails_that_goes_on_enlarging_files(
     cached.is_writer = is_writer
     cached.store.limit = 1
     assert await cached.run(FILL + f"print(attempt(opened({name!r}), {3 * DISK}))") == result
-    assert "spec.instance.scratch.spillLimit" in cached.cache.usage.refusal
+    assert "spec.storage.spillLimit" in cached.cache.usage.refusal
     await cached.run(FILL + f"fill(opened('tables/small'), 2); fill(opened('journal/1'), 20); write({FIRST!r}, 0, 7)")
     cached.store.limit = 1 << 40
     await eventually(lambda: not cached.cache.usage.refusal, seconds=60)
