@@ -12,7 +12,7 @@ PACKAGES = (ROOT / "engine" / "borealis_engine", ROOT / "operator" / "borealis_o
 STEADY = {
     "borealis_engine.agent.serverless.listener._accept": "it accepts connections, and opens none",
     "borealis_engine.client.log.record_stream.pieces": "the pause between two members; the rounds back off",
-    "borealis_engine.images.lazy.page_questions._accept": "it accepts connections, and opens none",
+    "borealis_engine.images.lazy.server_socket._accept": "it accepts connections, and opens none",
     "borealis_engine.postgres.server._await_session": "it looks at local state; the attempts to connect back off",
     "borealis_engine.storage.fault_isolation.retry_without_memory": "it waits for memory, and commits wait for it",
 }

@@ -30,7 +30,7 @@ TESTS = {  # in engine/tests, by the folder of the library that they exercise
         "preload/test_wrapped_calls.py",
         "preload/test_handover.py",
         "images/test_missing_pages.py",
-        "images/test_space_keeper.py",
+        "images/test_cache_keeper.py",
         "postgres/images/test_lazy_writer.py",
     ),
     "postgres/preload": (

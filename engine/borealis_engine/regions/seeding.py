@@ -131,7 +131,7 @@ class Seeding:
         await self._drop()
 
     async def aclose(self) -> None:
-        """Give up a copy that is under way."""
+        """Abandon a copy that is under way."""
         await self._drop()
 
     async def _publish(self, download: _Download) -> None:

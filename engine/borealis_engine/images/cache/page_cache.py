@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from borealis_engine.client.errors import BlobAbsent
+from borealis_engine.images.cache.cache_keeper import CacheKeeper
 from borealis_engine.images.cache.eviction import Eviction
 from borealis_engine.images.cache.file_survey import SpillableFiles
 from borealis_engine.images.cache.file_tracking import FileTracking
 from borealis_engine.images.cache.rebase import Fence, Rebase
-from borealis_engine.images.cache.space_keeper import SpaceKeeper
 from borealis_engine.images.cache.space_requests import answer_space_requests
 from borealis_engine.images.cache.spill_store import OpenSpill, SpillStore
 from borealis_engine.images.cache.spilled_pages import SpilledPages
@@ -43,7 +43,7 @@ class PageCache:
         self._rules = rules
         self._eviction = Eviction(self.faults, self.spilled)
         self._tracking = FileTracking(self.faults, self.spilled, SpillableFiles(files.map.data, rules))
-        self._keeper = SpaceKeeper(self.faults, self.spilled, self._eviction, self._tracking)
+        self._keeper = CacheKeeper(self.faults, self.spilled, self._eviction, self._tracking)
         self._keeping: asyncio.Task[None] | None = None  # within `serve`, until `freeze`
         self._fence: Fence | None = None  # the last one
         self._is_closed = False
@@ -167,7 +167,7 @@ class PageCache:
             self._tracking.close()
 
     async def aclose(self) -> None:
-        """Give up the spilled pages. A second call does nothing."""
+        """Release the spilled pages. A second call does nothing."""
         await self.freeze()
         if not self._is_closed:
             self._is_closed = True

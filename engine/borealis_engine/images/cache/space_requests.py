@@ -19,7 +19,7 @@ from borealis_engine.transport.tasks import start_task, stop_tasks
 _REQUEST: Final = struct.Struct("=QQQ")  # inode, size, reason
 
 
-class Reason(IntEnum):
+class SpaceReason(IntEnum):
     """Why a process calls."""
 
     WRITES = 0  # and goes on
@@ -33,7 +33,7 @@ class Reason(IntEnum):
 class SpaceRequest:
     """One request. Whoever answers it closes `descriptor`."""
 
-    reason: Reason
+    reason: SpaceReason
     inode: int
     size: int  # bytes to write
     descriptor: int | None
@@ -68,7 +68,7 @@ async def _answer(connection: socket.socket, admit: Admit) -> None:
             inode, size, reason = _REQUEST.unpack(data)
             descriptor = descriptors[0] if descriptors else None
             is_admitted = await admit(
-                SpaceRequest(reason=Reason(reason), inode=inode, size=size, descriptor=descriptor)
+                SpaceRequest(reason=SpaceReason(reason), inode=inode, size=size, descriptor=descriptor)
             )
             connection.send(bytes([not is_admitted]))
 

@@ -54,11 +54,11 @@ class NoSpill:
         self.lease = lease or ""
 
     async def put(self, blob: bytes) -> str:
-        """Raise SpillRefused."""
+        """Raise SpillRefused for any blob."""
         raise SpillRefused(_NO_VOLUME)
 
     async def read(self, piece: Piece) -> bytes:
-        """Raise BlobAbsent."""
+        """Raise BlobAbsent for any piece."""
         raise BlobAbsent(_NO_VOLUME)
 
     def release(self, name: str) -> None:

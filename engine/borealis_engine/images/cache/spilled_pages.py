@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from borealis_engine.client.errors import BlobAbsent
 from borealis_engine.images.cache.spill_store import SpillStore
 from borealis_engine.images.lazy.missing_pages import ALL
-from borealis_engine.images.lazy.page_reader import PageReader, Part
+from borealis_engine.images.lazy.page_reader import LayerPart, PageReader
 from borealis_engine.images.lazy.page_runs import join_runs
 from borealis_engine.images.lazy.page_sources import Contents
 from borealis_engine.images.lazy.threads import in_thread
@@ -78,7 +78,7 @@ class SpilledPages:
     async def read(self, wanted: Wanted, exactly: Container[Extent]) -> Contents:
         """Return those of the pages that are spilled when the call begins. Raise what `PageReader.read` raises."""
         parts = [
-            Part(
+            LayerPart(
                 file=extent[0],
                 extent=extent[1],
                 layer=each.layer,

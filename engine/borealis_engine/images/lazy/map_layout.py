@@ -30,7 +30,7 @@ class Bit(IntEnum):
     PRESENT = 1
 
 
-class Refusal(IntEnum):
+class GrowthRefusal(IntEnum):
     """Which files a process of the server may not enlarge further."""
 
     NOTHING = 0
@@ -57,7 +57,7 @@ class Head(ctypes.Structure):
     )
 
 
-class Pages(ctypes.Structure):
+class ExtentPages(ctypes.Structure):
     """`struct pages` of preload/resident_pages.c: some pages of an extent."""
 
     _fields_ = (*_numbers("inode number"), ("bits", Bits))

@@ -144,7 +144,7 @@ class MissingPages:
 
         If there are COLLECTED of them, there may be more.
         """
-        found = (layout.Pages * COLLECTED)()
+        found = (layout.ExtentPages * COLLECTED)()
         count = self._call("collect", found, COLLECTED)
         return [(each.inode, each.number, parse_bits(each.bits)) for each in found[:count]]
 
@@ -162,10 +162,10 @@ class MissingPages:
         Pages stay that were written since the last `collect`, or used since the last `take_used`. Raise OSError with
         EBUSY if a call on a file takes long, or with another reason if the file system cannot free a part of a file.
         """
-        wanted = (layout.Pages(inode, number, render_bits(pages)) for inode, _, number, pages in extents)
+        wanted = (layout.ExtentPages(inode, number, render_bits(pages)) for inode, _, number, pages in extents)
         descriptors = (descriptor for _, descriptor, _, _ in extents)
         count = len(extents)
-        return self._call("evict", (layout.Pages * count)(*wanted), (ctypes.c_int * count)(*descriptors), count)
+        return self._call("evict", (layout.ExtentPages * count)(*wanted), (ctypes.c_int * count)(*descriptors), count)
 
     def _read_bits(self, inode: int, extent: int, bit: Bit) -> int:
         pages = layout.Bits()

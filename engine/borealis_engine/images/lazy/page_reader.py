@@ -19,7 +19,7 @@ TABLES: Final = 4096  # chunk tables that are cached, of 1 KiB each
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Part(Generic[File]):
+class LayerPart(Generic[File]):
     """The pages that are read from one layer, as bits."""
 
     file: File
@@ -30,7 +30,9 @@ class Part(Generic[File]):
     shown: int  # these are returned if they share a chunk with a wanted one
 
 
-_Chunk: TypeAlias = tuple[Part[File], int, Piece, Sequence[int]]  # its layer, its number there, its piece and its pages
+_Chunk: TypeAlias = tuple[
+    LayerPart[File], int, Piece, Sequence[int]
+]  # its layer, its number there, its piece and its pages
 
 
 class TreeLayers:
@@ -45,12 +47,14 @@ class TreeLayers:
         pages = count_pages(self._tree.files[path].size, extent)
         return [each for each in find_live(self._extents(path)[extent], pages) if each[1]] if pages else []
 
-    def locate(self, file: File, path: str, extent: int, *, wanted: int = -1, shown: int = -1) -> Iterator[Part[File]]:
+    def locate(
+        self, file: File, path: str, extent: int, *, wanted: int = -1, shown: int = -1
+    ) -> Iterator[LayerPart[File]]:
         """Yield the parts with the wanted pages of an extent, by default with all."""
         for layer, live in self.find(path, extent):
             if pages := live & wanted:
                 unseal = self._tree.chunk_cipher(path, extent, layer)
-                yield Part(file=file, extent=extent, layer=layer, unseal=unseal, wanted=pages, shown=live & shown)
+                yield LayerPart(file=file, extent=extent, layer=layer, unseal=unseal, wanted=pages, shown=live & shown)
 
 
 class PageReader:
@@ -64,7 +68,7 @@ class PageReader:
         """Return the table of a layer's chunks, or None if it is not cached."""
         return self._tables.get(layer.table)
 
-    async def read_tables(self, parts: Iterable[Part[File]]) -> dict[Piece, bytes]:
+    async def read_tables(self, parts: Iterable[LayerPart[File]]) -> dict[Piece, bytes]:
         """Return the tables that `read` would need, and cache them."""
         tables = {part.layer.table for part in parts}
         known = {table: self._tables[table] for table in tables if table in self._tables}
@@ -74,7 +78,7 @@ class PageReader:
             del self._tables[table]
         return known | fresh
 
-    async def read(self, parts: Sequence[Part[File]]) -> dict[File, Iterator[Stretch]]:
+    async def read(self, parts: Sequence[LayerPart[File]]) -> dict[File, Iterator[Stretch]]:
         """Return the pages for each file. The iterators unpack one chunk at a time.
 
         This call or an iterator raises ManifestMalformed if a blob is malformed. `read` raises its own errors.

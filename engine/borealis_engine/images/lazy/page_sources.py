@@ -10,7 +10,7 @@ from typing import Protocol, TypeAlias
 
 from borealis_engine.client.errors import BlobAbsent
 from borealis_engine.images.image_reader import Stretch
-from borealis_engine.images.lazy.page_reader import PageReader, Part, TreeLayers
+from borealis_engine.images.lazy.page_reader import LayerPart, PageReader, TreeLayers
 from borealis_engine.images.lazy.tracked_files import Extent, TrackedFile, Wanted
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.proto.pages import Layer
@@ -54,8 +54,8 @@ class ImagePages:
         """Return the layers of an extent that have live pages, and those pages as bits."""
         return self._layers.find(self.paths[file], extent)
 
-    def locate(self, extent: Extent, wanted: int, shown: int) -> list[Part[TrackedFile]]:
-        """Return where wanted pages are. `shown` is that of `Part`."""
+    def locate(self, extent: Extent, wanted: int, shown: int) -> list[LayerPart[TrackedFile]]:
+        """Return where wanted pages are. `shown` is that of `LayerPart`."""
         file, number = extent
         if file not in self.paths:
             return []
@@ -92,7 +92,7 @@ class PageSources:
         stretches = (await self.read(wanted, exactly=wanted))[file]
         return b"".join(part for _, part in sorted(stretches, key=itemgetter(0)))
 
-    def _locate(self, extent: Extent, pages: int, exactly: Container[Extent]) -> Sequence[Part[TrackedFile]]:
+    def _locate(self, extent: Extent, pages: int, exactly: Container[Extent]) -> Sequence[LayerPart[TrackedFile]]:
         """Return where the image has those of the pages that are not spilled."""
         spilled = self.spilled.pages_of(extent)
         wanted = pages & ~spilled

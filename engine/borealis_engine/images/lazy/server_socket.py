@@ -17,23 +17,23 @@ ACCEPT_AGAIN_S: Final = 0.5  # seconds after the process has run out of file des
 @asynccontextmanager
 async def accept_connections(path: Path, take: Callable[[socket.socket], None], subject: str) -> AsyncIterator[None]:
     """Pass each connection to `take` during the block. `subject` says what the requests are for."""
-
-    async def accept() -> None:
-        while True:
-            try:
-                connection, _ = await asyncio.get_running_loop().sock_accept(listener)
-            except OSError as error:
-                log.warning("a request for %s has to wait: %s", subject, error)
-                await asyncio.sleep(ACCEPT_AGAIN_S)
-                continue
-            take(connection)
-
     with _listen(path) as listener:
-        accepting = start_task(accept(), f"the socket for {subject}")
+        accepting = start_task(_accept(listener, take, subject), f"the socket for {subject}")
         try:
             yield
         finally:
             await stop_tasks(accepting)
+
+
+async def _accept(listener: socket.socket, take: Callable[[socket.socket], None], subject: str) -> None:
+    while True:
+        try:
+            connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+        except OSError as error:
+            log.warning("a request for %s has to wait: %s", subject, error)
+            await asyncio.sleep(ACCEPT_AGAIN_S)
+            continue
+        take(connection)
 
 
 @contextmanager

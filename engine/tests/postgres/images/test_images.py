@@ -204,8 +204,7 @@ async def test_an_instance_whose_postgresql_cannot_load_the_library_starts_with_
     """The linker ignores such a library, and PostgreSQL would read zeros."""
     writer, maker = await begin_imaging(folder, attach, volume)
     image = await maker.make_image(volume.end)
-    missing_pages._library()  # this process has it
-    monkeypatch.setattr(missing_pages, "LIBRARY", folder / "of another user.so")
+    monkeypatch.setattr(missing_pages, "name_library", lambda library: str(folder / "of another user.so"))
     lazy = attach(3, later=LaterImage(image.name, image.manifest, maker.images.read, lazily=True))
     await lazy.start(ignore)
     assert lazy.faults is not None

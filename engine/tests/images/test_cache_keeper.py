@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from borealis_engine.client.errors import BlobUnavailable, SpillRefused
 from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.images.cache import space_keeper
+from borealis_engine.images.cache import cache_keeper
 from borealis_engine.images.cache.space_limits import MIB, SpaceLimits
 from borealis_engine.testing.waiting import eventually
 
@@ -96,7 +96,7 @@ async def test_while_the_storage_nodes_are_unreachable_pages_wait_and_the_log_go
 
 
 async def test_without_space_on_the_storage_nodes_only_the_growth_of_files_fails(cached, monkeypatch):
-    monkeypatch.setattr(space_keeper, "REFUSED_S", 0.5)
+    monkeypatch.setattr(cache_keeper, "REFUSED_S", 0.5)
     cached.store.failure = SpillRefused("the storage nodes are full")
     assert await cached.run(FILL + f"print(attempt(opened('sort.tmp'), {2 * DISK}))") == "ENOSPC"
     await cached.run(FILL + f"fill(opened('journal/1'), 8); write({FIRST!r}, 0, 7); read({FIRST!r}, 500)")
@@ -127,7 +127,14 @@ async def test_at_the_limit_only_the_process_fails_that_goes_on_enlarging_files(
 
 
 async def test_pages_go_when_another_pod_fills_the_disk(cached, monkeypatch):
-    monkeypatch.setattr(space_keeper, "REST_S", 0.1)
+    monkeypatch.setattr(cache_keeper, "REST_S", 0.1)
     await cached.run(FILL + "fill(opened('tables/new'), 40)")
     await asyncio.to_thread((cached.path.parent / "other").write_bytes, bytes(30 * MIB))
     await eventually(lambda: find_free(cached) >= find_limits(cached).ample, seconds=60)
+
+
+async def test_no_page_goes_while_no_process_has_loaded_the_library(cached):
+    await asyncio.to_thread((cached.path / "tables/new").write_bytes, b"x" * (DISK - 8) * MIB)
+    with pytest.raises(OSError, match="fill the disk"):
+        await cached.cache.make_space(MIB)
+    assert cached.cache.usage.evicted_pages == 0

@@ -17,9 +17,9 @@ from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.cache.eviction import Eviction
 from borealis_engine.images.cache.file_tracking import FileTracking
 from borealis_engine.images.cache.space_limits import MIB, SpaceLimits, choose_least_cache
-from borealis_engine.images.cache.space_requests import Reason, SpaceRequest
+from borealis_engine.images.cache.space_requests import SpaceReason, SpaceRequest
 from borealis_engine.images.cache.spilled_pages import BLOB_PAGES, SpilledPages
-from borealis_engine.images.lazy.map_layout import Refusal
+from borealis_engine.images.lazy.map_layout import GrowthRefusal
 from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import PAGE
@@ -36,7 +36,7 @@ GRANT: Final = MIB  # bytes that the server may write without asking again, once
 AT_LIMIT: Final = "the spilled pages have reached their limit (spec.storage.spillLimit)"
 
 
-class SpaceKeeper:
+class CacheKeeper:
     """The free space for one data directory."""
 
     def __init__(self, faults: PageFaults, spilled: SpilledPages, eviction: Eviction, tracking: FileTracking) -> None:
@@ -63,7 +63,7 @@ class SpaceKeeper:
     @property
     def refusal(self) -> str:
         """Return why statements cannot enlarge files now; empty if they can."""
-        if self._head.refusal != Refusal.NOTHING:
+        if self._head.refusal != GrowthRefusal.NOTHING:
             return AT_LIMIT
         if self._is_exhausted and self._disk.free < self._limits.own_reserve:
             return self._spill_error or "files that cannot be spilled fill the disk (spec.instance.scratch.size)"
@@ -112,10 +112,10 @@ class SpaceKeeper:
         """Answer a request of the server. Return whether its write may go on."""
         if request.descriptor is not None:
             self._tracking.offer(request.inode, request.descriptor)
-        if request.reason is Reason.HAS_DELETED:
+        if request.reason is SpaceReason.HAS_DELETED:
             self._tracking.note_deletion(request.inode)
         self._call()
-        if request.reason in (Reason.WRITES, Reason.HAS_DELETED):
+        if request.reason in (SpaceReason.WRITES, SpaceReason.HAS_DELETED):
             return True
         began = time.monotonic()
         try:
@@ -125,13 +125,13 @@ class SpaceKeeper:
 
     async def _admit_write(self, request: SpaceRequest) -> bool:
         """Without space, the statements that enlarge files fail first. The log may take all that the disk has."""
-        if request.reason is Reason.WAITS_FOR_RESERVE:
+        if request.reason is SpaceReason.WAITS_FOR_RESERVE:
             if not self._is_exhausted:
                 await self._wait(request.size, lambda: self._limits.least)
             return True
         if await self._wait(request.size, lambda: self._limits.reserve):
             return True
-        lowest = self._limits.own_reserve if request.reason is Reason.WAITS_TO_ENLARGE else self._limits.least // 2
+        lowest = self._limits.own_reserve if request.reason is SpaceReason.WAITS_TO_ENLARGE else self._limits.least // 2
         if self._disk.free < lowest + request.size:
             return False
         if self._disk.free > self._limits.own_reserve + 2 * GRANT:
@@ -185,7 +185,9 @@ class SpaceKeeper:
         lack = self._limits.ample + max(self._demands, default=0) - self._disk.free
         try:
             await self._tracking.update()
-            if lack > 0:
+            if not self._head.users:  # a server without the library would read holes as zeros
+                self._is_exhausted = True
+            elif lack > 0:
                 await self._free_space(lack)
             else:
                 self._is_exhausted = False
@@ -264,9 +266,9 @@ class SpaceKeeper:
 
     def _apply_limit(self) -> None:
         """Have the library refuse further growth while the spilled pages exceed their limit. Replay never fails so."""
-        refusal = Refusal.NOTHING
+        refusal = GrowthRefusal.NOTHING
         if self._spilled.size and self._spilled.size >= self._spilled.store.limit:
-            refusal = Refusal.ALL if self.is_writer() else Refusal.TEMPORARY
-        if refusal != Refusal.NOTHING and self._head.refusal == Refusal.NOTHING:
+            refusal = GrowthRefusal.ALL if self.is_writer() else GrowthRefusal.TEMPORARY
+        if refusal != GrowthRefusal.NOTHING and self._head.refusal == GrowthRefusal.NOTHING:
             log.warning("%s, so statements that go on enlarging files fail", AT_LIMIT)
         self._head.refusal = refusal
