@@ -30,9 +30,8 @@ class LayerPart(Generic[File]):
     shown: int  # these are returned if they share a chunk with a wanted one
 
 
-_Chunk: TypeAlias = tuple[
-    LayerPart[File], int, Piece, Sequence[int]
-]  # its layer, its number there, its piece and its pages
+# A chunk's layer, its number there, its piece and its pages
+_Chunk: TypeAlias = tuple[LayerPart[File], int, Piece, Sequence[int]]
 
 
 class TreeLayers:
