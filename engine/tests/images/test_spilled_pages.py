@@ -126,7 +126,8 @@ async def test_a_slow_fetch_brings_no_page_that_was_written_and_spilled_meanwhil
 async def test_a_fetch_leaves_out_the_neighbours_that_are_spilled(cached):
     await cached.run(f"for page in range(1, 400, 2): write({FIRST!r}, page, 7)", on_both=True)
     await cached.evict()
-    await cached.run(f"for page in range(398, -1, -2): read({FIRST!r}, page)")
+    await cached.faults.fetch_pages(cached.file(), 0, 1)
+    assert cached.missing() & 0b111 == 0b010
     await cached.assert_complete()
 
 
