@@ -82,7 +82,10 @@ class PageQuestions:
                 if ahead.is_scanning and (next_extents is None or next_extents.done()):
                     next_extents = start_task(self._read_ahead(file, first + wanted), "the reading of pages ahead")
                     self._watch(next_extents)
-                await loop.sock_sendall(connection, await self._answer(kind, file, first, count, wanted))
+                answer = await self._answer(kind, file, first, count, wanted)
+                if len(answer) > ANSWER.size:  # only these pages were read, so a scan continues right behind them
+                    ahead.restart(inode, first + count)
+                await loop.sock_sendall(connection, answer)
                 if self._native is not None and not ahead.is_scanning:
                     await self._lend(self._native, asker, ahead, file, first)
 
