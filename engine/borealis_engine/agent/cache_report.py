@@ -25,6 +25,7 @@ def describe_cache(now: CacheUsage, before: CacheUsage, seconds: float) -> Cache
         size=now.size,
         used=now.used,
         spilled=now.spilled,
+        permanent=now.permanent,
         reads=now.reads,
         misses=now.misses,
         evicted_pages=now.evicted_pages,

@@ -104,6 +104,7 @@ class Replica:
         self.directory = directory
         if directory.cache is not None:
             self._stack.push_async_callback(directory.cache.aclose)
+            directory.cache.restrict_eviction(self.server.find_evictable)
         return directory
 
     async def note_changes(self) -> Mapping[str, str]:

@@ -18,6 +18,10 @@ class FileRules(Protocol):
         """Whether the server reads a part of each table's files when it starts."""
 
     @property
+    def rebases(self) -> bool:
+        """Whether an instance can move on to a later image while it runs. Otherwise the operator renews it."""
+
+    @property
     def table_files(self) -> Sequence[str]:
         """Patterns for the files of tables and indexes, and for others whose pages may be spilled.
 

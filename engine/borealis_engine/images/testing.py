@@ -160,6 +160,7 @@ class ToyFiles:
     """
 
     reads_all_files = False
+    rebases = True
     table_files = ("tables/*",)
     temporary_files = ("*.tmp",)
 

@@ -6,7 +6,7 @@ that, and nothing that names one server: each life has a new UUID.
 
 import re
 import struct
-from collections.abc import Set
+from collections.abc import Callable, Set
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -23,6 +23,9 @@ _LEFT_OUT: Final = re.compile(  # by name, in the data directory itself
     rf"({BINLOG}|{RELAY_LOG})\..*|{re.escape(HOT_PAGES)}.*|{re.escape(PID_FILE)}|{TEMPORARY}"
     r"|#innodb_temp|ibtmp1|.*\.(dblwr|pem|cnf)|server\.(crt|key).*"
 )
+BINLOG_HEAD: Final = 1 << 20  # bytes, which hold the GTIDs of 25,000 writers
+_ENDLESS: Final = 1 << 62
+_BINLOG_FILE: Final = re.compile(rf"{BINLOG}\.(\d+)")
 _REDO_FILE: Final = re.compile(r"#ib_redo\d+")  # the spare ones end in _tmp
 _TABLE: Final = re.compile(r"([^/]+)/(.+?)(#[pP]#.*)?\.ibd")
 _TABLESPACE: Final = re.compile(r".*\.ibd|ibdata1|undo_\d+")
@@ -34,8 +37,10 @@ class MysqlFiles:
     """The files of a data directory of MySQL 8.4."""
 
     reads_all_files = True
+    rebases = False
     table_files = ("*.ibd", "*.ibu", "ibdata1", "undo_[0-9][0-9][0-9]")
-    temporary_files = ("ibtmp1", "#innodb_temp/*", f"{TEMPORARY}/*")
+    # The logs are no part of an image. `preload/refusals.c` sees to it that the spill limit refuses no write to them
+    temporary_files = ("ibtmp1", "#innodb_temp/*", f"{TEMPORARY}/*", f"{BINLOG}.[0-9]*", f"{RELAY_LOG}.[0-9]*")
 
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return the entries that belong in an image."""
@@ -75,6 +80,18 @@ class MysqlFiles:
 
 
 FILES: Final[FileRules] = MysqlFiles()
+
+
+def find_evictable(path: str, find_unread: Callable[[], tuple[int, int] | None]) -> range | None:
+    """Do what `Server.find_evictable` says. `find_unread` returns the gate's file and offset, if it has one."""
+    if not path:
+        return range(INNODB_PAGE, _ENDLESS)  # `sql.activity` recognizes a binlog cache by its beginning
+    if (file := _BINLOG_FILE.fullmatch(path)) is None:
+        return None
+    unread = find_unread()
+    if unread is None or int(file[1]) < unread[0]:
+        return range(BINLOG_HEAD, _ENDLESS)
+    return range(BINLOG_HEAD, unread[1] if int(file[1]) == unread[0] else 0)
 
 
 def drop_redo(data: Path) -> None:

@@ -27,11 +27,12 @@ from borealis_engine.images.still_point import StillPoint
 from borealis_engine.mysql import settings
 from borealis_engine.mysql.binaries import MysqlBinaries
 from borealis_engine.mysql.creation import read_creation_options
+from borealis_engine.mysql.damage import find_damage
 from borealis_engine.mysql.formats.binlog import FEED_ID
 from borealis_engine.mysql.history.cuts import write_cuts
 from borealis_engine.mysql.history.delivery import deliver_files
 from borealis_engine.mysql.history.files import BinlogFiles
-from borealis_engine.mysql.image_files import drop_redo, has_room_for_all, is_of_other_version
+from borealis_engine.mysql.image_files import drop_redo, find_evictable, has_room_for_all, is_of_other_version
 from borealis_engine.mysql.log.comparison import ReplicaComparison
 from borealis_engine.mysql.log.doubts import Doubts
 from borealis_engine.mysql.log.feed import BinlogFeed
@@ -148,6 +149,10 @@ class MysqlServer:
         """Return none: the binlog can be applied with any parameters."""
         return ReplayLimits()
 
+    def find_evictable(self, path: str) -> range | None:
+        """Keep the heads of binlog files and binlog caches, and all that the gate has yet to read."""
+        return find_evictable(path, lambda: self.promotion.unread if self._running else None)
+
     def complete_directory(self) -> None:
         """Make the folders for sockets and temporary files, and install certificate and plugin."""
         setup, configuration = self._setup, self.configuration
@@ -181,6 +186,8 @@ class MysqlServer:
             on_text(text)
             tail.append(text)
             self.crash_report = self.crash_report or find_crash(text)
+            for page in find_damage(text):
+                self.damage.add(page)
             if setup.logs is not None:
                 setup.logs.add([LogEvent(time=render_time(time.time()), kind=RecordKind.MESSAGE, message=text)])
 
@@ -208,7 +215,8 @@ class MysqlServer:
         held = self._disk // settings.LOG_SHARE
 
         def trim() -> str | None:
-            return self._binlog.trim(promotion.logged, kept=kept, held=held, unread=promotion.unread_file)
+            unread = promotion.unread
+            return self._binlog.trim(promotion.logged, kept=kept, held=held, unread=unread[0] if unread else None)
 
         purging = purge_logs(sessions, self._data, trim, self._variables.show_retention)
         stack.push_async_callback(stop_tasks, start_task(purging, "the purge of the binlog"))

@@ -105,7 +105,12 @@ _SIZE: Final = re.compile(r"([0-9]{1,20})([KMGT]?)", re.IGNORECASE)
 def choose_defaults(place: LocalSettings) -> dict[str, str]:
     """Return the defaults for an instance. mysqld would size its temporary tables by the machine, not by the pod."""
     pool = place.shared_buffers
-    return {**DEFAULTS, BUFFER_POOL: str(pool), "temptable_max_ram": str(max(16 * MIB, pool // 2))}
+    return {
+        **DEFAULTS,
+        BUFFER_POOL: str(pool),
+        "temptable_max_ram": str(max(16 * MIB, pool // 2)),
+        "innodb_ddl_buffer_size": str(min(max(MIB, pool // 8), 64 * MIB)),  # each merge pass may spill a whole index
+    }
 
 
 def choose_class_defaults(size: ClassSize, memory: int) -> dict[str, str]:

@@ -45,6 +45,7 @@ class PostgresFiles:
     """The files of a data directory of PostgreSQL 15 to 18."""
 
     reads_all_files = False
+    rebases = True
     table_files = ("base/[0-9]*/[0-9]*", "global/[0-9]*", "pg_tblspc/*/*/*/[0-9]*")
     temporary_files = (
         "base/pgsql_tmp/*",

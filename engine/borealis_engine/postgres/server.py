@@ -146,6 +146,10 @@ class PostgresServer:
         """Read them from pg_control."""
         return self._limits.read(self.file.current)
 
+    def find_evictable(self, path: str) -> range | None:
+        """Return None: only the server reads the files that can be spilled."""
+        return None
+
     def complete_directory(self) -> None:
         """Write certificate, configuration, history files and `standby.signal`."""
         setup, records = self._setup, self.feed.records

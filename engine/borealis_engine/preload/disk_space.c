@@ -29,6 +29,10 @@ struct request {
   uint64_t inode, size, reason;
 };
 
+static __thread int insists;
+
+void borealis_insist(int on) { insists = on; }
+
 static int64_t read_clock(void) {
   struct timespec now;
   clock_gettime(CLOCK_MONOTONIC, &now);
@@ -130,6 +134,7 @@ static int is_refused_for_space(int fd, const struct stat *file, uint64_t size, 
   int can_spill = classify(fd, file) != OTHER_FILE;
   if (can_spill && free < reserve) request.reason = enlarges ? WAITS_TO_ENLARGE : WAITS;
   if (!can_spill && free < get(&map->least) + size) request.reason = WAITS_FOR_RESERVE;
+  if (insists && request.reason != WRITES) request.reason = WAITS_FOR_RESERVE;
   if (request.reason != WRITES) return is_refused_by_agent(request, can_spill ? fd : -1);
   if (is_time_for_notice()) notify(request, can_spill ? fd : -1);
   return 0;
@@ -138,7 +143,7 @@ static int is_refused_for_space(int fd, const struct stat *file, uint64_t size, 
 int await_space(int fd, const struct stat *file, uint64_t start, uint64_t end) {
   int before = errno;
   int enlarges = end > (uint64_t)file->st_size;
-  int is_refused = enlarges && is_beyond_limit(fd, file, end - (uint64_t)file->st_size);
+  int is_refused = enlarges && !insists && is_beyond_limit(fd, file, end - (uint64_t)file->st_size);
   if (!is_refused && __atomic_sub_fetch(&map->credit, (int64_t)(end - start), __ATOMIC_RELAXED) < 0)
     is_refused = is_refused_for_space(fd, file, end - start, enlarges);
   errno = is_refused ? ENOSPC : before;

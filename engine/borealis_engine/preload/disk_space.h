@@ -3,6 +3,10 @@
 #define BOREALIS_DISK_SPACE_H
 #include "preload.h"
 
+/* Have this thread's writes use the reserve and ignore the spill limit, or no longer. The library of an SQL engine calls
+   it for a write whose failure the server would not survive. */
+void borealis_insist(int on);
+
 #pragma GCC visibility push(hidden)
 /* Wait until the bytes [start, end) of a file may be written. Return 0, or -1 with errno ENOSPC. */
 int await_space(int fd, const struct stat *file, uint64_t start, uint64_t end);

@@ -79,6 +79,12 @@ class Server(Protocol):
     def read_limits(self) -> ReplayLimits:
         """Return the limits of replay. This is cheap, and allowed also after the server has ended."""
 
+    def find_evictable(self, path: str) -> range | None:
+        """Return the bytes of a spillable file that the agent will never read from the disk; None if that is all.
+
+        The path is relative to the data directory, and empty for a file without a name.
+        """
+
     def complete_directory(self) -> None:
         """Add to the extracted image all that a replica needs on this machine, such as its configuration. This blocks.
 

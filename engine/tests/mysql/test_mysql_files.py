@@ -11,7 +11,7 @@ from borealis_engine.mysql.creation import (
     read_creation_options,
     write_creation_options,
 )
-from borealis_engine.mysql.image_files import FILES, INNODB_PAGE
+from borealis_engine.mysql.image_files import FILES, INNODB_PAGE, find_evictable
 from borealis_engine.mysql.mysqld import hide_passwords
 from borealis_engine.mysql.settings import KEPT_BINLOG, bound_log, choose_defaults, choose_log_files, choose_options
 from borealis_engine.sql_engine.setup import LocalSettings, Purpose
@@ -51,6 +51,19 @@ def test_logs_leave_a_small_disk_to_the_pages():
     assert [bound_log(KEPT_BINLOG, mib << 20) >> 20 for mib in (512, 4096, 100000)] == [32, 256, 256]
     sizes = [list(choose_log_files(Purpose.CLIENTS, mib << 20).values()) for mib in (512, 100000)]
     assert sizes == [["8M", "8M"], ["64M", "16M"]]
+
+
+def test_the_cache_keeps_what_the_agent_reads_of_the_binlog():
+    def may_evict(path, offset, unread=(7, 5 << 20)):
+        allowed = find_evictable(path, lambda: unread)
+        return allowed is None or offset in allowed
+
+    offsets = (0, (5 << 20) - 1, 5 << 20)
+    assert [may_evict("binlog.000006", offset) for offset in offsets] == [False, True, True]
+    assert [may_evict("binlog.000007", offset) for offset in offsets] == [False, True, False]
+    assert [may_evict("binlog.000008", offset) for offset in offsets] == [False, False, False]
+    assert [may_evict("binlog.000008", offset, None) for offset in offsets] == [False, True, True]
+    assert [may_evict(path, 0) for path in ("", "relay.000001", "binlog/t.ibd")] == [False, True, True]
 
 
 def test_the_log_shows_no_hash_of_a_password():

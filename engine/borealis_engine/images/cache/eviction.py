@@ -13,8 +13,8 @@ The caller of each method has `TrackedFiles.lock`.
 import asyncio
 import os
 from collections import OrderedDict
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Callable, Iterator
+from typing import Final, TypeAlias
 
 from borealis_engine.images.cache.spilled_pages import BLOB_PAGES, SpilledPages
 from borealis_engine.images.lazy.missing_pages import COLLECTED
@@ -24,6 +24,8 @@ from borealis_engine.images.lazy.tracked_files import Extent, Wanted
 from borealis_engine.proto.pages import EXTENT, PAGE
 
 MOST_EXTENTS: Final = 256  # that lose pages in one round; each needs a file descriptor
+# Return the only bytes of a file that may be evicted, or None for all. The path is empty for a file without a name
+FindEvictable: TypeAlias = Callable[[str], range | None]
 
 
 class Eviction:
@@ -32,6 +34,7 @@ class Eviction:
     def __init__(self, faults: PageFaults, spilled: SpilledPages) -> None:
         self.evicted = 0  # pages, ever
         self.resident = 0  # pages of tracked files that are on the disk, as last seen
+        self.find_evictable: FindEvictable = lambda path: None
         self._faults = faults
         self._files = faults.files
         self._spilled = spilled
@@ -63,6 +66,9 @@ class Eviction:
             self._hand.move_to_end(extent)
             if resident := self._find_resident(extent):
                 cold = resident & ~self._files.map.take_used(file.inode, number) & ~chosen.get(extent, 0)
+                if (allowed := self.find_evictable(file.path)) is not None:
+                    first = -(-allowed.start // PAGE)
+                    cold &= find_below(allowed.stop // PAGE, number) & ~find_below(first, number)
                 if not may_spill:
                     cold &= ~file.unsaved.get(number, 0)
                 if cold:

@@ -17,10 +17,15 @@ class SpillableFiles:
     def __init__(self, data: Path, rules: FileRules) -> None:
         self._data = f"{data.resolve()}/"
         self._pattern = re.compile("|".join(map(fnmatch.translate, (*rules.table_files, *rules.temporary_files))))
+        self._temporary = rules.temporary_files
 
     def has(self, path: str) -> bool:
         """Return whether the file of a path in the directory is one of them."""
         return self._pattern.match(path) is not None
+
+    def is_temporary(self, path: str) -> bool:
+        """Return whether the file of a path is one of the temporary ones."""
+        return any(fnmatch.fnmatchcase(path, pattern) for pattern in self._temporary)
 
     def find_path(self, descriptor: int) -> str | None:
         """Return the path of an open file in the directory, or None unless it is one of them."""

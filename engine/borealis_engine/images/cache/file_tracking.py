@@ -89,6 +89,10 @@ class FileTracking:
             self._spilled.drop_file(file)
         self._files.forget(held)
 
+    def _track(self, path: str) -> None:
+        file = self._files.track(path)
+        file.is_temporary = self._spillable.is_temporary(file.path) if file.path else file.is_temporary
+
     def _track_offered(self, descriptors: list[int]) -> list[TrackedFile]:
         """Track files, and close their descriptors. Return those without a name."""
         nameless = list[TrackedFile]()
@@ -98,7 +102,7 @@ class FileTracking:
                     nameless.append(self._files.track_nameless(descriptor))
                 elif (path := self._spillable.find_path(descriptor)) is not None:
                     with suppress(FileNotFoundError):  # it was deleted meanwhile
-                        self._files.track(path)
+                        self._track(path)
         finally:
             for descriptor in descriptors:
                 os.close(descriptor)
@@ -111,7 +115,7 @@ class FileTracking:
             used += BLOCK * info.st_blocks
             if tracks and info.st_size >= PAGE and info.st_ino not in self._files.by_inode:
                 with suppress(FileNotFoundError):
-                    self._files.track(path)
+                    self._track(path)
             if (file := self._files.by_inode.get(info.st_ino)) is not None:
                 self._files.extend(file, info.st_size)
                 found[file] = (path, info.st_size)

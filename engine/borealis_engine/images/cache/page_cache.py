@@ -10,7 +10,7 @@ from typing import Any, Final, Self
 
 from borealis_engine.client.errors import BlobAbsent
 from borealis_engine.images.cache.cache_keeper import CacheKeeper
-from borealis_engine.images.cache.eviction import Eviction
+from borealis_engine.images.cache.eviction import Eviction, FindEvictable
 from borealis_engine.images.cache.file_survey import SpillableFiles
 from borealis_engine.images.cache.file_tracking import FileTracking
 from borealis_engine.images.cache.rebase import Fence, Rebase
@@ -125,6 +125,7 @@ class PageCache:
             size=self._tracking.used + self._keeper.spare,
             used=self._tracking.used,
             spilled=self.spilled.size,
+            permanent=None if self._rules.rebases else self.spilled.permanent,
             reads=head.reads,
             misses=min(head.misses, head.reads),
             evicted_pages=self._eviction.evicted,
@@ -158,6 +159,10 @@ class PageCache:
         finally:
             await stop_tasks(watching)
             await self.freeze()
+
+    def restrict_eviction(self, find_evictable: FindEvictable) -> None:
+        """Keep those pages on the disk that the agent reads without the preloaded library. Call it before `serve`."""
+        self._eviction.find_evictable = find_evictable
 
     async def freeze(self) -> None:
         """Spill and evict no more pages, after the server has ended. All pages can still be read."""

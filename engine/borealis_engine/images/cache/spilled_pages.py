@@ -10,7 +10,7 @@ Invariants:
 """
 
 import struct
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import astuple, dataclass, field, replace
@@ -69,7 +69,13 @@ class SpilledPages:
         self._layers: dict[Extent, list[_Layer]] = {}
         self._live: dict[Extent, int] = {}  # the pages of all its layers
         self._blobs: dict[str, _Blob] = {}
+        self._counts = Counter[bool]()  # of live pages, by whether their file is temporary
         self._surplus = 0  # outdated pages in all blobs, less the live ones
+
+    @property
+    def permanent(self) -> int:
+        """Return the part of `size` that is not for temporary files, as estimated from the numbers of pages."""
+        return self.size * self._counts[False] // max(1, self._counts.total())
 
     def pages_of(self, extent: Extent) -> int:
         """Return the pages of an extent that are spilled, as bits. Threads may call it."""
@@ -202,6 +208,7 @@ class SpilledPages:
         self._surplus += added.layer.pages.bit_count() - 2 * added.live.bit_count()
 
     def _set_live(self, extent: Extent, pages: int) -> None:
+        self._counts[extent[0].is_temporary] += pages.bit_count() - self.pages_of(extent).bit_count()
         if pages:
             self._live[extent] = pages
         else:

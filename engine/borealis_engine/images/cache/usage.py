@@ -15,4 +15,5 @@ class CacheUsage:
     evicted_pages: int
     spilled_pages: int
     waited_s: float  # for how long writes have waited for space, all together
+    permanent: int | None = None  # of `spilled`, what only a restart frees; None if a re-base does
     refusal: str = ""  # why statements cannot enlarge files now; empty if they can

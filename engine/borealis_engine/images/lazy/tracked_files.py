@@ -26,6 +26,8 @@ class TrackedFile:
 
     inode: int
     place: str  # the path by which the agent opens it
+    path: str = ""  # in the directory, when its tracking began; empty if it had no name
+    is_temporary: bool = False  # its pages are freed when a statement or a session ends
     holder: int | None = None  # the descriptor that keeps a file without a name
     extents: int = 0  # that are in the map
     is_forgotten: bool = False
@@ -96,7 +98,7 @@ class TrackedFiles:
         if file := self.by_inode.get(info.st_ino):
             os.unlink(link)
         else:
-            file = self.by_inode[info.st_ino] = TrackedFile(inode=info.st_ino, place=link)
+            file = self.by_inode[info.st_ino] = TrackedFile(inode=info.st_ino, place=link, path=path)
         self.extend(file, info.st_size, absent=info.st_size // PAGE if is_absent else 0)
         return file
 
@@ -105,7 +107,7 @@ class TrackedFiles:
         info = os.fstat(descriptor)
         if (file := self.by_inode.get(info.st_ino)) is None:
             holder = os.open(f"/proc/self/fd/{descriptor}", os.O_PATH)  # which a lease does not count as open
-            file = TrackedFile(inode=info.st_ino, place=f"/proc/self/fd/{holder}", holder=holder)
+            file = TrackedFile(inode=info.st_ino, place=f"/proc/self/fd/{holder}", is_temporary=True, holder=holder)
             self.by_inode[file.inode] = file
         self.extend(file, info.st_size)
         return file

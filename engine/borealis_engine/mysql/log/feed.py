@@ -153,7 +153,21 @@ class BinlogFeed:
                         await self._send(piece.data)
                         while parser.fed != marks.sent:  # a long record, which is whole on the volume
                             await self._send((await anext(pieces)).data)
-                    await self.applier.await_applied(Lsn(marks.sent - self._window))
+                await self._await_window()
+
+    async def _await_window(self) -> None:
+        """Wait until the relay log has space. If that takes long, the volume keeps the log that was not sent."""
+        applier, records = self.applier, self.records
+        end = Lsn(applier.marks.sent - self._window)
+        if applier.marks.applied < end:
+            records.needed_from = applier.marks.applied
+            records.is_held = True
+            try:
+                await applier.await_applied(end)
+            finally:
+                records.is_held = False
+        elif records.durable - applier.marks.applied <= self._window:
+            records.needed_from = Lsn(0)
 
     async def _send(self, data: bytes) -> None:
         if self.records.gone:

@@ -39,9 +39,9 @@ class MysqlPromotion:
         self._listener: asyncio.Server | None = None
 
     @property
-    def unread_file(self) -> int | None:
-        """Return the number of the first file of the binlog that the gate still needs; None on a replica."""
-        return self._gate.tail.number if self._gate else None
+    def unread(self) -> tuple[int, int] | None:
+        """Return the file and the offset from which the gate still needs the binlog; None on a replica."""
+        return self._gate.tail.position if self._gate else None
 
     @property
     def logged(self) -> Lsn:

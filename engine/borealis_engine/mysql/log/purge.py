@@ -9,13 +9,14 @@ from typing import Final
 
 from borealis_engine.host.errors import ServerDied, StatementFailed
 from borealis_engine.mysql.settings import BINLOG
-from borealis_engine.mysql.sql.session import Sessions
+from borealis_engine.mysql.sql.session import MysqlRefusal, Sessions
 
 log = logging.getLogger(__name__)
 EVERY_S: Final = 2.0
 SOONEST_S: Final = 0.1  # after the list of files has changed; each further pause is twice as long
 SLOW_LOG: Final = "mysql/slow_log.CSV"
 LONGEST_SLOW_LOG: Final = 64 << 20  # bytes
+_BACKUP_LOCKED: Final = 4085  # while the redo log is turned on for an image; the next round purges
 
 
 async def purge_logs(
@@ -32,11 +33,19 @@ async def purge_logs(
                 listed_at = changed_at
             await show_retention()
             if first := trim():
-                await sessions.rows("purge binary logs to %s", (first,))
+                await _purge_binlog(sessions, first)
             if _measure(data / SLOW_LOG) > LONGEST_SLOW_LOG:
                 await _bound_slow_log(sessions)
         except (ServerDied, StatementFailed, OSError) as error:
             log.warning("old logs are not deleted now: %s", error)
+
+
+async def _purge_binlog(sessions: Sessions, first: str) -> None:
+    try:
+        await sessions.rows("purge binary logs to %s", (first,))
+    except MysqlRefusal as error:
+        if error.code != _BACKUP_LOCKED:
+            raise
 
 
 async def _bound_slow_log(sessions: Sessions) -> None:

@@ -2,7 +2,8 @@
 
    1. A writer whose lease has passed may have a successor. Its agent stops it then, unless the agent was frozen. Once the
       lease has passed, nothing is sent to a client. The agent connects by a unix socket, and needs answers in any case.
-   2. mysqld waits for ever if the disk has no room for its binlog or relay log. It ends instead, and begins anew.
+   2. A write that mysqld cannot do without is repeated past the spill limit (refusals.c). mysqld would wait for ever if the
+      disk had no space for its binlog or relay log all the same. It ends instead, and restarts.
    3. The agent freezes a materializer for an image. That must not happen between a write and its note, so such calls
       are counted.
    4. At its start mysqld reads the first page of each table and undo log through stdio, whose own reads no wrapper sees.
@@ -23,6 +24,7 @@
 
 #include "gate.h"
 #include "lease.h"
+#include "refusals.h"
 
 /* --- rules 1 and 2 */
 
@@ -37,8 +39,7 @@ static int is_forbidden(int fd) {
 
 /* A temporary file has no name, and only its statement fails. */
 static ssize_t require_room(int fd, ssize_t done) {
-  struct stat info;
-  if (done < 0 && (errno == ENOSPC || errno == EDQUOT) && !fstat(fd, &info) && S_ISREG(info.st_mode) && info.st_nlink)
+  if (done < 0 && (errno == ENOSPC || errno == EDQUOT) && has_name(fd))
     end_server("borealis: the disk of the instance is full, so the server ends; see spec.instance.scratch\n");
   return done;
 }
@@ -55,9 +56,11 @@ SEND(writev, (int fd, const struct iovec *data, int count), (fd, data, count))
 
 ssize_t write(int fd, const void *data, size_t size) {
   NEXT(write);
-  ssize_t done = is_forbidden(fd) ? -1 : require_room(fd, next(fd, data, size));
+  if (is_forbidden(fd)) return -1;
+  ssize_t done = is_known_log(fd) ? INSIST(next(fd, data, size)) : next(fd, data, size);
+  if (done < 0 && errno == ENOSPC && is_refused_log(fd)) done = INSIST(next(fd, data, size));
   if (done > 0) announce_write(fd, (size_t)done);
-  return done;
+  return require_room(fd, done);
 }
 
 /* --- rule 3 */
@@ -66,21 +69,24 @@ static void count_writing(int step) {
   if (rules) __atomic_fetch_add(&rules->writing, (uint64_t)step, __ATOMIC_SEQ_CST);
 }
 
-#define COUNTED(type, name, parameters, arguments) \
+#define COUNTED(type, name, parameters, arguments, must_repeat) \
   type name parameters { \
     NEXT(name); \
     count_writing(1); \
     type result = next arguments; \
+    if (must_repeat) result = INSIST(next arguments); \
     count_writing(-1); \
     return result; \
   }
+#define IF_FATAL(error) ((error) == ENOSPC && !fails_only_statement(fd))
+#define ERROR (result < 0 ? errno : 0)
 
-COUNTED(ssize_t, pwrite64, (int fd, const void *data, size_t size, off64_t at), (fd, data, size, at))
-COUNTED(ssize_t, pwritev64, (int fd, const struct iovec *data, int count, off64_t at), (fd, data, count, at))
-COUNTED(int, fallocate64, (int fd, int mode, off64_t at, off64_t size), (fd, mode, at, size))
-COUNTED(int, posix_fallocate64, (int fd, off64_t at, off64_t size), (fd, at, size))
-COUNTED(int, ftruncate64, (int fd, off64_t size), (fd, size))
-COUNTED(int, unlink, (const char *path), (path))
+COUNTED(ssize_t, pwrite64, (int fd, const void *data, size_t size, off64_t at), (fd, data, size, at), IF_FATAL(ERROR))
+COUNTED(ssize_t, pwritev64, (int fd, const struct iovec *data, int count, off64_t at), (fd, data, count, at), IF_FATAL(ERROR))
+COUNTED(int, fallocate64, (int fd, int mode, off64_t at, off64_t size), (fd, mode, at, size), IF_FATAL(ERROR))
+COUNTED(int, posix_fallocate64, (int fd, off64_t at, off64_t size), (fd, at, size), IF_FATAL(result))
+COUNTED(int, ftruncate64, (int fd, off64_t size), (fd, size), 0)
+COUNTED(int, unlink, (const char *path), (path), 0)
 
 /* --- rule 4 */
 
@@ -105,12 +111,6 @@ FILE *fopen64(const char *path, const char *mode) {
 /* --- rule 5 */
 
 enum { SPINS = 4, SPIN_NS = 10000, NAP_NS = 100000 }; /* so many calls in a row, each so soon after the last, spin */
-
-static int64_t read_clock(void) {
-  struct timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
-  return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
-}
 
 int sched_yield(void) {
   NEXT(sched_yield);

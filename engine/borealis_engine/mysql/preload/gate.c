@@ -12,7 +12,6 @@
 #include <errno.h>
 #include <limits.h>
 #include <pthread.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -30,11 +29,8 @@ struct request {
 
 /* Return the number of a binlog's file, or 0 for any other file. Dots in the names of tables are encoded. */
 static uint64_t find_number(int fd) {
-  char link[32], path[PATH_MAX], *rest;
-  snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-  ssize_t size = readlink(link, path, sizeof path - 1);
-  if (size < 0) end_server("borealis: /proc does not say which file is synced, so the server ends\n");
-  path[size] = 0;
+  char path[PATH_MAX], *rest;
+  if (find_path(fd, path)) end_server("borealis: /proc does not say which file is synced, so the server ends\n");
   const char *name = strrchr(path, '/');
   if (!name || strncmp(name, BINLOG, strlen(BINLOG))) return 0;
   uint64_t number = strtoull(name + strlen(BINLOG), &rest, 10);

@@ -3,21 +3,38 @@
 
 #include <errno.h>
 #include <execinfo.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
+#include <time.h>
 #include <unistd.h>
 
 #define MAGIC "borealis-mysql-3" /* the layout of the table: change it with rules.py */
 
-enum { DEPTH = 24 }; /* of the stack that is searched */
+enum { DEPTH = 48 }; /* of the stack that is searched */
 
 struct rules *rules;
 
 __attribute__((constructor)) static void map_rules(void) {
   rules = map_table("BOREALIS_MYSQL_RULES", MAGIC);
   if (rules) __atomic_fetch_add(&rules->users, 1, __ATOMIC_RELAXED);
+}
+
+int64_t read_clock(void) {
+  struct timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
+int find_path(int fd, char path[PATH_MAX]) {
+  char link[32];
+  snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+  ssize_t size = readlink(link, path, PATH_MAX - 1);
+  if (size < 0) return -1;
+  path[size] = 0;
+  return 0;
 }
 
 int connect_agent(const char path[SOCKET_PATH_SIZE]) {
@@ -35,11 +52,13 @@ int connect_agent(const char path[SOCKET_PATH_SIZE]) {
 int is_called_by(const char *const *callers) {
   void *frames[DEPTH];
   Dl_info found;
-  for (int frame = backtrace(frames, DEPTH); frame--;)
+  int before = errno;
+  int is_found = 0;
+  for (int frame = 0, count = backtrace(frames, DEPTH); frame < count && !is_found; frame++)
     if (dladdr(frames[frame], &found) && found.dli_sname)
-      for (const char *const *caller = callers; *caller; caller++)
-        if (strstr(found.dli_sname, *caller)) return 1;
-  return 0;
+      for (const char *const *caller = callers; *caller; caller++) is_found |= strstr(found.dli_sname, *caller) != NULL;
+  errno = before;
+  return is_found;
 }
 
 /* No handler of mysqld runs, so no other thread answers a client. */

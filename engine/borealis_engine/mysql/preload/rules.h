@@ -4,6 +4,8 @@
 
 #include "preload.h"
 
+#include <limits.h>
+
 #define SOCKET_PATH_SIZE 108
 #define TEMPORARY "#tmp" /* in the data directory, which is mysqld's working directory */
 #define BINLOG "/binlog." /* in the path of each of its files */
@@ -18,6 +20,9 @@ struct rules {
 
 #pragma GCC visibility push(hidden)
 extern struct rules *rules; /* NULL in a server that never has clients: one that creates a database, or a trial */
+int64_t read_clock(void); /* in nanoseconds */
+/* Store the path of an open file. Return 0, or -1 if /proc does not say it. */
+int find_path(int fd, char path[PATH_MAX]);
 /* Return a connection to one of the agent's sockets, or -1. */
 int connect_agent(const char path[SOCKET_PATH_SIZE]);
 /* Return whether the name of a function on the stack contains one of the texts, which end with NULL. */

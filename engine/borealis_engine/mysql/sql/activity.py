@@ -15,7 +15,7 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.errors import ServerDied, StatementFailed
-from borealis_engine.mysql.formats.binlog import EVENT_HEAD
+from borealis_engine.mysql.formats.binlog import EVENT_HEAD, MAGIC
 from borealis_engine.mysql.sql.blockers import IS_CLIENT, kill
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.sql_engine.values import SessionCounts, SessionState
@@ -98,7 +98,9 @@ def measure_uncommitted(pid: int) -> int:
                 if not info.st_nlink and info.st_size > SMALL:
                     with open(entry.path, "rb") as file:
                         head = file.read(EVENT_HEAD.size)
-                    total += (
-                        info.st_size if len(head) == EVENT_HEAD.size and EVENT_HEAD.unpack(head)[1] == _BEGIN else 0
-                    )
+                    total += info.st_size if _begins_transaction(head) else 0
     return total
+
+
+def _begins_transaction(head: bytes) -> bool:
+    return len(head) == EVENT_HEAD.size and not head.startswith(MAGIC) and EVENT_HEAD.unpack(head)[1] == _BEGIN
