@@ -7,6 +7,8 @@ import pytest
 from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.images.cache import spilled_pages
 from borealis_engine.images.cache.eviction import Eviction
+from borealis_engine.images.lazy.page_admission import PageAdmission
+from borealis_engine.images.testing import ToyFiles
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
 from borealis_engine.testing.waiting import eventually
 
@@ -181,3 +183,28 @@ async def test_the_hand_passes_only_extents_that_have_pages_on_the_disk(cached, 
     await cached.evict()
     assert {number for file, number in visited if file is cached.file(NEW)} == {size // PAGE // EXTENT_PAGES - 1}
     assert cached.cache.usage.evicted_pages == 1
+
+
+async def test_pages_that_the_agent_reads_from_the_disk_stay_there(cached):
+    cached.cache.restrict_eviction(lambda path: range(PAGE + 1, 1030 * PAGE + 5) if path == NEW else None)
+    await cached.run(f"write({NEW!r}, 0, 8, 1040)", on_both=True)
+    await cached.evict()
+    on_disk = (cached.path / NEW).read_bytes()
+    assert [page for page in range(1040) if on_disk[page * PAGE]] == [0, 1, *range(1030, 1040)]
+    await cached.assert_complete()
+
+
+async def test_temporary_files_do_not_count_as_permanent(cached, monkeypatch):
+    await cached.run(f"write({NEW!r}, 0, 8, 100); write('sort.tmp', 0, 9, 300)")
+    await cached.evict()
+    assert cached.cache.usage.permanent is None
+    monkeypatch.setattr(ToyFiles, "rebases", False)
+    assert cached.cache.usage.permanent == cached.cache.usage.spilled // 4 > 0
+
+
+async def test_a_scan_of_spilled_pages_is_recognized_although_its_first_read_passes_the_disk(cached, monkeypatch):
+    monkeypatch.setattr(PageAdmission, "admits", lambda self: False)
+    await cached.run(f"write({NEW!r}, 0, 8, 512)")
+    await cached.evict()
+    await cached.run(f"for page in range(512): assert read({NEW!r}, page)[0] == 8")
+    assert cached.cache.usage.misses < 16
