@@ -3,12 +3,14 @@
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
 from borealis_engine.images.lazy.missing_pages import FOLDER
+
+NO_TIME: Final = -1  # in place of the time of a tracked file, which changes with each fetch and eviction
 
 
 class FileTimes(NamedTuple):
@@ -16,12 +18,12 @@ class FileTimes(NamedTuple):
 
     inode: int
     size: int
-    changed_ns: int  # 0 for a tracked file, whose time changes with each fetch and eviction
+    changed_ns: int
 
     @property
     def has_time(self) -> bool:
         """Return whether a write would change `changed_ns`, and nothing else would."""
-        return self.changed_ns != 0
+        return self.changed_ns != NO_TIME
 
     @classmethod
     def of(cls, info: os.stat_result) -> "FileTimes":
@@ -55,5 +57,5 @@ def find_files(data: Path, rules: FileRules, lazy: LazyFiles = COMPLETE) -> Imag
             else:
                 raise CaptureFailed(f"{data / path} is neither file nor directory, so no image can be made")
     if tracked := tracked | lazy.list_tracked():
-        files |= {path: times._replace(changed_ns=0) for path, times in files.items() if times.inode in tracked}
+        files |= {path: times._replace(changed_ns=NO_TIME) for path, times in files.items() if times.inode in tracked}
     return ImageFiles(directories=frozenset(directories), files=files)
