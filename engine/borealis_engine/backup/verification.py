@@ -7,6 +7,7 @@ forgets a failure nor verifies again. So is the beginning: a verification that k
 import asyncio
 import logging
 import time
+from collections import deque
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -16,17 +17,16 @@ from borealis_engine.backup.origin import BackupOrigin
 from borealis_engine.backup.store.errors import ObjectMissing
 from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.backup.store.survey import check_backups
-from borealis_engine.client.errors import ImageNotMade, OtherMajor
-from borealis_engine.client.log.log_until import LogUntil
+from borealis_engine.client.errors import OtherMajor
 from borealis_engine.contract.backup import BackupPlace, allow_for_verification, find_owner
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.schedule import last_due
 from borealis_engine.core.point import Point
 from borealis_engine.encryption.ring import KeyRing
-from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.images.starting_image import LaterImage, StartingImage
+from borealis_engine.images.image_reader import read_tree, visit_pages
+from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.sql_engine.engine import SqlEngine
-from borealis_engine.sql_engine.setup import InstanceSetup, ServerConfiguration
+from borealis_engine.sql_engine.setup import InstanceSetup
 
 log = logging.getLogger(__name__)
 VERIFICATION: Final = "verification"  # the name of the object in the store
@@ -99,7 +99,7 @@ class Verifier:
 
     async def _find_fault(self, seconds: float) -> str:
         """Return why the backup cannot be restored in time, or what is damaged in the result; empty if all is good."""
-        origin = _OwnBackup(self._place, self._secret, self._engine, self._setup, self._keys)
+        origin = _OwnBackup(self._place, self._secret, self._keys)
         step = "reading the backup"
 
         def tell(text: str) -> None:
@@ -110,8 +110,13 @@ class Verifier:
         try:
             async with (
                 limit,
-                restore_point(origin, self._engine, self._setup, keys=self._keys, stream=None, tell=tell, check=True),
+                restore_point(
+                    origin, self._engine, self._setup, keys=self._keys, stream=None, tell=tell, check=True
+                ) as restored,
             ):
+                if isinstance(restored.image, LaterImage) and restored.image.lazily:
+                    tell("reading all pages of the page image")
+                    await _read_all_pages(restored.image)
                 tell("reading the backups from before a rebuild")
                 return await self._check_earlier()
         except OtherMajor:
@@ -132,23 +137,15 @@ class Verifier:
 
 
 class _OwnBackup(BackupOrigin):
-    """The end of a cluster's own backup, if it fits on the disk beside the materializer's data directory."""
+    """The end of a cluster's own backup."""
 
     field = "spec.backup"
 
-    def __init__(
-        self, place: BackupPlace, secret: Path | None, engine: SqlEngine, setup: InstanceSetup, keys: KeyRing | None
-    ) -> None:
+    def __init__(self, place: BackupPlace, secret: Path | None, keys: KeyRing | None) -> None:
         super().__init__(Point(), place, secret, own=place.uid, keys=keys, encrypted=keys is not None)
-        self._engine, self._setup = engine, setup
 
-    async def choose_image(self, log: LogUntil) -> StartingImage:
-        image, disk = await super().choose_image(log), DiskSpace.of(self._setup.data)
-        size = (image.manifest.point.size if isinstance(image, LaterImage) else 0) + log.end - image.log_start
-        needed = size + disk.reserve(size, self._engine.working_space(self._setup, ServerConfiguration()))
-        if needed > disk.free:
-            raise ImageNotMade(
-                f"a second copy of the database needs {needed >> 20} MiB, and the materializer's disk has"
-                f" {disk.free >> 20} MiB left: raise spec.instance.scratch.size"
-            )
-        return image
+
+async def _read_all_pages(image: LaterImage) -> None:
+    """Read and unpack every page of an image. The server has read only some, if the disk does not hold them all."""
+    tree = await read_tree(image.manifest, image.read, image.keys)
+    await visit_pages(tree, image.read, lambda path, stretches: deque(stretches, maxlen=0), lambda pages: None)

@@ -12,7 +12,6 @@ from typing import Final, Self
 from borealis_engine.contract.names import ENV_DATA_DIR, ENV_DATA_LIMIT, ENV_DATA_SHARED, SMALLEST_DISK
 from borealis_engine.host.node_disk import NodeDisk
 
-LEAST: Final = 1 << 30  # bytes that a backtrack may take of a disk that is close to a threshold
 _SMALLEST_FILE_SYSTEM: Final = SMALLEST_DISK * 85 // 100  # the journal and the inodes take the rest of a volume
 _TOO_SMALL: Final = f"its disk is smaller than {SMALLEST_DISK >> 20} MiB: increase spec.instance.scratch.size"
 

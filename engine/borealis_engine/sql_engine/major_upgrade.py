@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Protocol
 
 from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.images.lazy.lazy_files import LazyFiles
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.server import Server
 
@@ -17,6 +18,7 @@ class Conversion:
     old: Path
     new: Path  # does not exist yet. Its parent does, and is the run's own
     environment: Mapping[str, str]  # with which each process starts that may touch the files of tables
+    files: LazyFiles  # reads the old files in this process, since they may lack pages
     alignment: int  # of the volume's log
     origin: Lsn  # where the volume's log begins
     epoch: Epoch  # of the branch

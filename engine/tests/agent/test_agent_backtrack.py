@@ -221,9 +221,9 @@ async def test_a_backtrack_never_happens_after_another_writer_has_served(pods: l
     assert await rows(writer) == served
 
 
-async def test_a_restoration_leaves_the_writer_half_of_its_room(monkeypatch: pytest.MonkeyPatch) -> None:
-    free = iter((100 << 20, 60 << 20, 40 << 20))
+async def test_a_restoration_ends_before_it_fills_the_writers_disk(monkeypatch: pytest.MonkeyPatch) -> None:
+    free = iter((900 << 20, 64 << 20, 32 << 20, 31 << 20))
     monkeypatch.setattr(DiskSpace, "of", lambda _: DiskSpace(size=1 << 30, free=next(free)))
-    with pytest.raises(ImageNotMade, match=r"more than 50 MiB .* enlarge spec\.instance\.scratch"):
+    with pytest.raises(ImageNotMade, match=r"less than 32 MiB .* enlarge spec\.instance\.scratch"):
         async with asyncio.timeout(DEADLINE_S), sparing_disk(Path()):
             await asyncio.Event().wait()

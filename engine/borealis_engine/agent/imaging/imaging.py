@@ -5,7 +5,6 @@ fails or dies on the way costs the work on one image, and the next one contains 
 """
 
 import asyncio
-import errno
 import logging
 import time
 from collections.abc import Callable, Mapping, Set
@@ -18,11 +17,13 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from borealis_engine.agent.counters import ImageCounters
 from borealis_engine.agent.imaging.image_comparison import ComparisonPolicy, ImageComparison
+from borealis_engine.agent.imaging.own_rebase import OwnRebase
 from borealis_engine.client.errors import BlobsLost, BlobUnavailable
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig, format_lsn
 from borealis_engine.core.messages import HeldImage, History, ImageList
 from borealis_engine.core.placement import largest_blob
 from borealis_engine.host.errors import CaptureFailed, DirectoryDamaged, DirectorySpent
+from borealis_engine.images.cache.rebase import Fence
 from borealis_engine.images.capture import Capture, Captured
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.image_choice import newest_usable
@@ -82,6 +83,7 @@ class CapturedImage:
 
     point: ImagePoint
     captured: Captured
+    fence: Fence | None  # None unless the directory is to be re-based onto the image
     paused: float  # seconds for which replay stood still
 
 
@@ -99,21 +101,23 @@ class Imaging:
         *,
         policy: ComparisonPolicy,
         history: Callable[[], History],
+        rebase: OwnRebase | None = None,
     ) -> None:
-        """`capture` is that of `directory`. `config` and `history` return those of the volume as they are now."""
+        """`capture` and `rebase` are those of `directory`. `config` and `history` return the volume's present ones."""
         self.newest: HeldImage | None = None  # the newest image that is known to be complete
         self.trouble = ""  # why the last attempt failed; empty once an image was captured
         self.saved = False  # the last image of this directory was published, and nothing is known to be wrong with it
-        self.overflowed = False  # the last capture failed because the disk was full
         image = directory.image
         self._database = image.manifest.point.size if isinstance(image, LaterImage) else 0  # bytes of the last image
         self._own = image.name  # the image that this directory came from, or the last that it has published
         self._lost = False  # the last publication failed, because storage nodes have lost blobs
-        self._early = False  # `early` of the last `make_if_due`
-        self._repeated_s = self._imaged_s = 0.0  # likewise, and its value at the last capture
+        self._repeated_s = self._imaged_s = (
+            0.0  # `repeated_s` of the last `make_if_due`, and its value at the last capture
+        )
         self._image, self._images, self._rate = image, images, rate
         self._config, self._history, self._counters = config, history, counters
         self._capture = capture
+        self._rebase = rebase
         self._stream = images.open_stream()
         self._comparison = ImageComparison(directory, images, policy)
         self._rest, self._rests = Rest(), False  # whether the log rests
@@ -132,17 +136,15 @@ class Imaging:
         """Return whether an image is being published."""
         return self._publishing is not None
 
-    async def make_if_due(
-        self, quiesced: Quiesced, replayed: Lsn, *, early: bool = False, repeated_s: float = 0.0
-    ) -> None:
-        """Capture an image if one is due, or with `early` as soon as possible. It is published in the background.
+    async def make_if_due(self, quiesced: Quiesced, replayed: Lsn, *, repeated_s: float = 0.0) -> None:
+        """Capture an image if one is due. It is published in the background.
 
         `repeated_s` is that of `ReplayProgress`.
 
         Raise ImageVoid if the volume can never accept the last image, DirectoryDamaged if a page has rotted here, and
         BlobUnavailable if a missing page cannot be read. Then the instance has to attach again.
         """
-        self._early, self._repeated_s = early, repeated_s
+        self._repeated_s = repeated_s
         self._rests = self._rest.observe(time.monotonic(), replayed)
         if self._publishing is not None:
             if self._publishing.done():
@@ -162,7 +164,6 @@ class Imaging:
             except (CaptureFailed, OSError, TimeoutError) as error:
                 self._counters.failed += 1
                 self._again_at = time.monotonic() + FAILED_S
-                self.overflowed = isinstance(error, OSError) and error.errno == errno.ENOSPC
                 self.trouble = f"no image could be made: {str(error) or 'replay does not stand still'}"
                 log.warning("%s", self.trouble)
 
@@ -192,25 +193,31 @@ class Imaging:
         if found is not None and found.redo >= self.redo:
             self.newest = found
 
-    async def aclose(self) -> None:
-        """Stop publishing, and wait until no thread reads the directory. A capture ends once that is deleted."""
+    async def stop_publishing(self) -> None:
+        """End all uploads and a re-base for good, before the directory is deleted."""
         if self._publishing is not None:
             self._publishing.cancel()
+            await asyncio.gather(self._publishing, return_exceptions=True)
         await self._stream.aclose()
-        tasks = filter(None, (self._publishing, self._working))
-        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def aclose(self) -> None:
+        """Stop publishing, and wait until no thread reads the directory. A capture ends once that is deleted."""
+        await self.stop_publishing()
+        if self._working is not None:
+            await asyncio.gather(self._working, return_exceptions=True)
 
     def _is_due(self, replayed: Lsn) -> bool:
         """Return whether there is enough log for an image. Less is enough once the log rests.
 
         An image that begins less than one alignment after the last one frees no log. Only slow replay is worth it.
         """
-        if self._repeated_s - self._imaged_s > max(self._config().replay_target, LONG_STATEMENT_S):
+        has_long_statements = self._repeated_s - self._imaged_s > max(self._config().replay_target, LONG_STATEMENT_S)
+        if has_long_statements or (self._rebase is not None and self._rebase.wants_image(log_rests=self._rests)):
             return replayed > self.redo + 1  # the replay of a logical log begins one byte before the image's end
         if has_many_epochs(self._history(), self.redo) and replayed > self._history()[-1].start:
             return True
         rate = self._rate.value if time.monotonic() < self._respite_until else self._find_cold_rate(replayed)
-        most = 0 if self._early else most_log(self._config(), rate)
+        most = most_log(self._config(), rate)
         if self._rests:
             most = min(most, self._rate.worthwhile_log)
         return replayed - self.redo > max(most, min(self._image.alignment, rate * LEAST_REPLAY_S))
@@ -228,9 +235,10 @@ class Imaging:
                 point = self._describe(still)
                 captured = await self._capture_checked(point)
                 self._database = parse_manifest(captured.manifest).point.size
-                image = CapturedImage(point=point, captured=captured, paused=time.monotonic() - began)
+                fence = await self._rebase.begin_fence() if self._rebase else None
+                image = CapturedImage(point=point, captured=captured, fence=fence, paused=time.monotonic() - began)
                 self._publishing, self.trouble = asyncio.create_task(self._publish(image)), ""
-                self.saved = self.overflowed = False
+                self.saved = False
                 self._imaged_s, self._respite_until = self._repeated_s, time.monotonic() + RESPITE * image.paused
         finally:
             self._rate.interrupt()
@@ -254,11 +262,10 @@ class Imaging:
         """Capture an image, and compare it with the directory if that is due.
 
         If they differ, a change was missed, perhaps in an earlier image already. The directory is what the server has
-        replayed, so another image is made, with all its pages. An early image may be the only one of its directory, so
-        it is always compared.
+        replayed, so another image is made, with all its pages.
         """
         captured = await self._capture_once(point)
-        if not (self._comparison.due or self._early) or not await self._differs(captured, whole=False):
+        if not self._comparison.due or not await self._differs(captured, whole=False):
             return captured
         self.saved = False
         self._capture = await self._in_thread(self._capture.renew)
@@ -320,6 +327,9 @@ class Imaging:
             point.replay_rate / MIB,
             extra={"image": name, "epoch": point.epoch, "lsn": format_lsn(point.end)},
         )
+        if self._rebase is not None and image.fence is not None:
+            manifest = await asyncio.to_thread(parse_manifest, image.captured.manifest)
+            await self._rebase.rebase(image.fence, name, manifest)
 
 
 def _epoch_at(history: History, end: Lsn) -> Epoch:

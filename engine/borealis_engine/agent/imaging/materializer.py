@@ -1,7 +1,7 @@
 """The materializer: a replica without clients that turns the log into images.
 
 Invariant: it owns nothing. It is never promoted, and whenever it dies, freezes or fails, another one goes on from the
-newest committed image. It needs no copy of the database: it starts without pages, as instances do (decision 052).
+newest committed image. It needs no copy of the database: its disk is a cache, as that of an instance (decision 052).
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from typing import Final, Protocol
 from borealis_engine.agent.attachment import OBSERVE_S, OTHER_VERSION_S, Attachment, InstanceIdentity
 from borealis_engine.agent.imaging.image_comparison import IN_PARTS, ComparisonPolicy
 from borealis_engine.agent.imaging.imaging import Imaging
-from borealis_engine.agent.imaging.materializer_disk import DiskUse, Remedy, decide_remedy, is_full
+from borealis_engine.agent.imaging.own_rebase import OwnRebase
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.supervisor import Supervisor
 from borealis_engine.client.errors import Cause
@@ -29,7 +29,7 @@ from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.core.leading.fault_detection import MemberHealth
 from borealis_engine.host.account import make_private
 from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.host.errors import DirectorySpent, DiskTooSmall, InstanceError, OtherVersion
+from borealis_engine.host.errors import DiskTooSmall, InstanceError, OtherVersion
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.lazy.page_filling import fill_pages, stays_sparse
@@ -90,8 +90,7 @@ class Materializer:
         self._rate = rate or ReplayRate()  # outlives each replica: the machine stays the same
         self._scratch: Path | None = None  # holds the notes of what the server writes, and new blobs
         self._imaging: Imaging | None = None  # None until the directory is extracted
-        self._began, self._free_at_start = 0.0, 0  # when the directory was extracted, and bytes free then
-        self._sparse = False  # the directory lacks pages, and does not get them in the background
+        self._began = 0.0  # when the directory was extracted
         self._disk_needed = 0  # bytes, if the disk is too small; outlives each replica, until an image is published
         self._failures, self._failure = 0, ""  # incarnations in a row that have failed, and why the last one did
 
@@ -137,7 +136,6 @@ class Materializer:
                 await attachment.attach(*await attachment.find_volume(), self._launch)
             except OtherVersion:
                 await attachment.pause(seconds=OTHER_VERSION_S)
-        self._sparse = replica.faults is not None and stays_sparse(replica.faults, self._members.config)
         async with aclosing(attachment.observe_replay(replica)) as reports:
             async for progress in reports:
                 self._measure_rate(replica, progress)
@@ -155,7 +153,7 @@ class Materializer:
             notes = await self._prepare_imaging(replica, files)
             await replica.start(environment=notes.environment, while_closed=self.attachment.while_closed)
         except InstanceError as error:
-            if isinstance(error, DiskTooSmall) or is_full(DiskSpace.of(self._setup.data)):
+            if isinstance(error, DiskTooSmall) or self.attachment.is_disk_full:
                 self._ask_for_disk()
             raise
 
@@ -175,7 +173,15 @@ class Materializer:
             lazy=files.lazy_files(),
             keys=self._members.keys,
         )
-        self._began, self._free_at_start = time.monotonic(), DiskSpace.of(files.path).free
+        self._began = time.monotonic()
+        rebase = None
+        if files.cache is not None:
+            rebase = OwnRebase(
+                files.cache,
+                self.attachment.images,
+                self.attachment.choice,
+                copies_on_write=lambda: self._members.config.copy_on_write,
+            )
         self._imaging = Imaging(
             files,
             capture,
@@ -185,6 +191,7 @@ class Materializer:
             self.attachment.counters.images,
             policy=self._policy,
             history=lambda: replica.records.history,
+            rebase=rebase,
         )
         return notes
 
@@ -195,18 +202,18 @@ class Materializer:
         if not state.fit and attachment.following.caught_up:
             await imaging.learn_newest()
             state.become(Role.MATERIALIZER, "", ready=True)
-            if replica.faults is not None and not self._sparse:
+            if replica.faults is not None and not stays_sparse(replica.faults, self._members.config):
                 fill = partial(fill_pages, history=lambda: replica.records.history, halt=replica.server.stop)
                 attachment.accompany(fill(replica.faults, attachment.choice))
         if state.fit and time.monotonic() - self._began > STEADY_S:
             self._failures = 0
-        early = self._check_disk(imaging) is not Remedy.NONE
+        if imaging.saved:
+            state.mark_served()
+            self._disk_needed = 0
         is_behind = time.monotonic() - self._began > BEHIND_S
-        if state.fit or early or is_behind or imaging.is_publishing:
+        if state.fit or is_behind or imaging.is_publishing:
             with expect_within(IMAGING, IMAGE_S):
-                await imaging.make_if_due(
-                    replica.server.quiesced, progress.replay, early=early, repeated_s=progress.repeated_s
-                )
+                await imaging.make_if_due(replica.server.quiesced, progress.replay, repeated_s=progress.repeated_s)
 
     def _measure_rate(self, replica: Replica, progress: ReplayProgress) -> None:
         """Note the work of replay. While pages are missing, only its CPU time counts.
@@ -218,39 +225,19 @@ class Materializer:
         backlog = 0 if replica.faults and replica.faults.left else max(0, replica.records.whole - replayed)
         self._rate.observe(ReplayWork(replayed=replayed, backlog=backlog, at=time.monotonic(), **asdict(effort)))
 
-    def _check_disk(self, imaging: Imaging) -> Remedy:
-        """Return what the disk needs. Raise DirectorySpent if that is a new directory."""
-        use = DiskUse(
-            disk=DiskSpace.of(self._setup.data),
-            free_at_start=self._free_at_start,
-            age_s=time.monotonic() - self._began,
-            sparse=self._sparse,
-            publishing=imaging.is_publishing,
-            saved=imaging.saved,
-            overflowed=imaging.overflowed,
-        )
-        if use.saved:
-            self._state.mark_served()
-            self._disk_needed = 0
-        remedy = decide_remedy(use)
-        if remedy in (Remedy.FREE_DISK, Remedy.RELEASE_IMAGE):
-            self._failures = 0
-            raise DirectorySpent(remedy.value)
-        if remedy is Remedy.LARGER_DISK:
-            self._ask_for_disk()
-        return remedy
-
     def _ask_for_disk(self) -> None:
         if not self._disk_needed:
-            log.warning("%s (spec.instance.scratch)", Remedy.LARGER_DISK.value)
+            log.warning("the disk is too small for the files that cannot be spilled (spec.instance.scratch)")
             self._disk_needed = 2 * DiskSpace.of(self._setup.data).size
             self._on_change()
 
     async def end(self, reason: str, cause: Cause) -> None:
         """Count a failure, stop the server, and delete the directory and the unpublished blobs."""
         replica = self.attachment.replica
-        if self._imaging is not None and not self._imaging.saved and is_full(DiskSpace.of(self._setup.data)):
-            self._ask_for_disk()
+        if self._imaging is not None:
+            await self._imaging.stop_publishing()
+            if cause is not Cause.STOPPED and self.attachment.is_disk_full:
+                self._ask_for_disk()
         if cause is not Cause.STOPPED and not (replica and replica.records.gone):  # as after a backtrack
             self._failures, self._failure = self._failures + 1, reason
         await self.attachment.halt(reason)

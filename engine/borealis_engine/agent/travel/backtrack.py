@@ -31,7 +31,8 @@ from borealis_engine.core.history import STRANDED
 from borealis_engine.core.messages import History
 from borealis_engine.core.point import Point
 from borealis_engine.host.directories import Trash
-from borealis_engine.host.disk_space import LEAST, DiskSpace
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.images.cache.space_limits import SpaceLimits
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -229,9 +230,9 @@ def _find_done(request: BacktrackRequest, history: History) -> BacktrackStatus |
 
 @asynccontextmanager
 async def sparing_disk(folder: Path) -> AsyncIterator[None]:
-    """End the block with ImageNotMade once half of the disk's free space is gone: a full disk kills the writer."""
+    """End the block with ImageNotMade if files that cannot be spilled fill the disk, since that kills the writer."""
     disk = DiskSpace.of(folder)
-    least = max(disk.free // 2, min(disk.kept, disk.free - LEAST))  # the kubelet evicts the pod even earlier
+    least = min(disk.free, SpaceLimits.of(disk).least) // 2  # the caches keep at least twice as much free
 
     async def watch() -> None:
         while DiskSpace.of(folder).free >= least:  # noqa: ASYNC110
@@ -246,8 +247,6 @@ async def sparing_disk(folder: Path) -> AsyncIterator[None]:
         if not limit.expired():
             raise
         remedy = "enlarge spec.instance.scratch, or clone the point instead"
-        raise ImageNotMade(
-            f"it needs more than {(disk.free - least) >> 20} MiB of the writer's disk: {remedy}"
-        ) from error
+        raise ImageNotMade(f"it has left less than {least >> 20} MiB of the writer's disk free: {remedy}") from error
     finally:
         watching.cancel()

@@ -33,6 +33,8 @@ from borealis_engine.host.account import make_private
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import CommandFailed, InstanceError, PromotionFailed, ServerDied, StatementFailed
 from borealis_engine.images.capture import Capture, Captured
+from borealis_engine.images.data_directory import fits
+from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.replay_rate import ASSUMED
 from borealis_engine.images.spool import SendBlob, discard_blob
 from borealis_engine.images.starting_image import LaterImage, StartingImage
@@ -264,16 +266,17 @@ async def _lay_out(
     replica: Replica, scratch: Path, keys: KeyRing | None, *, shares_blobs: bool
 ) -> tuple[Capture, Mapping[str, str]]:
     """Create the directory. Return what makes images of it, and the server's environment for that."""
-    if not shares_blobs or not isinstance(replica.image, LaterImage):
-        files = await replica.lay_out()
-        return Capture(files.path, scratch / "spool", files.rules, lazy=files.lazy_files(), keys=keys), {}
-    files, notes = await replica.lay_out(), WriteNotes(scratch / "notes")
+    image = replica.image
+    if isinstance(image, LaterImage) and not fits(image, replica.setup.data, replica.server.working_space):
+        image.lazily = is_available()  # also if all its pages are to be copied
+    files = await replica.lay_out()
+    notes = WriteNotes(scratch / "notes")
     capture = await asyncio.to_thread(
         Capture,
         files.path,
         scratch / "spool",
         files.rules,
-        base=files.tree,
+        base=files.tree if shares_blobs else None,
         notes=notes,
         lazy=files.lazy_files(),
         keys=keys,

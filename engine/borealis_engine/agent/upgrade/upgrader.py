@@ -46,6 +46,7 @@ log = logging.getLogger(__name__)
 ATTEMPTS: Final = 3  # of one process
 # A cut-over is given up after this many seconds, and so many times those of its rehearsal
 SWITCH_S, SWITCH_FACTOR = 90.0, 4
+NEW_DIRECTORY: Final = 64 << 20  # bytes of an empty database, which is written without waiting for the cache
 NO_ROOM: Final = (
     "the storage nodes have no room for the new page image: raise spec.storage.maxSize, or enlarge the claims"
 )
@@ -175,10 +176,14 @@ class Upgrader:
         stack.push_async_callback(asyncio.to_thread, shutil.rmtree, work, ignore_errors=True)
         make_private(work, setup.account)
         replica = recovered.replica
+        assert replica.directory is not None
+        if replica.cache is not None:
+            await replica.cache.make_space(NEW_DIRECTORY)
         conversion = Conversion(
             old=replica.data,
             new=work / "data",
             environment=recovered.environment,
+            files=replica.directory.lazy_files(),
             alignment=replica.image.alignment,
             origin=replica.records.history[0].start,
             epoch=epoch,

@@ -68,7 +68,7 @@ async def run_pg_upgrade(
         )
     work = conversion.new.parent
     _open_old(conversion.old, settings, account)
-    await asyncio.to_thread(_restore_unlogged_sequences, conversion.old)
+    await asyncio.to_thread(_restore_unlogged_sequences, conversion, account)
     directory.put_file(conversion.new / "postgresql.conf", render_settings(settings).encode(), account)
     command = [
         *(program, "--link", "--no-sync", "--retain", "--username", SUPERUSER, "--socketdir", str(sockets)),
@@ -112,15 +112,20 @@ def _open_old(data: Path, settings: Mapping[str, str], account: Account | None) 
     directory.put_file(data / "postgresql.auto.conf", render_settings(shared).encode(), account)
 
 
-def _restore_unlogged_sequences(data: Path) -> None:
+def _restore_unlogged_sequences(conversion: Conversion, account: Account | None) -> None:
     """Copy the init fork of each unlogged sequence whose page is empty, which pg_dump could not read. This blocks.
 
     Replay leaves a new init fork in the buffers, so the promotion has copied zeros. The shutdown has written it.
+    Both pages may be evicted, and this process lacks the preloaded library. So the file is replaced by a new one.
     """
-    for init in data.glob("base/*/*_init"):
+
+    def read_page(path: Path) -> bytes:
+        return b"".join(page for _, page in conversion.files.read(path, 0, 1))
+
+    for init in conversion.old.glob("base/*/*_init"):
         main = init.with_name(init.name.removesuffix("_init"))
-        if init.stat().st_size == PAGE and main.exists() and main.stat().st_size == PAGE and not any(main.read_bytes()):
-            main.write_bytes(init.read_bytes())
+        if init.stat().st_size == PAGE and main.exists() and main.stat().st_size == PAGE and not any(read_page(main)):
+            directory.put_file(main, read_page(init), account)
 
 
 def explain_failure(output: str, new: Path) -> str:

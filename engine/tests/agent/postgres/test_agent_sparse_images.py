@@ -8,7 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from borealis_engine.agent.imaging.materializer_disk import Remedy
 from borealis_engine.contract import names
 from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.status import DatabaseSpec, Role
@@ -87,6 +86,10 @@ async def make_base(writer: Agent, maker: Agent) -> None:
     await maker.kill()
 
 
+async def measure_newest_image(writer: Agent) -> int:
+    return [image.size for image in (await writer.nodes.status(0)).images if image.complete][-1]
+
+
 async def require_same(writer: Agent, reader: Agent, *tables: str, spec: DatabaseSpec = SPEC) -> None:
     await reader.ready(Role.READER)
     for table in tables:
@@ -102,6 +105,7 @@ async def test_the_images_of_a_sparse_materializer_have_no_holes(pods: list[Agen
     tables = ("cold", "changed", "shortened", "emptied", "grown")
     await write(writer, NOISE.format("front"), *(WIDE.format(name, 1100) for name in tables), NOISE.format("back"))
     await make_base(writer, first)
+    base = (await writer.nodes.status(0)).images[-1].name
     writer.nodes.config = replace(writer.nodes.config, copy_on_write=True, revision=writer.nodes.config.revision + 1)
     await maker.start(COMPARE)
     await maker.ready(Role.MATERIALIZER)
@@ -120,12 +124,14 @@ async def test_the_images_of_a_sparse_materializer_have_no_holes(pods: list[Agen
     await reader.start()
     await require_same(writer, reader, *tables)
     await require_same(writer, reader, "copied", spec=replace(SPEC, database_name="copy"))
-    assert (await maker.status()).missing_pages < 1100
+    assert (await maker.status()).missing_pages >= 1100, "the pages have moved from blob to blob"
+    listed = await writer.nodes.shows(0, lambda status: all(image.name != base for image in status.images))
+    assert listed.images, "the materializer has re-based, so the volume has dropped its first image"
     assert maker.log().count(DIFFERS) == 1
 
 
 async def test_a_materializer_makes_do_with_the_disk_that_it_has(pods: list[Agent]) -> None:
-    """It begins anew on a small one, asks for more if that cannot help, and fills a large one."""
+    """It asks for more if it cannot start, evicts pages from a small one, and fills a large one."""
     writer, first, maker, reader = pods
     await write(writer, WIDE.format("t", 24_000))  # 188 MiB
     await make_base(writer, first)
@@ -133,17 +139,14 @@ async def test_a_materializer_makes_do_with_the_disk_that_it_has(pods: list[Agen
         await maker.start()
         await maker.until(lambda status: status.disk_needed == 16 << 20)
         await maker.kill()
-    # No image is due by its log
-    writer.nodes.config = replace(writer.nodes.config, replay_target=1000.0, revision=writer.nodes.config.revision + 1)
     with small_disk(maker, 180):
         await maker.start(COMPARE)
         base = (await maker.ready(Role.MATERIALIZER)).attached_lsn
-        await write(writer, "update t set s = repeat('y', 900) where i <= 10500")  # more than half of the room
-        status = await maker.until(lambda status: status.ready and status.attached_lsn > base)
-        assert (status.disk_needed, status.missing_pages > 0) == (0, True)
-        assert Remedy.FREE_DISK.value in maker.log()
-        await ask(writer, SPEC, "vacuum t", "select")  # changes every page without a checkpoint
-        await maker.until(lambda status: status.disk_needed == 360 << 20)
+        await write(writer, "update t set s = repeat('y', 900) where i <= 10500", "vacuum t")  # changes every page
+        await maker.make_image(writer, SPEC)
+        status = await maker.status()
+        assert (status.attached_lsn, status.disk_needed, status.missing_pages > 0) == (base, 0, True)
+        assert DIFFERS not in maker.log()
         await maker.kill()
     await first.start()
     await reader.start()
@@ -151,16 +154,18 @@ async def test_a_materializer_makes_do_with_the_disk_that_it_has(pods: list[Agen
     await first.until(lambda status: status.ready and not status.missing_pages)
 
 
-async def test_a_blob_stays_half_empty_if_its_pages_do_not_fit_the_disk(pods: list[Agent]) -> None:
+async def test_a_half_empty_blob_is_compacted_although_its_pages_do_not_fit_the_disk(pods: list[Agent]) -> None:
     writer, first, maker = pods[:3]
     await write(writer, NOISE.format("front"), WIDE.format("cold", 24_000), NOISE.format("back"))
     await make_base(writer, first)
     with small_disk(maker, 150):
         await maker.start(COMPARE)
         await maker.ready(Role.MATERIALIZER)
+        before = await measure_newest_image(writer)
         await write(writer, "drop table front, back")
-        for _ in range(2):  # the second image would tidy
+        for _ in range(2):  # the second image tidies
             await maker.make_image(writer, SPEC)
+        assert await measure_newest_image(writer) < before - (14 << 20)  # all but the fillers' share of both tables
         assert "No space left" not in maker.log()
         await maker.kill()
 

@@ -1,0 +1,169 @@
+"""Each maker of page images works on a disk that is much smaller than the database and than the changes."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from borealis_engine.contract import names
+from borealis_engine.contract.status import BacktrackStage, ResyncRequest, Role
+from borealis_engine.contract.volume import Lsn, Pin
+from borealis_engine.images.lazy.missing_pages import is_available
+from borealis_engine.proto.pages import PAGE
+from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_lsn
+from borealis_engine.testing.clones import RestoredNodes, revise
+from borealis_engine.testing.waiting import eventually
+
+from ..sources import NEW, SPEC, Backup, running
+from ..unreplayable import resync
+from .test_agent_sparse_images import COMPARE, DIFFERS, NOISE, WIDE, small_disk, write
+
+pytestmark = [
+    pytest.mark.postgres,
+    pytest.mark.engine("postgresql"),
+    pytest.mark.skipif(not is_available(), reason="the preloaded library is not built here"),
+    pytest.mark.usefixtures("hurried"),
+    pytest.mark.long,
+]
+DISK = 192  # MiB
+PAGES = 3 * (DISK << 20) // PAGE
+NOISES = [f"noise{number}" for number in range(5)]  # more than the spool holds
+LOAD = (WIDE.format("wide", PAGES), *map(NOISE.format, NOISES))
+CONTENT = " union all ".join(
+    f"select '{table}', count(*), sum(hashtext(ctid::text || t::text)) from {table} t" for table in ("wide", *NOISES)
+)
+NO_SPACE = "No space left"
+
+
+@pytest.fixture
+async def pods(folder: Path) -> AsyncIterator[list[Agent]]:
+    """Return two instances and a materializer of an encrypted volume. None is started. No log makes images due."""
+    nodes = StorageNodes(folder, lease_s=10.0).encrypt()
+    nodes.config = replace(nodes.config, replay_target=1000.0)
+    made = [Agent(nodes, folder, 0), Agent(nodes, folder, 1), Agent(nodes, folder, 2, program="materializer")]
+    async with nodes:
+        try:
+            yield made
+        finally:
+            await asyncio.gather(*(agent.kill() for agent in made))
+
+
+async def lead(writer):
+    await writer.start()
+    await writer.lead(SPEC)
+
+
+async def read_content(agent, spec=SPEC):
+    return sorted(await ask(agent, spec, CONTENT))
+
+
+async def read_on_new_reader(reader):
+    await reader.kill()
+    await reader.start()
+    await reader.ready(Role.READER)
+    return await read_content(reader)
+
+
+async def await_rebase(maker, writer):
+    """Wait until the materializer has replayed all commits, and has freed its private blobs by an image."""
+    end = (await writer.status()).durable_lsn
+    return await maker.until(lambda s: s.replay_lsn >= end and s.image_lsn and s.cache and not s.cache.spilled)
+
+
+async def test_the_materializer_spills_and_rebases_without_a_restart(pods):
+    writer, reader, maker = pods
+    await lead(writer)
+    with small_disk(maker, DISK):
+        await maker.start(COMPARE)
+        await maker.ready(Role.MATERIALIZER)
+        await write(writer, *LOAD, spec=SPEC)
+        first = await await_rebase(maker, writer)
+        assert first.cache.spilled_pages > PAGES // 2
+        [old] = [image.name for image in (await writer.nodes.status(0)).images if image.redo_lsn == first.image_lsn][
+            -1:
+        ]
+        await write(writer, "update wide set i = -i", "vacuum wide", spec=SPEC)  # each page again, now above an image
+        second = await await_rebase(maker, writer)
+        assert second.cache.spilled_pages > first.cache.spilled_pages + PAGES // 2
+        await writer.nodes.shows(0, lambda status: old not in {image.name for image in status.images})
+        assert (second.disk_needed, maker.log().count("attached in")) == (0, 1)
+        assert "images_compared_total 0" not in (await maker.probe("/metrics"))[1]
+        assert DIFFERS not in maker.log()
+        assert NO_SPACE not in maker.log()
+        await maker.kill()
+    assert await read_on_new_reader(reader) == await read_content(writer)
+    assert (await reader.status()).attached_lsn > first.image_lsn
+
+
+async def test_a_backtrack_replays_more_than_the_writers_disk_holds(pods):
+    writer, reader, _ = pods
+    await revise(writer.nodes, pins=(Pin(name="window", lsn=Lsn(0)),))
+    with small_disk(writer, DISK):
+        await lead(writer)
+        await ask(writer, SPEC, *LOAD)
+        expected, point = await read_content(writer), await read_lsn(writer, SPEC)
+        await ask(writer, SPEC, "drop table noise0", "delete from wide where i < 100")
+        answer = await writer.backtrack("back", point)
+        assert answer.stage is BacktrackStage.DONE, answer.message
+        assert NO_SPACE not in writer.log()
+        assert await read_on_new_reader(reader) == expected
+        await writer.kill()
+
+
+@pytest.mark.parametrize("killed_at", ["", "its files are kept", "elected for backtrack"])
+async def test_a_writer_with_spilled_pages_resynchronizes_its_replicas(pods, killed_at):
+    writer, reader, _ = pods
+    with small_disk(writer, DISK):
+        await lead(writer)
+        await ask(writer, SPEC, *LOAD)
+        expected = await read_content(writer)
+        status = await writer.until(lambda status: status.cache and status.cache.spilled)
+        if killed_at:
+            assert await writer.post(names.RESYNC, ResyncRequest(lsn=status.durable_lsn).to_json()) == 202
+            await eventually(lambda: killed_at in writer.log(), writer.log, seconds=DEADLINE_S, every=0.01)
+            await writer.kill()
+            await writer.start()
+            await writer.until(lambda _: True)
+            await writer.take_over()
+            assert "of the last process is resumed" in writer.log()
+        else:
+            await resync(writer, status.durable_lsn)
+        assert "is interrupted" not in writer.log()
+        assert await read_on_new_reader(reader) == expected
+        assert (await reader.status()).attached_lsn >= status.durable_lsn, "it starts from the writer's image"
+        await writer.kill()
+
+
+async def test_a_backup_is_verified_and_restored_on_small_disks(folder):
+    """An encrypted volume cannot borrow plain blobs, so its first image has every page."""
+    nodes = StorageNodes(folder, lease_s=10.0)
+    backup = Backup(nodes, folder)
+    async with running(nodes) as writer:
+        with small_disk(backup.maker, DISK):
+            try:
+                await writer.lead(SPEC)
+                await write(writer, *LOAD, "create index on wide (i)", spec=SPEC)
+                await backup.start(hasty=True)
+                imaged = (await await_rebase(backup.maker, writer)).image_lsn
+                await eventually(lambda: "copied image" in backup.maker.log(), backup.maker.log, seconds=DEADLINE_S)
+                await ask(writer, SPEC, "update wide set s = '' where i % 2 = 0")
+                expected = await read_content(writer)
+                await backup.reaches_now()
+                await backup.start(verify_schedule="0 0 29 2 *")
+                verified = await backup.shows(lambda status: status.verified_at > 0)
+                assert (verified.fault, imaged > 0) == ("", True)
+            finally:
+                await backup.maker.kill()
+    restored = RestoredNodes(folder / "restored", backup.place, "latest").encrypt()
+    agent = Agent(restored, restored.directory, 0)
+    async with restored:
+        with small_disk(agent, DISK):
+            try:
+                await agent.start()
+                await agent.lead(NEW)
+                assert await read_content(agent, NEW) == expected
+                assert NO_SPACE not in agent.log()
+            finally:
+                await agent.kill()
