@@ -8,6 +8,7 @@ import asyncio
 import logging
 import time
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -23,7 +24,7 @@ from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.schedule import last_due
 from borealis_engine.core.point import Point
 from borealis_engine.encryption.ring import KeyRing
-from borealis_engine.images.image_reader import read_tree, visit_pages
+from borealis_engine.images.image_reader import Stretch, read_tree, visit_pages
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
@@ -147,5 +148,9 @@ class _OwnBackup(BackupOrigin):
 
 async def _read_all_pages(image: LaterImage) -> None:
     """Read and unpack every page of an image. The server has read only some, if the disk does not hold them all."""
+
+    def unpack(path: str, stretches: Iterable[Stretch]) -> None:
+        deque(stretches, maxlen=0)  # the iterator decrypts and decompresses
+
     tree = await read_tree(image.manifest, image.read, image.keys)
-    await visit_pages(tree, image.read, lambda path, stretches: deque(stretches, maxlen=0), lambda pages: None)
+    await visit_pages(tree, image.read, unpack, lambda pages: None)
