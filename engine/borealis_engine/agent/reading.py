@@ -9,6 +9,7 @@ from typing import Final
 
 from borealis_engine.agent.attachment import OBSERVE_S, Attachment
 from borealis_engine.agent.load.sampler import sample_sessions
+from borealis_engine.agent.rebasing import Rebasing, request_images
 from borealis_engine.agent.replica import Replica
 from borealis_engine.client.members import Members
 from borealis_engine.contract.status import Role
@@ -28,6 +29,8 @@ def start_replica_tasks(
     attachment.accompany(sample_sessions(engine, server, counters.load))
     if faults is None:
         return
+    if (cache := replica.cache) is not None and (fence := server.fence) is not None:
+        attachment.accompany(Rebasing(replica, cache, fence, attachment.choice).run(), request_images(cache, fence))
 
     async def warm() -> None:
         if active is not None:

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.client.images import ALL, BlobHost, repeat
-from borealis_engine.contract.volume import WRITE_QUORUM, MemberId, format_lsn
+from borealis_engine.contract.volume import WRITE_QUORUM, Lsn, MemberId, format_lsn
 from borealis_engine.core.attachable import by_age, find_attachable
 from borealis_engine.core.history import branch_start, leads_to_end
 from borealis_engine.core.messages import HeldImage, History, ImageList
@@ -73,17 +73,7 @@ class ImageChoice:
             self._needs_log = True
             self._pin(partial(self._images.list_images, using=held.manifest))
             try:
-                manifest = await asyncio.to_thread(parse_manifest, await self._images.read_blob(held.manifest))
-                if keys is not None and manifest.encryption is None:
-                    raise ManifestMalformed(NOT_ENCRYPTED)
-                self._image = LaterImage(
-                    held.manifest,
-                    manifest,
-                    self._images.read,
-                    lazily=self._lazily,
-                    keys=keys,
-                    locate=self._images.locate,
-                )
+                self._image = await self._open(held)
                 return self._image
             except (BlobUnavailable, ManifestMalformed) as error:
                 log.warning("image %s at %s cannot be used: %s", held.manifest[:12], format_lsn(held.end), error)
@@ -97,6 +87,23 @@ class ImageChoice:
         if keys is not None and not image.head.description.key_id:
             raise AttachFailed(f"image 0 cannot be used: {NOT_ENCRYPTED}")
         return InitialImage(image, keys)
+
+    async def open_newest(self, history: History, *, earliest: Lsn) -> LaterImage | None:
+        """Return the newest image of this history, unless it begins before `earliest`. It is not pinned.
+
+        Raise BlobUnavailable or ManifestMalformed if it cannot be read.
+        """
+        held = newest_usable((await self._images.list_images(enough=WRITE_QUORUM)).values(), history)
+        return await self._open(held) if held is not None and held.redo >= earliest else None
+
+    async def _open(self, held: HeldImage) -> LaterImage:
+        images = self._images
+        manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(held.manifest))
+        if images.keys is not None and manifest.encryption is None:
+            raise ManifestMalformed(NOT_ENCRYPTED)
+        return LaterImage(
+            held.manifest, manifest, images.read, lazily=self._lazily, keys=images.keys, locate=images.locate
+        )
 
     async def is_replaced(self, history: History) -> bool:
         """Return whether an instance that attaches now would choose a newer image."""

@@ -75,6 +75,9 @@ class MemoryImages:
             raise BlobUnavailable(f"blob {piece.blob} is not here")
         return data
 
+    def locate(self, blob: str) -> None:
+        """Return no storage node, so that Python fetches all pages."""
+
     async def read_blob(self, name: str) -> bytes:
         """Return a whole blob."""
         if name not in self.blobs:

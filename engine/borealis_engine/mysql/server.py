@@ -89,6 +89,7 @@ class MysqlServer:
     ) -> None:
         self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
         self.working_space = settings.measure_working_space(setup.place, configuration)
+        self.fence = None  # each mysqld lays its pages out differently
         self.damage = DamageReports()
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
         self.replay_failure = ""  # mysqld outlives a transaction that fails

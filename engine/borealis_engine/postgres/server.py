@@ -32,6 +32,7 @@ from borealis_engine.postgres.configuration_file import ConfigurationFile
 from borealis_engine.postgres.damage import find_invalid_pages
 from borealis_engine.postgres.extensions.descriptions import find_installation
 from borealis_engine.postgres.extensions.parameters import list_replay_libraries
+from borealis_engine.postgres.fence import PostgresFence
 from borealis_engine.postgres.hba import report_plaintext
 from borealis_engine.postgres.limits import INSUFFICIENT, Limits
 from borealis_engine.postgres.log.feed import FeedServer
@@ -92,6 +93,7 @@ class PostgresServer:
         first = PostgresConfiguration(place=setup.place).with_choices(configuration)
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)
         self.slots = Slots(self.sql_address, lambda: self.file.current)
+        self.fence = PostgresFence(self.sql_address)
         self.stale_plan = asyncio.Event()
         self.replay_failure, self._limits = "", Limits(data)
         self.crash_report = ""
@@ -273,7 +275,8 @@ class PostgresServer:
         is_imaging = self.file.current.purpose is Purpose.IMAGES
         async with aclosing(observe_replay(self.sql_address, self.feed, measure=is_imaging)) as looks:
             async for seen in looks:
-                yield replace(seen, repeated_s=self._limits.measure_lowering(seen.epoch)) if is_imaging else seen
+                lowered_s = self._limits.measure_lowering(seen.epoch) if is_imaging else 0.0
+                yield replace(seen, repeated_s=seen.repeated_s + lowered_s)
 
     def chores(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
         """Return the tasks that pass hot standby feedback on, and that put a renewed certificate into force."""

@@ -20,6 +20,7 @@ from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.process import ServerProcess
 from borealis_engine.images.still_point import StillPoint
 from borealis_engine.sql_engine.damage import DamageReports
+from borealis_engine.sql_engine.fence import PageFence
 from borealis_engine.sql_engine.promotion import Promotion
 from borealis_engine.sql_engine.setup import ServerConfiguration
 from borealis_engine.sql_engine.values import (
@@ -63,6 +64,10 @@ class Server(Protocol):
     @property
     def working_space(self) -> int:
         """What `SqlEngine.working_space` is for this server now."""
+
+    @property
+    def fence(self) -> PageFence | None:
+        """What re-basing needs; None if replay's pages can never replace those of a running server."""
 
     @property
     def stale_plan(self) -> asyncio.Event:

@@ -6,23 +6,27 @@ from typing import Final
 
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.errors import SessionLost
+from borealis_engine.postgres.fence import is_image_requested
 from borealis_engine.postgres.log.feed import FeedServer
 from borealis_engine.postgres.log.restartpoint import measure_replay
 from borealis_engine.postgres.sql.session import POLL_S, SqlAddress, read_recovery, rows, session, sql_errors
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.values import ReplayProgress, Wait
 
+REQUESTED_S: Final = 86400.0  # `ReplayProgress.repeated_s` of a request, so that an image is due at once
 _WAIT: Final = "select wait_event_type, wait_event from pg_stat_get_activity(null) where backend_type = 'startup'"
 
 
 async def observe_replay(
     sql_address: SqlAddress, feed: FeedServer, *, measure: bool
 ) -> AsyncGenerator[ReplayProgress, None]:
-    """Yield the present progress whenever it is asked for. With `measure`, it includes the work of replay.
+    """Yield the present progress whenever it is asked for.
 
-    Replay may cancel any session of a standby, so a lost one is opened again.
+    With `measure`, it includes the work of replay, and makes an image due while the writer asks for one. Replay may
+    cancel any session of a standby, so a lost one is opened again.
     """
     before = Lsn(0)
+    requested_s = 0.0
     backoff = Backoff(POLL_S)
     while True:
         with sql_errors(), suppress(SessionLost):
@@ -31,6 +35,8 @@ async def observe_replay(
                     seen = await read_recovery(connection)
                     waits = await rows(connection, _WAIT) if before == seen.replay < feed.records.durable else []
                     effort, before = await measure_replay(connection) if measure else None, seen.replay
+                    if measure and await is_image_requested(connection):
+                        requested_s += REQUESTED_S
                     backoff.reset()
                     yield ReplayProgress(
                         receive=seen.receive,
@@ -39,6 +45,7 @@ async def observe_replay(
                         connected=feed.connected,
                         wait=parse_wait(*waits[0]) if waits else Wait.OTHER,
                         effort=effort,
+                        repeated_s=requested_s,
                     )
         await backoff.wait()
 

@@ -20,10 +20,12 @@ class Subject(StrEnum):
     OWNING = "pg_auth_members"  # `declared.records`
     FORMER_OWNER = "pg_shdepend"  # `declared.records`
     FILLER = "pg_locks"  # `wraparound`
+    IMAGE = "pg_stat_archiver"  # `fence`
 
 
-# An upgrade rewrites the first two, and does not need the last
-CARRIED: Final = tuple(kind for kind in Subject if kind not in (Subject.SLOT, Subject.UPGRADE, Subject.FILLER))
+# An upgrade rewrites the first two, and does not need the others
+_NOT_CARRIED: Final = (Subject.SLOT, Subject.UPGRADE, Subject.FILLER, Subject.IMAGE)
+CARRIED: Final = tuple(kind for kind in Subject if kind not in _NOT_CARRIED)
 _SAME: Final = "classoid = %(kind)s::regclass and objoid = %(role)s and provider = %(key)s"
 _PUT: Final = f"""
     with old as (update pg_shseclabel set label = %(value)s where {_SAME} returning 1)
