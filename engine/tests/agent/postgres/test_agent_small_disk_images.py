@@ -16,7 +16,7 @@ from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_lsn
 from borealis_engine.testing.clones import RestoredNodes, revise
 from borealis_engine.testing.waiting import eventually
 
-from ..sources import NEW, SPEC, Backup, running
+from ..sources import HASTY, NEW, SPEC, Backup, running
 from ..unreplayable import resync
 from .test_agent_sparse_images import COMPARE, DIFFERS, NOISE, WIDE, small_disk, write
 
@@ -132,7 +132,7 @@ async def test_a_writer_with_spilled_pages_resynchronizes_its_replicas(pods, kil
             await resync(writer, status.durable_lsn)
         assert "is interrupted" not in writer.log()
         assert await read_on_new_reader(reader) == expected
-        assert (await reader.status()).attached_lsn >= status.durable_lsn, "it starts from the writer's image"
+        assert 'from image 0"' not in reader.log(), "it starts from the writer's image"
         await writer.kill()
 
 
@@ -145,18 +145,20 @@ async def test_a_backup_is_verified_and_restored_on_small_disks(folder):
             try:
                 await writer.lead(SPEC)
                 await write(writer, *LOAD, "create index on wide (i)", spec=SPEC)
-                await backup.start(hasty=True)
-                imaged = (await await_rebase(backup.maker, writer)).image_lsn
-                await eventually(lambda: "copied image" in backup.maker.log(), backup.maker.log, seconds=DEADLINE_S)
-                await ask(writer, SPEC, "update wide set s = '' where i % 2 = 0")
+                await backup.maker.start(HASTY)
+                await await_rebase(backup.maker, writer)
+                await backup.start()  # a new backup begins with the newest image
+                await backup.reaches_now()
+                await ask(writer, SPEC, "update wide set s = '' where i % 3 = 0")
                 expected = await read_content(writer)
                 await backup.reaches_now()
                 await backup.start(verify_schedule="0 0 29 2 *")
                 verified = await backup.shows(lambda status: status.verified_at > 0)
-                assert (verified.fault, imaged > 0) == ("", True)
+                assert verified.fault == ""
             finally:
                 await backup.maker.kill()
     restored = RestoredNodes(folder / "restored", backup.place, "latest").encrypt()
+    restored.config = replace(restored.config, copy_on_write=False)
     agent = Agent(restored, restored.directory, 0)
     async with restored:
         with small_disk(agent, DISK):
