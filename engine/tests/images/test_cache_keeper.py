@@ -138,3 +138,18 @@ async def test_no_page_goes_while_no_process_has_loaded_the_library(cached):
     with pytest.raises(OSError, match="fill the disk"):
         await cached.cache.make_space(MIB)
     assert cached.cache.usage.evicted_pages == 0
+
+
+async def test_the_pages_of_an_idle_server_make_way_for_a_second_one_on_its_disk(cached, tmp_path, monkeypatch):
+    """A backtrack and the verification of a backup run such a server."""
+    monkeypatch.setattr(cache_keeper, "REST_S", 3600.0)
+    monkeypatch.setattr(cache_keeper, "WATCH_S", 3600.0)
+    await cached.run(FILL + f"fill(opened('tables/new'), {DISK})")
+    for folder in (tmp_path / "second", cached.path.with_name("second")):
+        folder.mkdir()
+    second = await lay_out(tmp_path / "second", on=cached.path.with_name("second"))
+    (second.path / "journal").mkdir()
+    async with second.serve():
+        script = "fill(opened('journal/log'), 30); print(attempt(opened('tables/new'), 20))"
+        assert await second.run(FILL + script) == "done"
+    await cached.run(FILL + f"check(opened('tables/new'), {DISK})")

@@ -1,6 +1,8 @@
 """Keeps space free on the disk of a data directory, and makes writes and fetches wait for it.
 
 Invariant: whoever waits goes on once there is space, or once none can be freed. Only then does a write fail.
+
+A pod's second server, such as that of a backtrack, shares the disk. Each keeper then frees space for both.
 """
 
 import asyncio
@@ -9,6 +11,7 @@ import logging
 import math
 import os
 import time
+from collections import defaultdict
 from collections.abc import Callable
 from typing import Final
 
@@ -34,6 +37,7 @@ REFUSED_S: Final = 30.0  # seconds for which writes wait while the storage nodes
 ROUND_PAGES: Final = 4 * BLOB_PAGES  # that one round frees, at most
 GRANT: Final = MIB  # bytes that the server may write without asking again, once nothing can be freed
 AT_LIMIT: Final = "the spilled pages have reached their limit (spec.storage.spillLimit)"
+_running: Final = defaultdict[int, set["CacheKeeper"]](set)  # the keepers of this process, by device
 
 
 class CacheKeeper:
@@ -44,9 +48,11 @@ class CacheKeeper:
         self.waited_s = 0.0  # by the server's writes
         self._faults = faults
         self._head = faults.map.head
+        self._device = faults.map.data.stat().st_dev
         self._spilled = spilled
         self._eviction = eviction
         self._tracking = tracking
+        self._sharers: set[CacheKeeper] = {self}  # while it runs, all running keepers of its disk
         self._nap = Nap()
         self._is_called = False  # since the last round began
         self._round_ended = asyncio.Event()  # replaced after each round
@@ -77,6 +83,8 @@ class CacheKeeper:
     async def run(self) -> None:
         """Free space until cancelled."""
         backoff = Backoff(AGAIN_S)
+        self._sharers = _running[self._device]
+        self._sharers.add(self)
         try:
             while True:
                 self._is_called = False
@@ -95,6 +103,8 @@ class CacheKeeper:
                     is_watching = self._spilled.size or self._tracking.awaits_closing
                     await self._nap.sleep(until_next(WATCH_S if is_watching else REST_S))
         finally:
+            self._sharers.remove(self)
+            self._sharers = {self}
             self._is_exhausted = True
             self._rounds = math.inf
             self._end_round()
@@ -126,7 +136,7 @@ class CacheKeeper:
     async def _admit_write(self, request: SpaceRequest) -> bool:
         """Without space, the statements that enlarge files fail first. The log may take all that the disk has."""
         if request.reason is SpaceReason.WAITS_FOR_RESERVE:
-            if not self._is_exhausted:
+            if self._can_free_space:
                 await self._wait(request.size, lambda: self._limits.least)
             return True
         if await self._wait(request.size, lambda: self._limits.reserve):
@@ -148,13 +158,22 @@ class CacheKeeper:
         try:
             while self._disk.free < level() + size:
                 is_harmless = self._disk.free >= self._limits.own_reserve + size
-                if self._is_exhausted and (is_harmless or self._rounds >= fresh):
+                if not self._can_free_space and (is_harmless or self._rounds >= fresh):
                     return False
-                self._call()
+                for keeper in self._sharers:
+                    keeper._call()
                 await self._round_ended.wait()
             return True
         finally:
             self._demands.remove(size)
+
+    @property
+    def _can_free_space(self) -> bool:
+        return not all(keeper._is_exhausted for keeper in self._sharers)
+
+    @property
+    def _largest_demand(self) -> int:
+        return max((size for keeper in self._sharers for size in keeper._demands), default=0)
 
     def _call(self) -> None:
         self._is_called = True
@@ -182,7 +201,7 @@ class CacheKeeper:
     async def _tend(self) -> bool:
         """Do one round. Return whether space was short."""
         self._look()
-        lack = self._limits.ample + max(self._demands, default=0) - self._disk.free
+        lack = self._limits.ample + self._largest_demand - self._disk.free
         try:
             await self._tracking.update()
             if not self._head.users:  # a server without the library would read holes as zeros
@@ -224,7 +243,7 @@ class CacheKeeper:
         ):
             await self._tracking.survey(tracks=True)
             await eviction.collect()
-        keeps = least if self._disk.free >= self._limits.own_reserve + max(self._demands, default=0) else 0
+        keeps = least if self._disk.free >= self._limits.own_reserve + self._largest_demand else 0
         if eviction.resident <= keeps:
             self._is_exhausted = True
             return
