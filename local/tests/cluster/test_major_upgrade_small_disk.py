@@ -3,7 +3,6 @@
 from pathlib import Path
 
 import pytest
-from borealis_local.sessions import ask
 
 from .upgrading import check_integrity, read_version, run_cluster
 
@@ -16,7 +15,7 @@ LOAD = """
 CONTENT = "select sum(hashtext(t::text)) from wide t"
 
 
-def test_the_upgrader_spills_the_pages_that_it_has_replayed(scratch: Path) -> None:
+def test_a_database_of_twice_the_disk_is_upgraded(scratch: Path) -> None:
     spec = {"readers": 0, "instance": {"scratch": {"size": "512Mi"}}}
     with run_cluster(scratch, spec, "15", "18") as local:
         local.ask(LOAD)
@@ -25,5 +24,5 @@ def test_the_upgrader_spills_the_pages_that_it_has_replayed(scratch: Path) -> No
         local.borealis("upgrade", "shop", "--to", "18", "--timeout", "900")
 
         assert (read_version(local), local.ask(CONTENT)) == ("18", expected)
-        assert ask(local.uri(), "insert into visits default values returning id") == [1]
+        assert local.ask("insert into visits default values returning id") == [1]
         check_integrity(local)
