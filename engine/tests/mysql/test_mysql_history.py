@@ -86,3 +86,8 @@ def test_cuts_of_another_branch_and_a_damaged_file_offer_no_binlog(tmp_path):
     assert read_cuts(tmp_path, start=10, end=30) == (made[1:3], DESCRIPTION)
     (tmp_path / cuts.FILE).write_text('{"cuts": [[1')
     assert read_cuts(tmp_path, start=0, end=50) == ([], b"")
+
+
+def test_a_complete_file_ignores_the_log_behind_it():
+    log = [transaction(OLD, 1), *(transaction(OLD, number) for number in range(2, 200))]
+    assert build(log, "", f"{OLD}:1", 4096) == build(log[:1], "", f"{OLD}:1")

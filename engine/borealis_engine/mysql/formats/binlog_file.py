@@ -105,6 +105,8 @@ class FileBuilder:
 
     def receive_data(self, data: bytes) -> None:
         """Add the next bytes of the log. Raise LogMalformed if it lacks a transaction of the file."""
+        if self.is_complete:  # the parser has stopped in the middle of earlier bytes
+            return
         for part in self._parser.parse(data):
             if self.is_complete:
                 return
