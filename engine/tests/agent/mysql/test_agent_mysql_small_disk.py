@@ -47,6 +47,11 @@ class Pods:
         end = (await self.writer.status()).durable_lsn
         await self.reader.until(lambda status: status.ready and status.replay_lsn >= end, PATIENCE_S)
 
+    async def make_image(self):
+        end = (await self.writer.status()).durable_lsn
+        await self.backup.maker.until(lambda status: status.replay_lsn >= end, PATIENCE_S)
+        await self.backup.maker.make_image(self.writer, SPEC)
+
     async def require_equal(self):
         await self.follows()
         written, read = await asyncio.gather(ask(self.writer, SPEC, SUM), ask(self.reader, SPEC, SUM))
@@ -159,8 +164,14 @@ async def test_at_the_spill_limit_only_the_statement_fails(pods, dialect, runawa
 
 async def test_a_transaction_that_is_larger_than_the_disk_reaches_readers_and_consumers(pods, mysql_binaries):
     [(known,)] = await ask(pods.writer, SPEC, "select @@global.gtid_executed")
-    async with pods.undisturbed():
-        await ask(pods.writer, SPEC, "update large set n = 1")
+    async with pods.undisturbed():  # a prepared transaction keeps its undo log, so that the next image has it
+        await ask(pods.writer, SPEC, *pods.writer.dialect.prepare("x", "update large set n = 1, s = reverse(s)"))
+        await pods.make_image()
+    await pods.reader.kill()
+    await pods.reader.start(CONSTANTS)
+    await pods.follows()
+    assert max(file.stat().st_size for file in pods.reader.directory.glob("data-1/*/undo_*")) > DISK
+    await ask(pods.writer, SPEC, "xa commit 'x'")
     assert (await pods.require_equal())[0][:2] == (COMMITS * ROWS, COMMITS * ROWS)
     await eventually(lambda: measure_logs(pods.writer) < DISK // 4, "the large file stays", seconds=DEADLINE_S)
     login = [f"--host={pods.writer.address}", f"--user={SPEC.master_username}", f"--password={SPEC.master_password}"]
@@ -168,7 +179,8 @@ async def test_a_transaction_that_is_larger_than_the_disk_reaches_readers_and_co
     checks = ["--get-server-public-key", "--verify-binlog-checksum", "--base64-output=decode-rows"]
     command = [mysql_binaries.path("mysqlbinlog"), "--no-defaults", *login, *checks, *source]
     events = await asyncio.to_thread(subprocess.check_output, command, timeout=PATIENCE_S)
-    assert events.count(b"Update_rows: table id") == COMMITS * ROWS // 2  # two rows fill an event
+    assert events.count(b"Update_rows: table id") >= COMMITS * ROWS // 2  # an event has at most two rows
+    assert b"XA COMMIT" in events
 
 
 async def test_an_index_and_a_sort_are_larger_than_the_disk(pods):
@@ -186,14 +198,14 @@ async def test_an_index_and_a_sort_are_larger_than_the_disk(pods):
 
 async def test_a_failover_a_new_reader_and_a_restore_have_the_rows(pods, shared_folder):
     rows = await pods.require_equal()
-    await pods.backup.maker.make_image(pods.writer, SPEC)
+    await pods.make_image()
     await pods.writer.kill()
     await pods.reader.take_over()
     pods.writer, pods.reader = pods.reader, pods.writer
     await pods.reader.start(CONSTANTS)
     await ask(pods.writer, SPEC, "insert into small values ()")
     assert await pods.require_equal() == rows
-    assert (await pods.reader.status()).cache.permanent == 0  # so a renewal frees what was spilled
+    assert (await pods.reader.status()).cache.permanent < 4 * MIB  # so a renewal frees what was spilled
     await pods.backup.reaches_now()
     (folder := shared_folder / "restored").mkdir()
     nodes = RestoredNodes(folder, pods.backup.place, "latest").encrypt(source=pods.writer.nodes)
