@@ -76,7 +76,7 @@ deletions:
       cause: Its age, or a nearly full volume. Lowering or removing `spec.binlogRetention`
       safeguard: The notice period
       fields: [spec.binlogRetention]
-      source: [engine/mysql/log/purge.py:purge_logs]
+      source: [engine/mysql/log/purge.py:_purge_binlog]
     - action: The WAL that a secondary region has not received
       cause: It exceeds a quarter of a claim. Removing or renaming the region in `spec.global.peers`, or removing `spec.global`
       safeguard: The notice period. The region loses its access immediately. If it returns later, it may be rebuilt

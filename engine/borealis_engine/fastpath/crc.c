@@ -5,7 +5,7 @@
 #include <pthread.h>
 #include <string.h>
 
-#include "fastpath.h"
+#include "crc.h"
 
 #define ONE 0x80000000u /* the polynomial 1 */
 #define LANES_FROM 4096 /* bytes from which three lanes save more than it costs to join them */

@@ -14,14 +14,10 @@
 
 #include <layout.h> /* structures and constants: made by `build` from layout.py and others */
 
+#include "crc.h"
+
 /* What this library was compiled with: Python does not load it if that is not what it means itself. */
 extern const char *const borealis_layout, *const borealis_built_from;
-
-/* --- CRC-32C (Castagnoli), as proto.frames and store.frames use it */
-uint32_t borealis_crc32c(const void *data, size_t size, uint32_t crc);
-/* The CRC of two pieces from the CRC of each. `factor` is crc32c_factor of the second one's size. */
-uint32_t crc32c_factor(size_t size);
-uint32_t crc32c_join(uint32_t first, uint32_t second, uint32_t factor);
 
 /* --- a TLS connection over a socket; wire.c */
 typedef struct wire wire;

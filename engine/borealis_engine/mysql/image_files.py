@@ -83,7 +83,7 @@ FILES: Final[FileRules] = MysqlFiles()
 
 
 def find_evictable(path: str, find_unread: Callable[[], tuple[int, int] | None]) -> range | None:
-    """Do what `Server.find_evictable` says. `find_unread` returns the gate's file and offset, if it has one."""
+    """Leave out the heads of logs and what is unread. `find_unread` returns the gate's file and offset, if any."""
     if not path:
         return range(INNODB_PAGE, _ENDLESS)  # `sql.activity` recognizes a binlog cache by its beginning
     if (file := _BINLOG_FILE.fullmatch(path)) is None:

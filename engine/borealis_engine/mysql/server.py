@@ -10,6 +10,7 @@ import time
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +23,7 @@ from borealis_engine.host.account import make_private, own
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import ServerDied, StartFailed, StatementFailed
 from borealis_engine.host.process import STOP_GRACE_S
+from borealis_engine.images.cache.eviction import FindEvictable
 from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.images.still_point import StillPoint
 from borealis_engine.mysql import settings
@@ -90,6 +92,9 @@ class MysqlServer:
         self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
         self.working_space = settings.measure_working_space(setup.place, configuration)
         self.fence = None  # each mysqld lays its pages out differently
+        self.find_evictable: FindEvictable = partial(
+            find_evictable, find_unread=lambda: self.promotion.unread if self._running else None
+        )
         self.damage = DamageReports()
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
         self.replay_failure = ""  # mysqld outlives a transaction that fails
@@ -149,10 +154,6 @@ class MysqlServer:
     def read_limits(self) -> ReplayLimits:
         """Return none: the binlog can be applied with any parameters."""
         return ReplayLimits()
-
-    def find_evictable(self, path: str) -> range | None:
-        """Keep the heads of binlog files and binlog caches, and all that the gate has yet to read."""
-        return find_evictable(path, lambda: self.promotion.unread if self._running else None)
 
     def complete_directory(self) -> None:
         """Make the folders for sockets and temporary files, and install certificate and plugin."""

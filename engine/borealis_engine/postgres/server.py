@@ -21,6 +21,7 @@ from borealis_engine.host.account import own
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import AttachFailed, CommandFailed, ServerDied, StartFailed
 from borealis_engine.host.process import STOP_GRACE_S
+from borealis_engine.images.cache.eviction import FindEvictable
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.images.still_point import StillPoint
@@ -97,6 +98,7 @@ class PostgresServer:
         self.stale_plan = asyncio.Event()
         self.replay_failure, self._limits = "", Limits(data)
         self.crash_report = ""
+        self.find_evictable: FindEvictable = lambda path: None
         self.damage = DamageReports()
         self._certificate = ServerCertificate(setup.server_tls, data, setup.account)
         self._binaries, self._setup, self._data, self._consistent = binaries, setup, data, image.end
@@ -147,10 +149,6 @@ class PostgresServer:
     def read_limits(self) -> ReplayLimits:
         """Read them from pg_control."""
         return self._limits.read(self.file.current)
-
-    def find_evictable(self, path: str) -> range | None:
-        """Return None: only the server reads the files that can be spilled."""
-        return None
 
     def complete_directory(self) -> None:
         """Write certificate, configuration, history files and `standby.signal`."""

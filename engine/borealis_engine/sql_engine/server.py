@@ -18,6 +18,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.consumers import Consumers
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.host.process import ServerProcess
+from borealis_engine.images.cache.eviction import FindEvictable
 from borealis_engine.images.still_point import StillPoint
 from borealis_engine.sql_engine.damage import DamageReports
 from borealis_engine.sql_engine.fence import PageFence
@@ -40,6 +41,7 @@ class Server(Protocol):
 
     crash_report: str  # the server's own message about a crash; empty if it has logged none
     damage: DamageReports  # gets the pages that the server's log calls damaged
+    find_evictable: FindEvictable  # leaves out the parts of spillable files that the agent reads from the disk
 
     @property
     def process(self) -> ServerProcess:
@@ -83,12 +85,6 @@ class Server(Protocol):
 
     def read_limits(self) -> ReplayLimits:
         """Return the limits of replay. This is cheap, and allowed also after the server has ended."""
-
-    def find_evictable(self, path: str) -> range | None:
-        """Return the bytes of a spillable file that the agent will never read from the disk; None if that is all.
-
-        The path is relative to the data directory, and empty for a file without a name.
-        """
 
     def complete_directory(self) -> None:
         """Add to the extracted image all that a replica needs on this machine, such as its configuration. This blocks.

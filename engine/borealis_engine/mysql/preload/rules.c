@@ -8,7 +8,6 @@
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/un.h>
-#include <time.h>
 #include <unistd.h>
 
 #define MAGIC "borealis-mysql-3" /* the layout of the table: change it with rules.py */
@@ -20,12 +19,6 @@ struct rules *rules;
 __attribute__((constructor)) static void map_rules(void) {
   rules = map_table("BOREALIS_MYSQL_RULES", MAGIC);
   if (rules) __atomic_fetch_add(&rules->users, 1, __ATOMIC_RELAXED);
-}
-
-int64_t read_clock(void) {
-  struct timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
-  return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
 }
 
 int find_path(int fd, char path[PATH_MAX]) {

@@ -20,7 +20,6 @@ struct rules {
 
 #pragma GCC visibility push(hidden)
 extern struct rules *rules; /* NULL in a server that never has clients: one that creates a database, or a trial */
-int64_t read_clock(void); /* in nanoseconds */
 /* Store the path of an open file. Return 0, or -1 if /proc does not say it. */
 int find_path(int fd, char path[PATH_MAX]);
 /* Return a connection to one of the agent's sockets, or -1. */

@@ -52,5 +52,5 @@ async def test_a_reader_restarts_and_a_writer_hands_over_if_the_page_has_no_copy
         await agent.until(lambda status: status.ready and agent.first_pids() - {first})  # noqa: B023
         assert await sum_large(agent, SPEC) == rows
         assert "00 of file app/large.ibd is damaged, so the instance restarts" in agent.log()
-        assert "borealis_instance_damaged_pages_total 1" in (await agent.probe(names.METRICS))[1]
+        assert "borealis_instance_damaged_pages_total 1" in (await agent.probe("/metrics"))[1]
     await reader.ready(Role.WRITER)
