@@ -1,6 +1,6 @@
 """Tables, statements and sorts that are larger than the disks of the instances: they are slower, and nothing fails.
 
-The cluster is encrypted and has default parameters, so autovacuum runs. It has one storage node; the soak has six.
+The cluster is encrypted, and autovacuum runs. It has one storage node; the soak has six.
 """
 
 import hashlib
@@ -15,6 +15,7 @@ from borealis_engine.postgres.testing import place
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.node.disks import choose_file_system
 from borealis_local.sessions import ask
+from borealis_local.soak.logs import find_attached
 from borealis_local.soak.startup import ENCRYPTED, start_cluster
 from borealis_local.statuses import StatusReader
 from borealis_manage.operations.clusters import cluster_path, render_object
@@ -25,6 +26,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.slow, pytest.mark.long]
 SPEC = {
     "readers": 1,
     "databaseName": "app",
+    "parameters": {"hot_standby_feedback": "on"},  # else vacuum cancels the reader's long queries, whatever its disk
     "instance": {"scratch": {"size": f"{SMALLEST_DISK >> 20}Mi"}},
     "storage": {"profile": "development", "size": "20Gi"},
 }
@@ -72,16 +74,17 @@ class Bystander(threading.Thread):
 
 
 def count_starts(local):
-    """Return the pods with the restarts of their containers, and the epoch."""
+    """Return the pods with the restarts of their containers, the epoch, and how many servers have started."""
     pods = local.client().items("/api/v1/namespaces/default/pods")
     restarts = {pod["metadata"]["name"]: pod["status"]["containerStatuses"][0]["restartCount"] for pod in pods}
-    return restarts, local.status()["epoch"]
+    return restarts, local.status()["epoch"], len(find_attached(local.state))
 
 
 @contextmanager
 def undisturbed(local):
     """Assert that during the block no session ends, no other statement fails, and no pod restarts."""
     local.until(lambda: local.healthy(1) and local.settled(), "the cluster has not settled")
+    local.until(lambda: getattr(read_caches(local).get("materializer"), "size", 0), "the materializer has not started")
     await_reader(local)
     before = count_starts(local)
     bystanders = [
