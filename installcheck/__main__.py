@@ -1,10 +1,11 @@
 """`python -m installcheck`: run PostgreSQL's suites through the writer endpoints of local clusters.
 
-Both suites run at once, each on a clone of its own, whose first writer was killed right after a segment switch.
+Both suites run at once, each on a clone of its own, whose first writer was killed right after a segment switch. The
+caches of its instances are far smaller than the data. Afterwards writer, reader and a restore are checked and compared.
 
 The suites need a superuser, a role that Borealis gives to no user. The cluster therefore runs this machine's PostgreSQL
 with an `initdb` that creates one more role; everything else is as users have it. The last line is `N passed, N failed,
-N skipped`. The exit status is 1 if a test failed, or if the writer changed or got all pages during the run.
+N skipped`. The exit status is 1 if a test failed, or if the writer changed, got all pages, or hardly spilled and re-based.
 
 `--engine mysql` runs the package `installcheck.mysql` instead, and `--upgrade` the module `installcheck.upgrade`.
 """
@@ -17,17 +18,21 @@ import shutil
 import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.contract.engines import DEFAULT_ENGINE, ENGINES, MYSQL
+from borealis_engine.contract.names import ENV_HASTY_IMAGES
 from borealis_engine.postgres.binaries import Binaries, find_binaries
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.soak.postgres.segment_switch import kill_after_switch
 
-from installcheck.image_start import clone_lazily, count_missing, start_source
+from installcheck.copies import Copies
+from installcheck.image_start import FILLED, clone_lazily, count_missing, start_source
 from installcheck.mysql.verdicts import PARTS, run_parts
 from installcheck.report import explain, free, has_same_writer, progress, say
+from installcheck.small_cache import has_cycled_pages, scanning, shrink_caches
 from installcheck.source import Suites, Unavailable, find_suites
 from installcheck.suite import ROLE, judge, run_suite
 from installcheck.upgrade import compare_upgrades
@@ -118,7 +123,7 @@ def write_programs(place: Path, binaries: Binaries, password: str) -> Path:
 def _run(place: Path, binaries: Binaries, *, encrypted: bool) -> tuple[int, int]:
     """Run both suites, which are fetched while the clusters start. Return how many tests passed and failed."""
     password = secrets.token_hex(16)
-    env = {"PG_BIN": str(write_programs(place, binaries, password))}
+    env = {"PG_BIN": str(write_programs(place, binaries, password)), ENV_HASTY_IMAGES: "true"}
     source = LocalCluster(state=place / "state", scratch=place, env=env, name="source")
     with ThreadPoolExecutor(1 + len(NAMES)) as pool:
         suites = pool.submit(find_suites, place, binaries)
@@ -139,12 +144,17 @@ def _check(name: str, source: LocalCluster, binaries: Binaries, suites: Suites, 
     progress(f"{name}: {kill_after_switch(local)}")
     local.until(lambda: local.healthy(READERS), "the cluster is not whole after the writer's death")
     epoch = local.status()["epoch"]
+    is_small = shrink_caches(local)
     progress(f"{name}: begins")
-    found = [judge(name, run_suite(name, local, binaries, suites, password), place)]
+    with scanning(local, FILLED) if is_small else nullcontext():
+        found = [judge(name, run_suite(name, local, binaries, suites, password), place)]
     local.until(lambda: local.healthy(READERS), "the cluster is not whole after the suite")
     progress(f"{name}: the writer still lacks {(missing := count_missing(local))} pages")
     if not missing:
         found.append((0, 1))
+    if is_small and not has_cycled_pages(local, rebases=True):
+        found.append((0, 1))
+    found.append(Copies(local=local, binaries=binaries, password=password).check())
     if not has_same_writer(local, epoch):
         found.append((0, 1))
     if any(failed for _, failed in found):

@@ -35,14 +35,14 @@ def has_same_writer(local: LocalCluster, epoch: int) -> bool:
     if (last := local.status()["epoch"]) == epoch:
         return True
     say(f"the writer changed: epoch {epoch} at first, {last} at last")
-    for instance, text in _instance_logs(local):
+    for instance, text in read_instance_logs(local):
         say(f"--- {instance}\n{text[-20_000:]}")
     return False
 
 
 def explain(local: LocalCluster, place: Path) -> None:
     """Print the cluster's conditions and the warnings of its instances, after the differences of the suites."""
-    for name, text in _instance_logs(local):
+    for name, text in read_instance_logs(local):
         warned = [line for line in text.splitlines() if _WARNED.search(line)]
         say("\n".join([f"--- {name} warned of", *warned[-20:]]))
     for condition in local.status().get("conditions", ()):
@@ -50,7 +50,7 @@ def explain(local: LocalCluster, place: Path) -> None:
     say(f"{free(place) >> 20} MiB are available at {place}")
 
 
-def _instance_logs(local: LocalCluster) -> Iterator[tuple[str, str]]:
+def read_instance_logs(local: LocalCluster) -> Iterator[tuple[str, str]]:
     """Yield the name of each instance and the text of its log."""
     for log in sorted((local.state / "logs").glob(f"*_{local.name}-instance-*/*.log")):
         yield log.parent.name, log.read_text(errors="replace")

@@ -17,6 +17,7 @@ from borealis_engine.contract.engines import MYSQL
 from borealis_engine.mysql.binaries import find_mysql
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.sessions import CONNECT_S
+from borealis_local.soak.small_disks import SMALL_DISKS
 from borealis_local.soak.startup import start_cluster
 from borealis_manage.mysql_uri import parse_mysql_uri
 
@@ -28,12 +29,13 @@ from installcheck.mysql.plain import plain_server
 from installcheck.mysql.refusals import find_refusal
 from installcheck.mysql.suites import WHOLE, Django, GoDriver, Outcomes, Sqlalchemy, Suite
 from installcheck.report import explain, has_same_writer, progress, say
+from installcheck.small_cache import has_cycled_pages, shrink_caches
 from installcheck.source import Unavailable
 
 READERS: Final = 1
 SPEC: Final = {
     "engine": MYSQL.name, "readers": READERS, "databaseName": "app", "storage": {"size": "50Gi"},
-    "parameters": {"local_infile": "ON"},
+    "parameters": {"local_infile": "ON", "innodb_buffer_pool_size": "16M"}, **SMALL_DISKS,
 }  # fmt: skip
 _CHEAPLY: Final = "?ssl-mode=DISABLED"  # a comparison opens four sessions
 _BACKEND: Final = "backend and not (memory_intensive or timing_intensive or mypy)"
@@ -59,6 +61,7 @@ def run_parts(place: Path, parts: Sequence[str], *, encrypted: bool) -> tuple[in
         local.until(lambda: local.healthy(READERS), "the cluster does not become whole")
         progress(f"MySQL {binaries.version}, {'encrypted' if encrypted else 'not encrypted'}")
         epoch, counts = local.status()["epoch"], Counter[str]()
+        is_small = shrink_caches(local)
         judge = Judge(
             clients=Clients(binaries=binaries, writer=local.uri(), reader=local.uri(reader=True)),
             downloads=Downloads(place),
@@ -68,6 +71,7 @@ def run_parts(place: Path, parts: Sequence[str], *, encrypted: bool) -> tuple[in
             _generate_keys(local, on=part not in WITHOUT_GENERATED_KEYS)
             counts += judge.run_part(part)
         local.until(lambda: local.healthy(READERS), "the cluster is not whole after the suites")
+        counts["failed"] += is_small and not has_cycled_pages(local, rebases=False)
         counts["failed"] += not has_same_writer(local, epoch)
         if counts["failed"]:
             explain(local, place)

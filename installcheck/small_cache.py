@@ -1,0 +1,97 @@
+"""Leaves the instances of a cluster a cache of about 30 MiB, so that they evict and spill while a suite runs.
+
+The smallest disk would hold all data of the suites. A ballast file takes the space that pages could use.
+"""
+
+import os
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from threading import Event
+from typing import Final
+
+from borealis_engine.contract.names import SMALLEST_DISK
+from borealis_engine.contract.status import CacheStatus, Role
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.images.cache.space_limits import SpaceLimits
+from borealis_local.local_cluster import LocalCluster
+from borealis_local.node.disks import choose_file_system, explain_unenforced
+from borealis_local.soak.faults import Target
+from borealis_local.soak.injection import Injector, name_of
+from borealis_local.statuses import StatusReader
+
+from installcheck.report import progress, read_instance_logs, say
+
+BALLAST: Final = "ballast"  # name of the file
+LOG_SHARE: Final = 8  # WAL or binlog may grow to this fraction of the disk
+LEAST_SPILLED: Final = 1000  # pages
+LEAST_REBASES: Final = 3
+SCAN_PAUSE_S: Final = 4.0
+_REBASED: Final = "re-based onto image"  # of agent/rebasing.py
+
+
+def shrink_caches(local: LocalCluster) -> bool:
+    """Put ballast on the disks of the instances and the materializer. Return False if local mode cannot mount."""
+    if choose_file_system(SMALLEST_DISK) is None:
+        say(f"left out: the small cache, because {explain_unenforced('spec.instance.scratch.size')}")
+        return False
+    injector = Injector(local)
+    for target in (Target.WRITER, Target.READER, Target.MATERIALIZER):
+        for pod in injector.find_pods(target):
+            if pod["metadata"]["labels"]["borealis.dev/cluster"] == local.name:
+                _add_ballast(local, name_of(pod))
+    return True
+
+
+def _add_ballast(local: LocalCluster, pod: str) -> None:
+    """Leave space for the log, and for no further page."""
+    volume = local.data_volume(pod)
+    disk = DiskSpace.of(volume)
+    assert disk.size <= SMALLEST_DISK, f"{pod} has no disk of its own"
+    size = disk.free - SpaceLimits.of(disk).ample - disk.size // LOG_SHARE
+    if size > 0:
+        with (volume / BALLAST).open("xb") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, size)
+
+
+@contextmanager
+def scanning(local: LocalCluster, table: str) -> Iterator[None]:
+    """Scan a table again and again during the block, which displaces the suite's pages from the writer's cache.
+
+    The table is in another database and the scans get no transaction ID, so they hold back no VACUUM of the suite.
+    """
+    ended = Event()
+
+    def scan() -> None:
+        while not ended.wait(SCAN_PAUSE_S):
+            local.ask(f"select count(*) from {table}")
+
+    with ThreadPoolExecutor(1) as pool:
+        scans = pool.submit(scan)
+        try:
+            yield
+        finally:
+            ended.set()
+        scans.result()
+
+
+def has_cycled_pages(local: LocalCluster, *, rebases: bool) -> bool:
+    """Print what the caches have done. Return whether the writer has spilled, and with `rebases` re-based, enough."""
+    writer = local.status()["writer"]
+    counts = Counter[str]()
+    for folder, text in read_instance_logs(local):
+        counts[folder.rpartition("_")[2]] += text.count(_REBASED)
+    spilled = 0
+    for status in StatusReader.of(local.client(), local.name).instances():
+        cache = status.cache or CacheStatus()
+        pages = f"{cache.evicted_pages} pages evicted, {cache.spilled_pages} spilled"
+        progress(f"{local.name}: {status.role}: {pages}, {cache.used >> 20} MiB on the disk")
+        if status.role is Role.WRITER:
+            spilled = cache.spilled_pages
+    if rebases:
+        progress(f"{local.name}: re-bases of each instance: {dict(counts)}; the writer is {writer}")
+    is_enough = spilled >= LEAST_SPILLED and (not rebases or counts[writer] >= LEAST_REBASES)
+    if not is_enough:
+        say(f"failed: {local.name} has not tested the cache: the writer has hardly spilled or re-based")
+    return is_enough
