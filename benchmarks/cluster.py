@@ -46,10 +46,12 @@ class MeasuredCluster(LocalCluster, ABC, Generic[D]):
 
     @classmethod
     @contextmanager
-    def local_mode(cls, root: Path, env: Mapping[str, str] | None = None) -> Iterator[Self]:
+    def local_mode(
+        cls, root: Path, env: Mapping[str, str] | None = None, program: Path | None = None
+    ) -> Iterator[Self]:
         """Run local mode in a new directory during the block. Yield the cluster that `create` makes there."""
         root.mkdir()
-        cluster = cls(state=root / "state", scratch=root, env=env or {}, name="bench")
+        cluster = cls(state=root / "state", scratch=root, env=env or {}, name="bench", program=program)
         try:
             cluster.borealis("local", "up", "--empty")
             yield cluster

@@ -32,10 +32,11 @@ class Size:
     batch_rows: int = 1_000_000
     tables: int = 10_000
     copies: int = 10  # of the small database of the part `size`, which make up the large one
+    loaded_disks: float = 4  # the load of the part `spill`, as a multiple of the small disk
 
 
 SIZES: Final = {
-    "quick": Size(rounds=1, seconds=5, scale=10, batch_rows=200_000, tables=1000, copies=2),
+    "quick": Size(rounds=1, seconds=5, scale=10, batch_rows=200_000, tables=1000, copies=2, loaded_disks=1.25),
     "full": Size(),
     "long": Size(rounds=9, seconds=60, batch_rows=3_000_000, tables=100_000),
 }

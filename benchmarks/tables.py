@@ -42,6 +42,11 @@ COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = { 
         "features.proxy.cpu_ms": "proxy",
         "features.slot.cpu_ms": "logical replication slot with a consumer",
         "repair.commit_p99_ms": "repair of a storage node: p99 of a commit, ms",
+        "spill.load": "a small disk: a load of four times its size, MB/s",
+        "cache.fits.read_cpu_us": "the cache, where the data fits: CPU time for a read, µs",
+        "cache.fits.commit_cpu_ms": "the same: for a commit, ms",
+        "cache.tracked.read_cpu_us": "the cache, after the disk was full: CPU time for a read, µs",
+        "cache.tracked.commit_cpu_ms": "the same: for a commit, ms",
     }),
 }  # fmt: skip
 SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {  # by block: figures that have no peer

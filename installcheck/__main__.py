@@ -5,7 +5,7 @@ caches of its instances are far smaller than the data. Afterwards writer, reader
 
 The suites need a superuser, a role that Borealis gives to no user. The cluster therefore runs this machine's PostgreSQL
 with an `initdb` that creates one more role; everything else is as users have it. The last line is `N passed, N failed,
-N skipped`. The exit status is 1 if a test failed, or if the writer changed, got all pages, or hardly spilled and re-based.
+N skipped`. The exit status is 1 if a check failed, or if the writer changed, got all pages, or hardly used its cache.
 
 `--engine mysql` runs the package `installcheck.mysql` instead, and `--upgrade` the module `installcheck.upgrade`.
 """

@@ -6,6 +6,7 @@ from typing import Final, TypeAlias
 
 from benchmarks.course import Course, Group
 from benchmarks.parts import (
+    cache_cost,
     console,
     failover,
     features,
@@ -15,6 +16,7 @@ from benchmarks.parts import (
     reading,
     repair,
     serverless,
+    spill,
     starting,
     upgrade,
 )
@@ -38,6 +40,8 @@ _PLAN: Final[Sequence[Entry]] = (
     _alone("idle", idle.measure, 200),
     _alone("console", console.measure, 150),
     _alone("features", features.measure, 400),
+    _alone("spill", spill.measure, 400),
+    _alone("cache-cost", cache_cost.measure, 400),
     _alone("repair", repair.measure, 300),
     _alone("size", starting.measure_size, 500),
     _alone("development", serverless.measure_development, 600),

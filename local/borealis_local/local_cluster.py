@@ -44,12 +44,13 @@ class LocalCluster:
     scratch: Path
     env: Mapping[str, str] = field(default_factory=dict)  # added to this process's environment for the commands
     name: str = "quickstart"  # of the DBCluster
+    program: Path | None = None  # the `borealis` command of another release; None: that of this Python
     _collections: dict[str, str] = field(default_factory=dict)  # paths by kind: discovery takes a dozen requests
 
     def borealis(self, *words: str) -> str:
         """Run a `borealis` command and return its stdout; AssertionError with both outputs if it fails."""
         done = subprocess.run(
-            [str(Path(sys.executable).with_name("borealis")), *words],
+            [str(self.program or Path(sys.executable).with_name("borealis")), *words],
             env={**os.environ, **self.env, "BOREALIS_STATE": str(self.state)},
             capture_output=True,
             text=True,
