@@ -4,8 +4,8 @@ Both suites run at once, each on a clone of its own, whose first writer was kill
 caches of its instances are far smaller than the data. Afterwards writer, reader and a restore are checked and compared.
 
 The suites need a superuser, a role that Borealis gives to no user. The cluster therefore runs this machine's PostgreSQL
-with an `initdb` that creates one more role; everything else is as users have it. The last line is `N passed, N failed,
-N skipped`. The exit status is 1 if a check failed, or if the writer changed, got all pages, or hardly used its cache.
+with an `initdb` that creates one more role, and with few buffers. The last line is `N passed, N failed, N skipped`.
+The exit status is 1 if a check failed, or if the writer changed, got all pages, or hardly spilled or re-based.
 
 `--engine mysql` runs the package `installcheck.mysql` instead, and `--upgrade` the module `installcheck.upgrade`.
 """
@@ -59,6 +59,12 @@ alter role {role} password '{password}'
 create role $admin superuser createdb createrole replication bypassrls login
 END
 """
+BUFFERS: Final = "2MB"  # far less than users may choose, so that the server reads back what it has written
+POSTGRES: Final = """\
+#!/bin/sh
+[ "$1" != -D ] || set -- "$@" -c shared_buffers={buffers}
+exec {postgres} "$@"
+"""
 
 
 def main() -> None:
@@ -106,7 +112,7 @@ def write_programs(place: Path, binaries: Binaries, password: str) -> Path:
     programs = place / "bin"
     programs.mkdir()
     for program in binaries.directory.iterdir():
-        if program.name != "initdb":
+        if program.name not in ("initdb", "postgres"):
             (programs / program.name).symlink_to(program)
     (programs / "initdb").write_text(
         INITDB.format(
@@ -117,6 +123,10 @@ def write_programs(place: Path, binaries: Binaries, password: str) -> Path:
         )
     )
     (programs / "initdb").chmod(0o755)
+    (programs / "postgres").write_text(
+        POSTGRES.format(buffers=BUFFERS, postgres=shlex.quote(binaries.path("postgres")))
+    )
+    (programs / "postgres").chmod(0o755)
     return programs
 
 
@@ -144,6 +154,7 @@ def _check(name: str, source: LocalCluster, binaries: Binaries, suites: Suites, 
     progress(f"{name}: {kill_after_switch(local)}")
     local.until(lambda: local.healthy(READERS), "the cluster is not whole after the writer's death")
     epoch = local.status()["epoch"]
+    assert local.ask("show shared_buffers") == [BUFFERS]
     is_small = shrink_caches(local)
     progress(f"{name}: begins")
     with scanning(local, FILLED) if is_small else nullcontext():

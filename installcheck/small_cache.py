@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from pathlib import Path
 from threading import Event
 from typing import Final
 
@@ -17,8 +18,6 @@ from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.cache.space_limits import SpaceLimits
 from borealis_local.local_cluster import LocalCluster
 from borealis_local.node.disks import choose_file_system, explain_unenforced
-from borealis_local.soak.faults import Target
-from borealis_local.soak.injection import Injector, name_of
 from borealis_local.statuses import StatusReader
 
 from installcheck.report import progress, read_instance_logs, say
@@ -36,23 +35,19 @@ def shrink_caches(local: LocalCluster) -> bool:
     if choose_file_system(SMALLEST_DISK) is None:
         say(f"left out: the small cache, because {explain_unenforced('spec.instance.scratch.size')}")
         return False
-    injector = Injector(local)
-    for target in (Target.WRITER, Target.READER, Target.MATERIALIZER):
-        for pod in injector.find_pods(target):
-            if pod["metadata"]["labels"]["borealis.dev/cluster"] == local.name:
-                _add_ballast(local, name_of(pod))
+    statuses = StatusReader.of(local.client(), local.name)
+    for status in (*statuses.instances(), *statuses.materializers()):
+        _add_ballast(local.data_volume(status.name), (status.cache or CacheStatus()).used)
     return True
 
 
-def _add_ballast(local: LocalCluster, pod: str) -> None:
-    """Leave space for the log, and for no further page."""
-    volume = local.data_volume(pod)
+def _add_ballast(volume: Path, pages: int) -> None:
+    """Leave the reserve and the share of the log. The `pages` bytes on the disk can use what the log does not."""
     disk = DiskSpace.of(volume)
-    assert disk.size <= SMALLEST_DISK, f"{pod} has no disk of its own"
-    size = disk.free - SpaceLimits.of(disk).ample - disk.size // LOG_SHARE
-    if size > 0:
-        with (volume / BALLAST).open("xb") as ballast:
-            os.posix_fallocate(ballast.fileno(), 0, size)
+    assert disk.size <= SMALLEST_DISK, f"{volume} is no disk of its own"
+    left = SpaceLimits.of(disk).reserve + max(0, disk.size // LOG_SHARE - pages)
+    with (volume / BALLAST).open("xb") as ballast:
+        os.posix_fallocate(ballast.fileno(), 0, disk.free - left)
 
 
 @contextmanager

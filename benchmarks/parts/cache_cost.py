@@ -24,8 +24,8 @@ from benchmarks.settling import await_image, have_readers
 from benchmarks.usage import Meter
 from tests.releases import V0_3, extract, install_whole, runs_release
 
-SCALE: Final = 8  # 120 MB, which the smallest disk holds
-SPEC: Final = {**OWN_DISKS, "parameters": {"shared_buffers": "4MB"}}  # so that nearly each query reads a file
+SCALE: Final = 14  # 210 MB, which the smallest disk holds
+SPEC: Final = {**OWN_DISKS, "parameters": {"shared_buffers": "32MB"}}  # the least, so that most queries read a file
 EARLIER: Final = ("earlier0", "earlier1")
 FITS: Final = "fits"
 TRACKED: Final = "tracked"
