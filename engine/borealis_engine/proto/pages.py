@@ -91,8 +91,9 @@ def find_chunks(table: bytes, layer: Layer, pages: int) -> Iterator[tuple[int, P
 
 def list_pages(pages: int) -> Sequence[int]:
     """Return the numbers of pages that are given as bits, in ascending order."""
-    if not pages & pages + 1:  # all from the first one on, as in most layers
-        return range(pages.bit_length())
+    lowest = pages & -pages
+    if not pages & pages + lowest:  # one run, as in most layers and in the reads of a scan
+        return range(pages.bit_length() - pages.bit_count(), pages.bit_length())
     numbers = []
     while pages:
         numbers.append(pages.bit_length() - 1)

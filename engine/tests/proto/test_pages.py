@@ -4,7 +4,16 @@ from hashlib import sha256
 
 import pytest
 from borealis_engine.proto.manifest import ManifestMalformed, Piece
-from borealis_engine.proto.pages import EXTENT_PAGES, PAGE, Layer, find_chunks, pack_pages, unpack_chunk, unpack_pages
+from borealis_engine.proto.pages import (
+    EXTENT_PAGES,
+    PAGE,
+    Layer,
+    find_chunks,
+    list_pages,
+    pack_pages,
+    unpack_chunk,
+    unpack_pages,
+)
 from borealis_engine.proto.pieces import combine_crc, join_pieces
 from crc32c import crc32c
 from hypothesis import given, settings
@@ -73,3 +82,9 @@ def test_joined_pieces_are_verified_as_one(parts: list[tuple[bytes, bool]], larg
 @given(st.binary(max_size=300), st.binary(max_size=300))
 def test_checksums_combine(first: bytes, second: bytes) -> None:
     assert combine_crc(crc32c(first), crc32c(second), len(second)) == crc32c(first + second)
+
+
+@pytest.mark.parametrize("shift", [0, 1, 1000])
+def test_pages_are_listed_in_order_whether_or_not_they_are_one_run(shift):
+    for bits in range(256):
+        assert list(list_pages(bits << shift)) == [shift + page for page in range(8) if bits >> page & 1]
