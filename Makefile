@@ -94,11 +94,11 @@ background: setup
 	nice -n 19 $(MAKE) --no-print-directory $(BACKGROUND)
 
 # The suites are fetched when it runs and not kept; where they cannot be had, this says why.
-installcheck: setup  ## PostgreSQL's own suites against encrypted local clusters (PLAIN=1: not encrypted; UPGRADE=1: a major upgrade beside pg_upgrade; ENGINE=mysql: clients, Django and SQLAlchemy, or only PARTS=...)
+installcheck: setup  ## PostgreSQL's own suites against encrypted local clusters (PLAIN=1: not encrypted; SMALL_DISKS=1: a cache that spills; UPGRADE=1: a major upgrade beside pg_upgrade; ENGINE=mysql: clients, Django and SQLAlchemy, or only PARTS=...)
 	tools/prepare $(PROGRAMS)
 	$(if $(filter mysql,$(PROGRAMS)),tools/prepare mysqlclient)
 	$(if $(UPGRADE),tools/prepare postgresql-18)
-	$(BIN)/python -m installcheck --engine $(ENGINE) $(if $(UPGRADE),--upgrade) $(if $(PLAIN),--plain) $(if $(LONG),--long) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
+	$(BIN)/python -m installcheck --engine $(ENGINE) $(if $(UPGRADE),--upgrade) $(if $(PLAIN),--plain) $(if $(SMALL_DISKS),--small-cache) $(if $(LONG),--long) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PARTS),--parts $(PARTS))
 
 docs: setup  ## the generated parts of the manual: reference, index of the decisions, layout of the source
 	$(BIN)/python -m tools.reference

@@ -1,12 +1,12 @@
 """`python -m installcheck`: run PostgreSQL's suites through the writer endpoints of local clusters.
 
-Both suites run at once, each on a clone of its own, whose first writer was killed right after a segment switch. The
-caches of its instances are far smaller than the data. Afterwards writer, reader and a restore are checked and compared.
+Both suites run at once, each on a clone of its own, whose first writer was killed right after a segment switch.
 
 The suites need a superuser, a role that Borealis gives to no user. The cluster therefore runs this machine's PostgreSQL
-with an `initdb` that creates one more role, and with few buffers. The last line is `N passed, N failed, N skipped`.
-The exit status is 1 if a check failed, or if the writer changed, got all pages, or hardly spilled or re-based.
+with an `initdb` that creates one more role; everything else is as users have it. The last line is `N passed, N failed,
+N skipped`. The exit status is 1 if a test failed, or if the writer changed or got all pages during the run.
 
+With `--small-cache`, the writer has to spill and re-base, and afterwards writer, reader and a restore are checked.
 `--engine mysql` runs the package `installcheck.mysql` instead, and `--upgrade` the module `installcheck.upgrade`.
 """
 
@@ -19,6 +19,7 @@ import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -74,6 +75,7 @@ def main() -> None:
     parser.add_argument("--engine", choices=ENGINES, default=DEFAULT_ENGINE.name)
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS), help="of MySQL's run")
     parser.add_argument("--upgrade", action="store_true", help="compare a major upgrade with pg_upgrade's instead")
+    parser.add_argument("--small-cache", action="store_true", help="leave the instances about 30 MiB for pages")
     options = parser.parse_args()
     encrypted, skipped = not options.plain, 0
     place = Path(tempfile.mkdtemp(prefix="borealis-installcheck-", dir=max(PLACES, key=free)))
@@ -81,11 +83,15 @@ def main() -> None:
     try:
         check_room(free(place))
         if ENGINES[options.engine] is MYSQL:
-            passed, failed, skipped = run_parts(place, options.parts, encrypted=encrypted)
+            passed, failed, skipped = run_parts(
+                place, options.parts, encrypted=encrypted, small_cache=options.small_cache
+            )
         elif options.upgrade:
             passed, failed = compare_upgrades(place, find_binaries(os.environ))
         else:
-            passed, failed = _run(place, find_binaries(os.environ), encrypted=encrypted)
+            passed, failed = _run(
+                place, find_binaries(os.environ), encrypted=encrypted, small_cache=options.small_cache
+            )
     except Unavailable as reason:
         say(f"left out: the suites cannot be had here: {reason}")
         say("0 passed, 0 failed, 2 skipped")
@@ -112,7 +118,7 @@ def write_programs(place: Path, binaries: Binaries, password: str) -> Path:
     programs = place / "bin"
     programs.mkdir()
     for program in binaries.directory.iterdir():
-        if program.name not in ("initdb", "postgres"):
+        if program.name != "initdb":
             (programs / program.name).symlink_to(program)
     (programs / "initdb").write_text(
         INITDB.format(
@@ -123,24 +129,33 @@ def write_programs(place: Path, binaries: Binaries, password: str) -> Path:
         )
     )
     (programs / "initdb").chmod(0o755)
-    (programs / "postgres").write_text(
-        POSTGRES.format(buffers=BUFFERS, postgres=shlex.quote(binaries.path("postgres")))
-    )
-    (programs / "postgres").chmod(0o755)
     return programs
 
 
-def _run(place: Path, binaries: Binaries, *, encrypted: bool) -> tuple[int, int]:
+def _limit_buffers(programs: Path, binaries: Binaries) -> None:
+    """Replace the link to `postgres` with a script that starts it with BUFFERS."""
+    script = programs / "postgres"
+    script.unlink()
+    script.write_text(POSTGRES.format(buffers=BUFFERS, postgres=shlex.quote(binaries.path("postgres"))))
+    script.chmod(0o755)
+
+
+def _run(place: Path, binaries: Binaries, *, encrypted: bool, small_cache: bool) -> tuple[int, int]:
     """Run both suites, which are fetched while the clusters start. Return how many tests passed and failed."""
     password = secrets.token_hex(16)
-    env = {"PG_BIN": str(write_programs(place, binaries, password)), ENV_HASTY_IMAGES: "true"}
+    programs = write_programs(place, binaries, password)
+    env = {"PG_BIN": str(programs)}
+    if small_cache:
+        _limit_buffers(programs, binaries)
+        env[ENV_HASTY_IMAGES] = "true"
     source = LocalCluster(state=place / "state", scratch=place, env=env, name="source")
     with ThreadPoolExecutor(1 + len(NAMES)) as pool:
         suites = pool.submit(find_suites, place, binaries)
         try:
-            start_source(source, encrypted=encrypted)
+            start_source(source, encrypted=encrypted, small_cache=small_cache)
             progress(f"PostgreSQL {binaries.version}, {'encrypted' if encrypted else 'not encrypted'}")
-            runs = [pool.submit(_check, name, source, binaries, suites.result(), password) for name in NAMES]
+            check = partial(_check, source, binaries, suites.result(), password, small_cache=small_cache)
+            runs = [pool.submit(check, name) for name in NAMES]
             wait(runs)
             found = [each for run in runs for each in run.result()]
         finally:
@@ -148,14 +163,16 @@ def _run(place: Path, binaries: Binaries, *, encrypted: bool) -> tuple[int, int]
     return sum(passed for passed, _ in found), sum(failed for _, failed in found)
 
 
-def _check(name: str, source: LocalCluster, binaries: Binaries, suites: Suites, password: str) -> list[tuple[int, int]]:
+def _check(
+    source: LocalCluster, binaries: Binaries, suites: Suites, password: str, name: str, *, small_cache: bool
+) -> list[tuple[int, int]]:
     """Run one suite on a new clone. Return how many passed and failed, of its tests and of the checks afterwards."""
     local, place = clone_lazily(source, name, READERS), source.scratch
     progress(f"{name}: {kill_after_switch(local)}")
     local.until(lambda: local.healthy(READERS), "the cluster is not whole after the writer's death")
     epoch = local.status()["epoch"]
-    assert local.ask("show shared_buffers") == [BUFFERS]
-    is_small = shrink_caches(local)
+    assert not small_cache or local.ask("show shared_buffers") == [BUFFERS]
+    is_small = small_cache and shrink_caches(local)
     progress(f"{name}: begins")
     with scanning(local, FILLED) if is_small else nullcontext():
         found = [judge(name, run_suite(name, local, binaries, suites, password), place)]
@@ -165,7 +182,8 @@ def _check(name: str, source: LocalCluster, binaries: Binaries, suites: Suites, 
         found.append((0, 1))
     if is_small and not has_cycled_pages(local, rebases=True):
         found.append((0, 1))
-    found.append(Copies(local=local, binaries=binaries, password=password).check())
+    if small_cache:
+        found.append(Copies(local=local, binaries=binaries, password=password).check())
     if not has_same_writer(local, epoch):
         found.append((0, 1))
     if any(failed for _, failed in found):

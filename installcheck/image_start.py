@@ -14,19 +14,21 @@ from borealis_local.statuses import StatusReader
 
 SPEC: Final = {"engine": "postgresql", "readers": 0, "databaseName": "app", "storage": {"size": "50Gi"}}
 # With few buffers, synchronized scans would change the order of rows, as in PostgreSQL's 027_stream_regress.pl
-ORDERED_SCANS: Final = {"parameters": {"synchronize_seqscans": "off"}}
-FILLED: Final = "filled"  # a table that is larger than the cache
-FILL: Final = (  # 70 MB of log, which make an image due
-    f"create table {FILLED} with (autovacuum_enabled = off) as select repeat('x', 800) from generate_series(1, 80000)"
+SMALL_SPEC: Final = {**SPEC, **SMALL_DISKS, "parameters": {"synchronize_seqscans": "off"}}
+FILLED: Final = "filled"  # a table that no suite reads
+FILL: Final = (  # 110 MB of log, which make an image due
+    f"create table {FILLED} with (autovacuum_enabled = off) as select repeat('x', 800) from generate_series(1, 130000)"
 )
 
 
-def start_source(source: LocalCluster, *, encrypted: bool) -> None:
+def start_source(source: LocalCluster, *, encrypted: bool, small_cache: bool) -> None:
     """Start local mode with a cluster that has an image with pages which no suite reads. Clones borrow only those."""
-    start_cluster(source, {**SPEC, **SMALL_DISKS, **ORDERED_SCANS}, encrypted=encrypted)
+    start_cluster(source, SMALL_SPEC if small_cache else SPEC, encrypted=encrypted)
     source.patch({"storage": {"replayTarget": "1s"}})
     source.borealis("local", "psql", "--", "-qc", FILL, "-c", f"vacuum {FILLED}")
     source.until(lambda: source.status()["volume"].get("imageTime"), "the source makes no image")
+    if not small_cache:
+        source.patch({"storage": {"replayTarget": None}})
 
 
 def clone_lazily(source: LocalCluster, name: str, readers: int) -> LocalCluster:

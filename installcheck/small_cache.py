@@ -26,6 +26,7 @@ BALLAST: Final = "ballast"  # name of the file
 LOG_SHARE: Final = 8  # WAL or binlog may grow to this fraction of the disk
 LEAST_SPILLED: Final = 1000  # pages
 LEAST_REBASES: Final = 3
+SCANNED_ROWS: Final = 80_000  # 70 MB, more than the cache holds
 SCAN_PAUSE_S: Final = 4.0
 _REBASED: Final = "re-based onto image"  # of agent/rebasing.py
 
@@ -60,7 +61,7 @@ def scanning(local: LocalCluster, table: str) -> Iterator[None]:
 
     def scan() -> None:
         while not ended.wait(SCAN_PAUSE_S):
-            local.ask(f"select count(*) from {table}")
+            local.ask(f"select count(*) from (select from {table} limit {SCANNED_ROWS}) scanned")
 
     with ThreadPoolExecutor(1) as pool:
         scans = pool.submit(scan)

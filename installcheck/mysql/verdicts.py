@@ -35,8 +35,9 @@ from installcheck.source import Unavailable
 READERS: Final = 1
 SPEC: Final = {
     "engine": MYSQL.name, "readers": READERS, "databaseName": "app", "storage": {"size": "50Gi"},
-    "parameters": {"local_infile": "ON", "innodb_buffer_pool_size": "16M"}, **SMALL_DISKS,
+    "parameters": {"local_infile": "ON"},
 }  # fmt: skip
+SMALL_SPEC: Final = {**SPEC, **SMALL_DISKS, "parameters": {"local_infile": "ON", "innodb_buffer_pool_size": "32M"}}
 _CHEAPLY: Final = "?ssl-mode=DISABLED"  # a comparison opens four sessions
 _BACKEND: Final = "backend and not (memory_intensive or timing_intensive or mypy)"
 SUITES: Final[Mapping[str, Sequence[Suite]]] = {
@@ -52,16 +53,16 @@ GENERATES_KEYS: Final = "sql_generate_invisible_primary_key"
 PARTS: Final = ("clients", *SUITES)
 
 
-def run_parts(place: Path, parts: Sequence[str], *, encrypted: bool) -> tuple[int, int, int]:
+def run_parts(place: Path, parts: Sequence[str], *, encrypted: bool, small_cache: bool) -> tuple[int, int, int]:
     """Run these parts in turn on one new cluster. Return how many tests passed, failed, and were skipped."""
     binaries, local = find_mysql(os.environ), LocalCluster(state=place / "state", scratch=place, name="suites")
     with ExitStack() as stack:
         stack.callback(local.borealis, "local", "down", "--purge")
-        start_cluster(local, SPEC, encrypted=encrypted)
+        start_cluster(local, SMALL_SPEC if small_cache else SPEC, encrypted=encrypted)
         local.until(lambda: local.healthy(READERS), "the cluster does not become whole")
         progress(f"MySQL {binaries.version}, {'encrypted' if encrypted else 'not encrypted'}")
         epoch, counts = local.status()["epoch"], Counter[str]()
-        is_small = shrink_caches(local)
+        is_small = small_cache and shrink_caches(local)
         judge = Judge(
             clients=Clients(binaries=binaries, writer=local.uri(), reader=local.uri(reader=True)),
             downloads=Downloads(place),

@@ -24,6 +24,7 @@ POOL_TARGETS: Final = (
     "soak MINUTES=1 ENGINE=mysql",
     "soak MINUTES=1 ENGINE=mysql TRAVEL=1",
     "installcheck",
+    "installcheck SMALL_DISKS=1",
     "installcheck UPGRADE=1",
     *(
         f"installcheck ENGINE=mysql PARTS={part}"
