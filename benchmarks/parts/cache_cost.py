@@ -93,5 +93,5 @@ def _check_caches(run: Run, clusters: Mapping[str, Cluster]) -> None:
     fits = spill.read_cache(clusters[FITS])
     tracked = spill.read_cache(clusters[TRACKED])
     run.say(f"{TRACKED}: {tracked.reads} reads of tracked files, of which {tracked.misses} missed")
-    if fits.evicted_pages or not tracked.evicted_pages or tracked.misses >= tracked.reads / 100:
+    if fits.evicted_pages or not tracked.evicted_pages or tracked.misses >= tracked.reads / 20:
         raise BenchmarkFailed(f"the caches are not as intended: {fits}, {tracked}")

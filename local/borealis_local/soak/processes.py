@@ -2,17 +2,20 @@
 
 import os
 from pathlib import Path
+from typing import Final
 
 from borealis_engine.contract import names
 
 from borealis_local.node import process, shim
+
+_SHIM: Final = os.fsencode(Path(*process.SHIM.parts[-3:]))  # without its folder, which another release does not share
 
 
 def find_processes(supervisor: int) -> dict[str, list[int]]:
     """Return the process ids of each pod by its name, the main process first."""
     found = {}
     for pid in shim.descendants(supervisor):
-        if os.fsencode(process.SHIM) in _read(pid, "cmdline") and (inside := shim.descendants(pid)):
+        if _SHIM in _read(pid, "cmdline") and (inside := shim.descendants(pid)):
             found[read_variable(inside[0], names.ENV_POD_NAME)] = inside
     return found
 
