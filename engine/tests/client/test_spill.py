@@ -196,6 +196,14 @@ async def test_a_blob_without_a_sound_copy_is_absent_and_one_on_unreachable_node
         await client.read(cut_piece(second))
 
 
+async def test_a_blob_whose_nodes_stay_unreachable_is_lost(nodes, client, monkeypatch):
+    monkeypatch.setattr(renewal, "AWAY_S", 0.5)
+    [blob] = (await put_blobs(client, 1)).values()
+    await nodes.kill(*NEAR)
+    with pytest.raises(BlobAbsent, match="is lost"):
+        await client.read(cut_piece(blob))
+
+
 async def test_a_frozen_zone_delays_the_first_uploads_by_seconds_and_no_later_one(nodes, client, monkeypatch):
     monkeypatch.setattr(copying, "SLOW_S", 1.0)
     blobs = await put_blobs(client)

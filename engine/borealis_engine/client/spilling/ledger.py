@@ -29,7 +29,8 @@ class Host:
 
     copies: dict[str, CopyRole] = field(default_factory=dict)  # by the blob's name
     untold: dict[str, CopyRole] = field(default_factory=dict)  # changes that the next renewal carries
-    is_dependable: bool = True  # False while it is being emptied or replaced, or has been unreachable for long
+    is_away: bool = False  # it has been unreachable for long
+    is_dependable: bool = True  # False while it is away, or is being emptied or replaced
 
 
 class Ledger:

@@ -1,7 +1,7 @@
 """Reads private blobs from the storage nodes that have them.
 
 Invariant: what is handed out has the checksum that was asked for. A blob counts as lost only when each node that had a
-copy has answered without it, or has left the volume.
+copy has answered without it, has left the volume, or has been unreachable for minutes.
 """
 
 import asyncio
@@ -109,12 +109,16 @@ class SpillReader:
             if (answer := await self._ask_round(blob, ask, errors)) is not None:
                 return answer
             reasons = "; ".join(f"{name}: {error}" for name, error in errors.items()) or "no storage node has a copy"
-            if all(isinstance(errors.get(member.name), CopyDamaged) for member in self._list_sources(blob)):
+            if all(self._is_hopeless(member, errors) for member in self._list_sources(blob)):
                 raise BlobAbsent(f"private blob {blob} is lost: {reasons}")
             until = until or time.monotonic() + PATIENCE_S
             if time.monotonic() > until:
                 raise BlobUnavailable(f"no storage node gives private blob {blob}: {reasons}")
             await backoff.wait()
+
+    def _is_hopeless(self, member: Member, errors: Mapping[str, NetError]) -> bool:
+        """Return whether a restart of the instance is better than further waiting for a node's copy."""
+        return isinstance(errors.get(member.name), CopyDamaged) or self._ledger.hosts[member.id].is_away
 
     async def _ask_round(
         self, blob: str, ask: Callable[[Member, Hearing], Awaitable[T]], errors: dict[str, NetError]

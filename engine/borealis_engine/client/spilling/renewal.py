@@ -93,6 +93,7 @@ class Renewal:
     async def _judge(self, member: Member) -> None:
         """Decide whether the node's copies count, and have its blobs checked if that has changed."""
         is_away = self._failing_since is not None and time.monotonic() - self._failing_since > AWAY_S
+        self._host.is_away = is_away
         is_dependable = not is_away and any(node.id == member.id for node in self._connections.config.page_keepers)
         if is_dependable != self._host.is_dependable:
             self._host.is_dependable = is_dependable
