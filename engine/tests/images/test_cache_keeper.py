@@ -8,6 +8,7 @@ from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.cache import cache_keeper
 from borealis_engine.images.cache.space_limits import MIB, SpaceLimits
 from borealis_engine.testing.waiting import eventually
+from borealis_engine.transport.tasks import stop_tasks
 
 from ..small_disk import mount_small_disk
 from .caches import FIRST, lay_out, needs_library
@@ -153,3 +154,37 @@ async def test_the_pages_of_an_idle_server_make_way_for_a_second_one_on_its_disk
         script = "fill(opened('journal/log'), 30); print(attempt(opened('tables/new'), 20))"
         assert await second.run(FILL + script) == "done"
     await cached.run(FILL + f"check(opened('tables/new'), {DISK})")
+
+
+async def test_concurrent_scans_leave_the_reserve_to_the_log(cached):
+    scans = 12
+    await cached.run(FILL + f"for number in range({scans}): fill(opened(f'tables/{{number}}.rows'), 32)")
+    scan = """
+file = opened('tables/{}.rows')
+for page in range(32 << 7): assert os.pread(file, PAGE, page * PAGE) == (page >> 7).to_bytes(8) * 1024
+"""
+    scanning = asyncio.gather(*(cached.run(scan.format(number)) for number in range(scans)))
+    least_free = find_free(cached)
+    while not scanning.done():
+        least_free = min(least_free, find_free(cached))
+        await asyncio.sleep(0.002)
+    await scanning
+    assert least_free >= find_limits(cached).least // 2
+
+
+async def test_a_fetch_that_waits_for_space_does_not_keep_its_extent_on_the_disk(cached, monkeypatch):
+    """Otherwise the scans of many sessions would wait for each other for ever."""
+    await cached.run(f"read({FIRST!r}, 500)")
+    is_waiting = asyncio.Event()
+
+    async def await_space(size):
+        is_waiting.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(cached.faults, "await_space", await_space)
+    fetching = asyncio.create_task(cached.faults._try(cached.file(), 0, 1024))
+    await is_waiting.wait()
+    async with asyncio.timeout(10):
+        while not cached.missing() >> 500 & 1:
+            await cached.evict()
+    await stop_tasks(fetching)

@@ -197,6 +197,7 @@ class CacheKeeper:
         self._head.ample = self._limits.ample
         self._head.reserve = self._limits.reserve
         self._head.least = self._limits.least
+        self._faults.budget.size = self._limits.least  # which all writes of the server leave free
 
     async def _tend(self) -> bool:
         """Do one round. Return whether space was short."""

@@ -18,6 +18,7 @@ from typing import Final
 from borealis_engine import fastpath
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.images.image_reader import each_in_parallel
+from borealis_engine.images.lazy.fetch_budget import FetchBudget
 from borealis_engine.images.lazy.missing_pages import ALL
 from borealis_engine.images.lazy.native_pages import NativePages
 from borealis_engine.images.lazy.page_admission import ONE_IN, PageAdmission
@@ -38,6 +39,7 @@ WARM: Final = 64  # pages of an extent; if the server has needed so many, it wil
 STEP: Final = 256  # pages that the background fetches at once
 AT_ONCE: Final = 4  # extents that `fetch_all` fetches at once
 AWAITED_S: Final = 0.2  # seconds for which pages stay after their fetch: a process needs all of its read at once
+ONE_READ: Final = 16  # pages that a server reads with one call, by default at most
 PROBE_S: Final = 1.0  # seconds between two attempts to read pages that no storage node gave
 
 
@@ -54,6 +56,7 @@ class PageFaults:
         self.sources = sources
         # Waits for space for so many bytes, and returns how many are free for pages. OSError if the disk stays full
         self.await_space: Callable[[int], Awaitable[int]] = _has_space
+        self.budget = FetchBudget()
         self.error = ""  # the file whose pages cannot be read, and why; `_probe` empties it
         self.native: NativePages | None = None  # only within `serve`
         self._serving = False  # within `serve`, which ends all tasks
@@ -261,9 +264,13 @@ class PageFaults:
                 await self._fetch_together(wanted, hinted=True)
 
     async def _try(self, file: TrackedFile, first: int, count: int) -> bool:
-        """Fetch the missing ones of `count` pages from `first` on. Return False if that fails."""
+        """Fetch the missing ones of `count` pages from `first` on. Return False if that fails.
+
+        A request that waits for space keeps only its first pages on the disk. Otherwise many could keep all of them.
+        """
         request = object()
-        wanted = self._awaited[request] = _split(file, first, count)
+        wanted = _split(file, first, count)
+        self._awaited[request] = _split(file, first, min(count, ONE_READ))
         try:
             for (_, extent), pages in wanted.items():
                 await self.fetch_pages(file, extent, pages)
@@ -271,6 +278,7 @@ class PageFaults:
             log.error("pages from %d on of %s are unavailable: %s", first, self.sources.describe(file), error)
             return False
         finally:
+            self._awaited[request] = wanted
             asyncio.get_running_loop().call_later(AWAITED_S, self._awaited.pop, request)
         return True
 
@@ -280,11 +288,18 @@ class PageFaults:
         `hinted` pages raise TimeoutError after BATCH_S. They are scattered, and the server names all that it needs.
         So the other pages of their chunks are written only in extents of which it has needed many.
         """
-        left = dict(wanted)
-        if count := sum(pages.bit_count() for pages in self._find_missing(left).values()):
-            free = await self.await_space(count * PAGE)
+        absent = {(file, at): pages & ~self.map.present(file.inode, at) for (file, at), pages in wanted.items()}
+        size = PAGE * sum(pages.bit_count() for pages in absent.values())
+        if not size:
+            return
+        async with self.budget.take(size):
+            free = await self.await_space(size)
             if self.native is not None:
                 self.native.allow(free)
+            await self._store(absent, hinted=hinted)
+
+    async def _store(self, wanted: Wanted, *, hinted: bool) -> None:
+        left = dict(wanted)
         while left:
             async with self._lock(left) as locked:
                 missing = self._find_missing({extent: left.pop(extent) for extent in locked})
