@@ -1,6 +1,7 @@
 """On a small disk, writes of pages wait for the spill, and the log keeps its reserve."""
 
 import asyncio
+import math
 
 import pytest
 from borealis_engine.client.errors import BlobUnavailable, SpillRefused
@@ -188,3 +189,13 @@ async def test_a_fetch_that_waits_for_space_does_not_keep_its_extent_on_the_disk
         while not cached.missing() >> 500 & 1:
             await cached.evict()
     await stop_tasks(fetching)
+
+
+async def test_an_old_refusal_does_not_shorten_the_wait_for_claims_that_grow(cached, monkeypatch):
+    monkeypatch.setattr(cache_keeper, "REFUSED_S", 0.5)
+    monkeypatch.setattr(cache_keeper, "FORGOTTEN_S", 0.0)
+    monkeypatch.setattr(cache_keeper, "REST_S", 0.1)
+    cached.store.failure = SpillRefused("the storage nodes are full")
+    assert await cached.run(FILL + f"print(attempt(opened('sort.tmp'), {2 * DISK}))") == "ENOSPC"
+    await cached.run("os.unlink('sort.tmp')")
+    await eventually(lambda: cached.cache._keeper._refused_since == math.inf, seconds=60)

@@ -34,6 +34,7 @@ REST_S: Final = 5.0  # seconds between two checks of an idle disk, which other p
 WATCH_S: Final = 1.0  # likewise while spilled pages or a deleted file may be freed
 AGAIN_S: Final = 0.02  # first pause after a round that has freed nothing
 REFUSED_S: Final = 30.0  # seconds for which writes wait while the storage nodes refuse pages: their claims may grow
+FORGOTTEN_S: Final = 120.0  # seconds after the last refusal from which writes wait for so long again
 ROUND_PAGES: Final = 4 * BLOB_PAGES  # that one round frees, at most
 GRANT: Final = MIB  # bytes that the server may write without asking again, once nothing can be freed
 AT_LIMIT: Final = "the spilled pages have reached their limit (spec.storage.spillLimit)"
@@ -228,6 +229,8 @@ class CacheKeeper:
 
     async def _rest(self) -> None:
         """Free the spilled pages that the server has overwritten, and measure the cache if it has written anything."""
+        if time.monotonic() - self._spill_at > FORGOTTEN_S:
+            self._refused_since = math.inf
         if self._spilled.size:
             await self._eviction.collect()
         signs = self._head.credit + self._head.missing
