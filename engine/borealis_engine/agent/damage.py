@@ -2,16 +2,16 @@
 
 A page with a copy elsewhere is evicted. Otherwise the instance replaces its data directory.
 
-Invariant: only a page whose checksum is wrong on the disk has consequences. Damage that a new directory has too causes
+Invariant: only a page whose checksum is wrong has consequences. Damage that a new directory has too causes
 no further restart, and becomes a fault in the status.
 """
 
 import asyncio
 import logging
-import os
 import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -20,7 +20,12 @@ from crc32c import crc32c
 from borealis_engine.agent.counters import Counters
 from borealis_engine.agent.kept_settings import keep_value, read_kept_value
 from borealis_engine.agent.replica import Replica
+from borealis_engine.client.errors import VolumeError
 from borealis_engine.contract.formats import JsonValue
+from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
+from borealis_engine.images.lazy.page_runs import split_range
+from borealis_engine.proto.manifest import ManifestMalformed
+from borealis_engine.proto.pages import PAGE
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.damage import MOST, DamagedPage, Harm
 
@@ -34,7 +39,17 @@ LONGEST_PAUSE_S: Final = 86400.0
 OF_VOLUME: Final = "the volume has the same damage: rebuild the index, or restore the table from a backup"
 UNLOGGED: Final = "its relation is unlogged, so there is no copy: truncate or drop the table"
 RECURRING: Final = "this disk has had damage before, so the next restart is delayed: check the node's disk and memory"
-Findings: TypeAlias = Mapping[DamagedPage, int]  # the CRC-32C of the damaged bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DamagedContent:
+    """What a damaged page is like."""
+
+    checksum: int  # the CRC-32C of its bytes
+    is_in_image: bool = False  # those bytes come from the page image
+
+
+Findings: TypeAlias = Mapping[DamagedPage, DamagedContent]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,17 +66,17 @@ class Replacements(JsonValue):
         return Replacements(count=earlier + 1, at=now, pages=tuple(pages))
 
 
-def identify(page: DamagedPage, checksum: int) -> str:
+def identify(page: DamagedPage, finding: DamagedContent) -> str:
     """Return a name that is the same for the same damage in another directory."""
-    return f"{page.path}@{page.offset}:{checksum:08x}"
+    return f"{page.path}@{page.offset}:{finding.checksum:08x}"
 
 
 def find_blocker(findings: Findings, before: Replacements, now: float) -> str:
     """Return why the directory is not to be replaced now, or an empty string. Pure."""
-    logged = {identify(page, checksum) for page, checksum in findings.items() if page.harm is Harm.LOGGED}
+    logged = {identify(page, finding): finding for page, finding in findings.items() if page.harm is Harm.LOGGED}
     if not logged:
         return UNLOGGED
-    if logged.intersection(before.pages):
+    if logged.keys() & before.pages or all(finding.is_in_image for finding in logged.values()):
         return OF_VOLUME
     pause = min(PAUSE_S * 2.0 ** min(before.count - 1, 16), LONGEST_PAUSE_S)
     return RECURRING if before.count and now - before.at < pause else ""
@@ -88,7 +103,6 @@ class DamageRepair:
                 suspects = [*lasting, *replica.server.damage.take().difference(lasting)][:MOST]
                 if suspects:
                     lasting = await self._repair(replica, suspects)
-                    self._counted.intersection_update(lasting)
                     await self._escalate(replica, lasting)
         finally:
             self.fault = ""
@@ -96,7 +110,7 @@ class DamageRepair:
     async def note_end(self, replica: Replica) -> None:
         """Report the damage that has ended a server, before its directory is deleted."""
         if suspects := replica.server.damage.take():
-            for page in await asyncio.to_thread(_confirm_damage, replica, suspects):
+            for page in await asyncio.to_thread(_confirm_damage, replica, COMPLETE, suspects):
                 self._count(page)
         self._counted.clear()
 
@@ -107,14 +121,19 @@ class DamageRepair:
             log.error("%s", _describe(page))
 
     async def _repair(self, replica: Replica, suspects: Collection[DamagedPage]) -> Findings:
-        """Return the damage that lasts."""
-        lasting = dict[DamagedPage, int]()
-        for page, checksum in (await asyncio.to_thread(_confirm_damage, replica, suspects)).items():
-            if page.harm is Harm.NONE:
-                continue
+        """Evict the damaged pages that have a copy, and return the damage that lasts."""
+        assert replica.directory is not None
+        confirm = partial(_confirm_damage, replica, replica.directory.lazy_files())
+        damaged = await asyncio.to_thread(confirm, suspects)
+        for page in damaged.keys() - self._counted:
             self._count(page)
-            lasting[page] = checksum
-        return lasting
+            if replica.cache is not None:
+                await replica.cache.discard(page.path, page.offset // PAGE, page.size // PAGE)
+        lasting = await asyncio.to_thread(confirm, damaged) if damaged else {}
+        for page in damaged.keys() - lasting.keys():
+            log.info("%s, and was replaced by its copy", _describe(page))
+        self._counted.intersection_update(lasting)
+        return {page: finding for page, finding in lasting.items() if page.harm is not Harm.NONE}
 
     async def _escalate(self, replica: Replica, lasting: Findings) -> None:
         """Report the damage, or give the directory up. Then this does not return."""
@@ -144,19 +163,36 @@ def _describe(page: DamagedPage) -> str:
     return f"page {page.offset // page.size} of file {page.path} is damaged"
 
 
-def _confirm_damage(replica: Replica, suspects: Collection[DamagedPage]) -> Findings:
+def _confirm_damage(replica: Replica, files: LazyFiles, suspects: Collection[DamagedPage]) -> Findings:
     """Return the pages that have a wrong checksum in two reads. This blocks."""
-    first = {page: _read_page(replica.data, page) for page in suspects}
+    first = {page: _read_page(replica.data, files, page) for page in suspects}
     rules = replica.engine.files
     damaged = [page for page, data in first.items() if rules.find_damaged(page.path, page.offset, data) is not None]
     time.sleep(REREAD_S)
-    return {page: crc32c(first[page]) for page in damaged if _read_page(replica.data, page) == first[page]}
+    return {
+        page: DamagedContent(checksum=crc32c(first[page]), is_in_image=_is_in_image(replica.data, files, page))
+        for page in damaged
+        if _read_page(replica.data, files, page) == first[page]
+    }
 
 
-def _read_page(data: Path, page: DamagedPage) -> bytes:
-    """Return what the disk has: zeros for an evicted page, and nothing if the file is gone."""
+def _locate(page: DamagedPage) -> tuple[int, int]:
+    """Return the extent of a page of the server, and its parts there as bits."""
+    (place,) = split_range(page.offset // PAGE, page.size // PAGE).items()
+    return place
+
+
+def _read_page(data: Path, files: LazyFiles, page: DamagedPage) -> bytes:
+    """Return what the server would read. That is nothing if the file is gone, or if the page cannot be fetched now."""
     try:
-        with (data / page.path).open("rb", buffering=0) as file:
-            return os.pread(file.fileno(), page.size, page.offset)
-    except FileNotFoundError:
+        return b"".join(part for _, part in files.read(data / page.path, *_locate(page)))
+    except (OSError, VolumeError, ManifestMalformed):
         return b""
+
+
+def _is_in_image(data: Path, files: LazyFiles, page: DamagedPage) -> bool:
+    extent, parts = _locate(page)
+    try:
+        return files.find_unchanged((data / page.path).stat().st_ino, extent) & parts == parts
+    except FileNotFoundError:
+        return False

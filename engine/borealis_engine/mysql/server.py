@@ -54,6 +54,7 @@ from borealis_engine.mysql.sql.passwords import has_password
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.mysql.sql.variables import Variables
 from borealis_engine.sql_engine.damage import DamageReports
+from borealis_engine.sql_engine.fence import PageFence
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import CERTIFICATE, KEY, ServerCertificate
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
@@ -91,10 +92,10 @@ class MysqlServer:
     ) -> None:
         self._binaries, self._setup, self._data, self._purpose = binaries, setup, data, configuration.purpose
         self.working_space = settings.measure_working_space(setup.place, configuration)
-        self.fence = None  # each mysqld lays its pages out differently
         self.find_evictable: FindEvictable = partial(
             find_evictable, find_unread=lambda: self.promotion.unread if self._running else None
         )
+        self.fence: PageFence | None = None  # each mysqld lays its pages out differently
         self.damage = DamageReports()
         self.stale_plan = asyncio.Event()  # never set: MySQL prepares a statement again by itself
         self.replay_failure = ""  # mysqld outlives a transaction that fails

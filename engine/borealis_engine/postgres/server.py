@@ -58,6 +58,7 @@ from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
 from borealis_engine.postgres.writer_rules import WriterRules, preload
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.damage import DamageReports
+from borealis_engine.sql_engine.fence import PageFence
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.server_certificate import ServerCertificate
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
@@ -94,7 +95,7 @@ class PostgresServer:
         first = PostgresConfiguration(place=setup.place).with_choices(configuration)
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)
         self.slots = Slots(self.sql_address, lambda: self.file.current)
-        self.fence = PostgresFence(self.sql_address)
+        self.fence: PageFence | None = PostgresFence(self.sql_address)
         self.stale_plan = asyncio.Event()
         self.replay_failure, self._limits = "", Limits(data)
         self.crash_report = ""

@@ -42,6 +42,7 @@ class Server(Protocol):
     crash_report: str  # the server's own message about a crash; empty if it has logged none
     damage: DamageReports  # gets the pages that the server's log calls damaged
     find_evictable: FindEvictable  # leaves out the parts of spillable files that the agent reads from the disk
+    fence: PageFence | None  # what re-basing needs; None if replay's pages can never replace the server's own
 
     @property
     def process(self) -> ServerProcess:
@@ -66,10 +67,6 @@ class Server(Protocol):
     @property
     def working_space(self) -> int:
         """What `SqlEngine.working_space` is for this server now."""
-
-    @property
-    def fence(self) -> PageFence | None:
-        """What re-basing needs; None if replay's pages can never replace those of a running server."""
 
     @property
     def stale_plan(self) -> asyncio.Event:

@@ -16,6 +16,7 @@ from .test_agent_sparse_images import small_disk
 
 pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.long]
 SPEC = DatabaseSpec(master_username="master", master_password="secret", database_name="app", digest="d1")
+LEFT = WRITER_MIB // 3 << 20  # too little also after the reader has spilled its pages
 
 
 async def test_a_reader_with_a_full_disk_lets_a_later_turn_go_first(folder: Path) -> None:
@@ -31,7 +32,7 @@ async def test_a_reader_with_a_full_disk_lets_a_later_turn_go_first(folder: Path
                     assert await reader.put(names.TURN, turn.to_json()) == 200
                 disk = folder / f"data-{full.number}"
                 with (disk / "ballast").open("wb") as ballast:
-                    os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - (WRITER_MIB - 8 << 20))
+                    os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(disk).free - LEFT)
                 assert "MiB free" in (await full.status()).faults[WRITING]
                 await writer.kill()
                 await sound.until(lambda status: status.role is Role.WRITER or "so it campaigns" in full.log())

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.agent import damage
-from borealis_engine.agent.damage import Replacements, find_blocker, identify
+from borealis_engine.agent.damage import DamagedContent, Replacements, find_blocker, identify
 from borealis_engine.postgres.damage import find_invalid_pages
 from borealis_engine.proto.pages import PAGE
 from borealis_engine.sql_engine.damage import DamagedPage, Harm
@@ -38,15 +38,19 @@ def test_messages_of_postgresql(line: str, expected: list[tuple[str, int, Harm]]
 
 def test_the_pause_between_replacements_doubles_and_is_forgotten() -> None:
     record = Replacements()
-    assert not find_blocker({PAGE_7: 1}, record, NOW)
-    record = record.add([identify(PAGE_7, 1)], NOW)
-    assert find_blocker({PAGE_7: 2}, record, NOW + 59) == damage.RECURRING
-    assert not find_blocker({PAGE_7: 2}, record, NOW + 60)
-    record = record.add([identify(PAGE_7, 2)], NOW + 60)
-    assert find_blocker({PAGE_7: 3}, record, NOW + 179) == damage.RECURRING
+    assert not find_blocker({PAGE_7: DamagedContent(checksum=1)}, record, NOW)
+    record = record.add([identify(PAGE_7, DamagedContent(checksum=1))], NOW)
+    assert find_blocker({PAGE_7: DamagedContent(checksum=2)}, record, NOW + 59) == damage.RECURRING
+    assert not find_blocker({PAGE_7: DamagedContent(checksum=2)}, record, NOW + 60)
+    record = record.add([identify(PAGE_7, DamagedContent(checksum=2))], NOW + 60)
+    assert find_blocker({PAGE_7: DamagedContent(checksum=3)}, record, NOW + 179) == damage.RECURRING
     assert record.add([], NOW + 3 * damage.LONGEST_PAUSE_S).count == 1
 
 
 def test_the_same_damage_never_causes_a_second_replacement() -> None:
-    record = Replacements.from_json(Replacements().add([identify(PAGE_7, 1)], NOW).to_json())
-    assert find_blocker({PAGE_7: 1}, record, 2 * NOW) == damage.OF_VOLUME
+    record = Replacements.from_json(Replacements().add([identify(PAGE_7, DamagedContent(checksum=1))], NOW).to_json())
+    assert find_blocker({PAGE_7: DamagedContent(checksum=1)}, record, 2 * NOW) == damage.OF_VOLUME
+
+
+def test_damage_in_the_image_causes_no_replacement() -> None:
+    assert find_blocker({PAGE_7: DamagedContent(checksum=1, is_in_image=True)}, Replacements(), NOW) == damage.OF_VOLUME

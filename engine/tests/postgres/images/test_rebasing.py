@@ -4,15 +4,17 @@ After each round, all pages leave the buffers and the disk, so the server reads 
 """
 
 import asyncio
+import os
 import subprocess
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
 import psycopg
 import pytest
-from borealis_engine.agent import rebasing
+from borealis_engine.agent import damage, rebasing
+from borealis_engine.agent.counters import Counters
 from borealis_engine.agent.rebasing import Rebasing
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.names import SUPERUSER
@@ -21,6 +23,7 @@ from borealis_engine.images.cache import page_cache
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.image_choice import ImageChoice
 from borealis_engine.images.lazy.missing_pages import is_available
+from borealis_engine.images.lazy.page_faults import AWAITED_S
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.fence import is_image_requested
 from borealis_engine.postgres.image_files import FILES
@@ -402,3 +405,50 @@ async def test_the_materializer_sees_a_request_until_it_has_made_the_image(scene
     await scene.maker.make_image(volume.end)
     assert not await is_image_requested(standby)
     await scene.finish()
+
+
+async def test_a_damaged_page_with_a_copy_is_replaced_without_a_restart(
+    scene: Scene, folder: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(damage, "LOOK_S", 0.02)
+    writer = scene.writer
+    await run(writer, "vacuum (freeze) t")
+    await scene.rebase()
+    monkeypatch.setattr(page_cache, "AWAITED_S", AWAITED_S)  # a page that was just fetched stays for so long
+    [(path,)] = await run(writer, "select pg_relation_filepath('t')")
+    await run(writer, "select pg_prewarm('t', 'read')")
+    with (writer.data / path).open("r+b", buffering=0) as file:
+        assert any(os.pread(file.fileno(), PAGE, 3 * PAGE))
+        os.pwrite(file.fileno(), b"?", 4 * PAGE - 20)
+    with pytest.raises(psycopg.errors.DataCorrupted):
+        await run(writer, SUMS)
+
+    counters = Counters()
+    repair = damage.DamageRepair(folder, counters, lambda: None)
+    scene.stack.push_async_callback(stop_tasks, asyncio.create_task(repair.watch(writer)))
+
+    async def is_repaired() -> bool:
+        with suppress(psycopg.errors.DataCorrupted):
+            return await run(writer, SUMS) == [(5000, 12502500, 0)]
+        return False
+
+    await eventually(is_repaired, every=0.5)
+    assert (counters.damaged_pages, repair.fault, writer.records.gone) == (1, "", "")
+
+
+async def test_a_walsender_whose_consumer_stalls_holds_no_round(scene: Scene, binaries: Binaries) -> None:
+    """It stays in the transaction in which it sends the changes."""
+    await run(scene.writer, "select pg_create_logical_replication_slot('s', 'test_decoding')")
+    await run(scene.writer, "insert into t select i, 0 from generate_series(5001, 50000) i")
+    place = ("-h", scene.writer.server.sql_address.sockets, "-U", SUPERUSER, "-d", "postgres")
+    command = (binaries.path("pg_recvlogical"), *place, "--slot=s", "--start", "--file=-")
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as consumer:  # noqa: ASYNC220 (nothing reads its output)
+        try:
+            stalled = """
+                select count(*) = 1 from pg_stat_activity join pg_locks using (pid)
+                where wait_event = 'WalSenderWriteData' and locktype = 'virtualxid'
+            """
+            await until(await scene.connect(), stalled)
+            await scene.rebase()
+        finally:
+            consumer.kill()
