@@ -11,6 +11,7 @@ import pytest
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.images.cache import cache_keeper
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.postgres import serverlog
@@ -142,6 +143,7 @@ class TestOnSmallDisk:
         self, attach: Attach, writer: Replica, disk: Path, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         monkeypatch.setattr(serverlog, "FULL_S", 1.0)
+        monkeypatch.setattr(cache_keeper, "REFUSED_S", 1.0)  # until then, the receiver waits for a spill
         reader = attach(2)
         await reader.start(ignore)
         with (disk / "ballast").open("wb") as ballast:
