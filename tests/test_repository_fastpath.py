@@ -53,7 +53,7 @@ def meant(kind: object) -> object:
 
 
 def test_functions_are_called_as_they_are_declared() -> None:
-    header = declared((FOLDER / "fastpath.h").read_text())
+    header = declared((FOLDER / "crc.h").read_text() + (FOLDER / "fastpath.h").read_text())
     assert {name: [*map(meant, kinds)] for name, kinds in layout.SIGNATURES.items()} == {
         name: header[name] for name in layout.SIGNATURES
     }

@@ -66,7 +66,7 @@ async def test_a_key_that_was_not_tried_and_a_lost_end_of_the_log_are_reported(f
 
 
 async def test_a_scheduled_verification_reads_the_earlier_histories(first, monkeypatch):
-    monkeypatch.setattr(verification, "restore_point", Mock(return_value=nullcontext()))
+    monkeypatch.setattr(verification, "restore_point", Mock(return_value=nullcontext(Mock())))
     await first.contents.store.put(f"shop/{UID}/log/{first.names('log')[0]}", b"damaged")
     place = BackupPlace(
         url=first.url, cluster="shop", master_username="app", uid=f"{UID}-10", verify_schedule="0 0 * * *"

@@ -20,7 +20,6 @@ from borealis_engine.contract.backup import BackupPlace
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.messages import EpochStart
 from borealis_engine.core.point import Point
-from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.postgres.engine import PostgresEngine
 from borealis_engine.proto.backup import BLOBS, BackupImage, LogSpan, ObjectMalformed, join_spans, render_log
@@ -273,18 +272,14 @@ async def test_a_long_backup_is_read_quickly(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "major", "free", "words"),
+    ("name", "major", "words"),
     [
-        ("postgresql", 18, 1 << 40, ""),
-        ("other", 17, 1 << 40, "of PostgreSQL 17: make a DBCluster with that spec.engine and spec.engineVersion"),
-        ("postgresql", 17, 1, "raise spec.instance.scratch.size"),
+        ("postgresql", 18, ""),
+        ("other", 17, "of PostgreSQL 17: make a DBCluster with that spec.engine and spec.engineVersion"),
     ],
-    ids=["major", "engine", "disk"],
+    ids=["major", "engine"],
 )
-async def test_a_restore_that_cannot_work_does_not_begin(
-    backup: FakeBackup, monkeypatch: pytest.MonkeyPatch, name: str, major: int, free: int, words: str
-) -> None:
-    monkeypatch.setattr(DiskSpace, "of", lambda data: DiskSpace(size=1 << 40, free=free))
+async def test_a_restore_that_cannot_work_does_not_begin(backup: FakeBackup, name: str, major: int, words: str) -> None:
     engine = PostgresEngine(Mock(major=major))
     engine.name = name
     local = LocalSettings(name="maker", addresses=(), port=5432, sockets="")

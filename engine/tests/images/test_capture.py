@@ -9,12 +9,12 @@ import signal
 import struct
 import subprocess
 import sys
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import AttachFailed, CaptureFailed
 from borealis_engine.images.blob_usage import MANY_SMALL
 from borealis_engine.images.capture import Capture, Captured, compare
@@ -351,12 +351,14 @@ def test_a_file_dated_in_the_future_is_always_copied(tmp_path: Path) -> None:
     assert settle(find_files(tmp_path, TOY).files) == {}
 
 
-def test_a_directory_of_too_small_a_disk_stays_empty(data: Path, tmp_path: Path) -> None:
+def test_a_directory_of_too_small_a_disk_stays_empty(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     storage = Storage()
     manifest = storage.publish(Capture(data, tmp_path / "spool", TOY).capture(POINT, largest_blob=8 * MIB))
-    large = replace(manifest, point=replace(manifest.point, size=1 << 60))
-    with pytest.raises(AttachFailed, match="has room for"):
-        storage.extract(large, tmp_path / "copy")
+    monkeypatch.setattr(DiskSpace, "of", lambda data: DiskSpace(size=1 << 30, free=manifest.point.size - 1))
+    with pytest.raises(AttachFailed, match="has space for"):
+        storage.extract(manifest, tmp_path / "copy")
     assert list((tmp_path / "copy").iterdir()) == []
 
 

@@ -9,7 +9,7 @@
    4. The agent fetches a segment from the volume if a decoding process does not find it (wal_cache.c).
    5. No checkpoint deletes the snapshots and mappings that a stored slot needs. A replica knows of no slots, and would
       delete them all. */
-#include "slots.h"
+#include "slot_table.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -22,26 +22,7 @@
 #include "internals.h"
 #include "wal_cache.h"
 
-#define MAGIC "borealis-slots-1" /* the layout of the table: change it with slots/library.py */
 #define SLOTS "pg_replslot/"
-
-static struct {
-  char magic[16];
-  uint64_t users;         /* processes that have loaded the library, not by fork */
-  uint64_t loaded;        /* from the agent: 1 once this server has the stored slots */
-  uint64_t keep_from;     /* from the agent: the LSN from which on rule 5 holds */
-  uint64_t loader;        /* from the agent: the process that takes a step at its next `opendir`, and resets this */
-  uint64_t control_size;  /* from the agent: bytes of XLogCtl for the step `hold_wal`, or 0 for `load_slots` */
-  uint64_t *last_removed; /* the result of `hold_wal` */
-  char socket[SOCKET_PATH_SIZE];
-} *table;
-
-__attribute__((constructor)) static void map_slots(void) {
-  table = map_table("BOREALIS_SLOTS", MAGIC);
-  if (table) __atomic_fetch_add(&table->users, 1, __ATOMIC_RELAXED);
-}
-
-static int is_loaded(void) { return table && __atomic_load_n(&table->loaded, __ATOMIC_ACQUIRE); }
 
 /* Return the rest of a path that begins with `prefix`, or NULL. PostgreSQL's paths are relative to its data directory. */
 static const char *behind(const char *path, const char *prefix) {
@@ -57,11 +38,11 @@ static int fail(int error) {
 
 int rename(const char *from, const char *to) {
   NEXT(rename);
-  const char *name = is_loaded() ? behind(from, SLOTS) : NULL;
+  const char *name = are_slots_loaded() ? behind(from, SLOTS) : NULL;
   if (name) {
     size_t size = strcspn(name, "./"); /* a slot that is being created has the directory NAME.tmp, and no state yet */
     const char *verb = !name[size] ? "drop" : !strcmp(name + size, "/state.tmp") ? "save" : NULL;
-    if (verb && !ask_agent(table->socket, verb, name, size)) return fail(EIO);
+    if (verb && !ask_agent(slot_table->socket, verb, name, size)) return fail(EIO);
   }
   return next(from, to);
 }
@@ -72,15 +53,15 @@ int mkdir(const char *path, mode_t mode) {
   NEXT(mkdir);
   /* The log writer's slot is created before the proof, on which `serves_user` depends. */
   int is_of_user = behind(path, SLOTS) && strcmp(path, SLOTS "volume.tmp") && serves_user();
-  return table && !is_loaded() && is_of_user ? fail(EROFS) : next(path, mode);
+  return slot_table && !are_slots_loaded() && is_of_user ? fail(EROFS) : next(path, mode);
 }
 
 DIR *opendir(const char *path) {
   NEXT(opendir);
   if (!strcmp(path, "borealis-reserved-transaction-id")) take_reserved_transaction_id(); /* sql/transaction_ids.py */
-  if (table && table->loader && table->loader == (uint64_t)process_id()) {
-    table->loader = 0;
-    if (table->control_size) table->last_removed = hold_wal(table->control_size);
+  if (slot_table && slot_table->loader && slot_table->loader == (uint64_t)process_id()) {
+    slot_table->loader = 0;
+    if (slot_table->control_size) slot_table->last_removed = hold_wal(slot_table->control_size);
     else load_slots();
   }
   return next(path);
@@ -93,19 +74,14 @@ static int is_needed(const char *path) {
   if (sscanf(path, "pg_logical/mappings/map-%*x-%*x-%" SCNx32 "_%" SCNx32, &high, &low) != 2 &&
       (sscanf(path, "pg_logical/snapshots/%" SCNx32 "-%" SCNx32, &high, &low) != 2 || strstr(path, ".tmp")))
     return 0;
-  return ((uint64_t)high << 32 | low) >= __atomic_load_n(&table->keep_from, __ATOMIC_ACQUIRE);
+  return ((uint64_t)high << 32 | low) >= __atomic_load_n(&slot_table->keep_from, __ATOMIC_ACQUIRE);
 }
 
 int unlink(const char *path) {
   NEXT(unlink);
-  if (table && behind(path, "pg_logical/") && is_needed(path)) return 0;
+  if (slot_table && behind(path, "pg_logical/") && is_needed(path)) return 0;
   if (delete_segment(path)) return 0;
   int failed = next(path);
-  if (!failed && table && !is_loaded() && !strcmp(path, "promote")) hold_catalog_rows(); /* in the startup process */
+  if (!failed && slot_table && !are_slots_loaded() && !strcmp(path, "promote")) hold_catalog_rows(); /* in the startup process */
   return failed;
 }
-
-/* --- rule 4 */
-
-int decodes_slot(void) { return is_decoding() && is_loaded(); }
-void note_segment_present(uint64_t number) { unremove_segment(table->last_removed, number); }

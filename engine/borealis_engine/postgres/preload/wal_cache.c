@@ -24,7 +24,7 @@
 #include "agent_request.h"
 #include "internals.h"
 #include "layout_proof.h"
-#include "slots.h"
+#include "slot_table.h"
 
 #define MAGIC "borealis-wal-001" /* the layout of the table: change it with log/wal_cache.py */
 #define WAL "pg_wal/"

@@ -19,7 +19,7 @@ _IS_IDLE: Final = "select from pg_stat_activity where backend_type = 'checkpoint
 
 
 class _SlotsTable(ctypes.Structure):
-    """The table of `preload/slots.c`, which describes the fields."""
+    """The table of `preload/slot_table.h`, which describes the fields."""
 
     _fields_ = (
         ("magic", ctypes.c_char * len(MAGIC)),

@@ -22,9 +22,12 @@ async def test_a_full_disk_renews_the_status_at_the_next_heartbeat(
     setup = InstanceSetup(data=tmp_path, run=tmp_path, place=Mock(), account=None)
     identity = InstanceIdentity(name="i", zone="a", lease=4.0, tls=Mock())
     attachment = Attachment(Mock(), setup, identity, Members(tls=Mock(), identity="i", config=CONFIG), Mock())
-    free = iter((900 << 20, 800 << 20, 1 << 20))
-    monkeypatch.setattr(DiskSpace, "of", lambda _: DiskSpace(size=1 << 30, free=next(free)))
-    first, second, full = (attachment.progress for _ in range(3))
+
+    def read_progress(free):
+        monkeypatch.setattr(DiskSpace, "of", lambda _: DiskSpace(size=1 << 30, free=free))
+        return attachment.progress
+
+    first, second, full = map(read_progress, (900 << 20, 800 << 20, 1 << 20))
     assert first == second != full
 
 

@@ -119,7 +119,8 @@ async def test_the_next_incarnation_does_not_wait_for_the_deletion_of_a_director
 
     async def live(instance: ScriptedInstance, number: int) -> None:
         if number == 1:
-            instance.attachment.replica = AsyncMock(server=Mock(read_limits=ReplayLimits, stop=AsyncMock()))
+            server = Mock(read_limits=ReplayLimits, stop=AsyncMock(), damage=Mock(take=set))
+            instance.attachment.replica = AsyncMock(server=server)
         else:
             stopping.set()
             threading.Timer(0.05, begun.set).start()
