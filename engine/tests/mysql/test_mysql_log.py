@@ -3,6 +3,7 @@
 import asyncio
 from datetime import UTC, datetime
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.client.log.latency import Latency
@@ -194,3 +195,16 @@ async def test_a_full_disk_is_not_blamed_on_the_transaction(monkeypatch, error, 
     await watched.look()
     await watched.look()  # takes the result of the attempt
     assert remedy in watched.error
+
+
+async def test_replay_gets_time_to_go_on_before_the_sessions_beside_a_blocker_are_ended(monkeypatch):
+    async def rows(query):
+        waiting = (1, "system user", "", "", "", 0, "Waiting for table metadata lock", "")
+        return [waiting] if query == "show processlist" else []
+
+    end_blockers = AsyncMock(side_effect=[True, False, True])
+    monkeypatch.setattr(applier, "end_blockers", end_blockers)
+    watched = applier.Applier(SimpleNamespace(rows=rows), Lsn(5), None)
+    for now in (0, 11, 11.1, 14):
+        await watched._examine(now)
+    assert [call.kwargs["or_all"] for call in end_blockers.await_args_list] == [True, False, True]

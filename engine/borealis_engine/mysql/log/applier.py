@@ -58,6 +58,7 @@ class Applier:
         self._mending: asyncio.Task[None] | None = None  # runs while the applier is stopped
         self._moved_at, self._asked_at, self._blocked_at = time.monotonic(), -math.inf, math.inf
         self._retried_at = -math.inf
+        self._ended_at = -math.inf  # when sessions were last ended; replay needs a moment to go on after that
 
     async def look(self) -> None:
         """Update `marks`, and find out why if replay stands still."""
@@ -111,7 +112,9 @@ class Applier:
             if now - self._blocked_at > PREPARED_S and await sessions.rows(_ONLY_PREPARED) == [(1,)]:
                 self.wait, self.error = Wait.OTHER, "a transaction waits for the row locks of a prepared XA transaction"
             elif self.urgent or now - self._blocked_at > PATIENCE_S:
-                await end_blockers(sessions, "it blocks replay", or_all=now - self._blocked_at > PATIENCE_S / 5)
+                has_waited = now - max(self._blocked_at, self._ended_at) > PATIENCE_S / 5
+                if await end_blockers(sessions, "it blocks replay", or_all=has_waited):
+                    self._ended_at = now
         else:
             self.wait, self._blocked_at = Wait.LOG if all(map(_IDLE.match, states)) else Wait.WORK, math.inf
 

@@ -45,8 +45,8 @@ async def find_blockers(sessions: Sessions) -> list[Blocker]:
     return [Blocker(session, bool(one), bool(other)) for session, one, other in await sessions.rows(_BLOCKERS)]
 
 
-async def end_blockers(sessions: Sessions, reason: str, *, or_all: bool = False) -> None:
-    """End the sessions of clients for which the agent or replay waits.
+async def end_blockers(sessions: Sessions, reason: str, *, or_all: bool = False) -> bool:
+    """End the sessions of clients for which the agent or replay waits. Return whether there were any.
 
     With `or_all`, end those of all clients if none is known: not every wait is for a lock that names its holder.
     """
@@ -54,6 +54,7 @@ async def end_blockers(sessions: Sessions, reason: str, *, or_all: bool = False)
     if not found and or_all:
         found = {session for (session,) in await sessions.rows(_CLIENTS)}
     await kill(sessions, "connection", found, reason)
+    return bool(found)
 
 
 async def kill(sessions: Sessions, what: str, ids: Iterable[int], reason: str) -> None:
