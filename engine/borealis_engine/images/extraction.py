@@ -8,33 +8,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, TypeAlias
 
-from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import AttachFailed, DiskTooSmall
 from borealis_engine.images.blob_cipher import ImageUndecryptable
-from borealis_engine.images.image_reader import Read, Stretch, read_tree, visit_pages
-from borealis_engine.proto.manifest import Manifest, ManifestMalformed
+from borealis_engine.images.image_reader import Read, Stretch, visit_pages
+from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import EXTENT, PAGE
 from borealis_engine.proto.tree import FileEntry, FileTree
 
 FILES_A_TURN: Final = 32  # that are created in one turn of the event loop
 OnProgress: TypeAlias = Callable[[int, int], None]  # gets the bytes that are written, and the bytes to write in all
-
-
-async def extract_files(
-    manifest: Manifest,
-    data: Path,
-    read: Read,
-    progress: OnProgress,
-    wanted: Callable[[FileEntry], bool] = lambda file: True,
-    *,
-    keys: KeyRing | None = None,
-) -> FileTree:
-    """Read the tree of an image, call `write_files` with it, and return it. Raise AttachFailed if `keys` are wrong."""
-    with as_failed_attach():
-        tree = await read_tree(manifest, read, keys)
-    await write_files(tree, data, read, progress, wanted)
-    return tree
 
 
 async def write_files(

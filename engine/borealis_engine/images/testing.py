@@ -14,10 +14,13 @@ from borealis_engine.client.errors import BlobAbsent, BlobsLost, BlobUnavailable
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId
 from borealis_engine.core.messages import HeldImage, ImageList
 from borealis_engine.encryption.ring import KeyRing
+from borealis_engine.images.extraction import OnProgress, as_failed_attach, write_files
 from borealis_engine.images.file_rules import FileRules
+from borealis_engine.images.image_reader import Read, read_tree
 from borealis_engine.proto.image import Image
-from borealis_engine.proto.manifest import Piece, parse_manifest
+from borealis_engine.proto.manifest import Manifest, Piece, parse_manifest
 from borealis_engine.proto.pages import PAGE
+from borealis_engine.proto.tree import FileTree
 
 
 class MemoryStream:
@@ -112,6 +115,21 @@ class MemoryImages:
             )
         )
         return name
+
+
+async def extract_files(
+    manifest: Manifest,
+    data: Path,
+    read: Read,
+    progress: OnProgress,
+    *,
+    keys: KeyRing | None = None,
+) -> FileTree:
+    """Write all files of an image into an empty directory, without a cache. Return the image's tree."""
+    with as_failed_attach():
+        tree = await read_tree(manifest, read, keys)
+    await write_files(tree, data, read, progress, lambda file: True)
+    return tree
 
 
 class MemorySpill:

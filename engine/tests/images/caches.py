@@ -14,10 +14,9 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.images.cache.page_cache import PageCache
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.data_directory import DataDirectory
-from borealis_engine.images.extraction import extract_files
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import LaterImage
-from borealis_engine.images.testing import TOY, MemoryImages, MemorySpill
+from borealis_engine.images.testing import TOY, MemoryImages, MemorySpill, extract_files
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.manifest import ImagePoint, parse_manifest
 from borealis_engine.proto.pages import PAGE

@@ -19,11 +19,10 @@ from borealis_engine.host.errors import AttachFailed, CaptureFailed
 from borealis_engine.images.blob_usage import MANY_SMALL
 from borealis_engine.images.capture import Capture, Captured, compare
 from borealis_engine.images.changes import ALL, find_changes, settle
-from borealis_engine.images.extraction import extract_files
 from borealis_engine.images.file_listing import find_files
 from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.layering import MAX_LAYERS
-from borealis_engine.images.testing import TOY
+from borealis_engine.images.testing import TOY, extract_files
 from borealis_engine.images.tree_writer import TreeWriter
 from borealis_engine.images.write_notes import SLOTS, VARIABLE, WriteNotes
 from borealis_engine.preload import LIBRARY

@@ -89,11 +89,12 @@ class CacheKeeper:
         try:
             while True:
                 self._is_called = False
-                before = (self._eviction.evicted, self._spilled.size)
+                evicted = self._eviction.evicted
+                spilled = self._spilled.size
                 async with self._faults.files.lock:
                     is_short = await self._tend()
                 self._end_round()
-                if self._eviction.evicted > before[0] or self._spilled.size < before[1]:
+                if self._eviction.evicted > evicted or self._spilled.size < spilled:
                     backoff.reset()
                     await asyncio.sleep(0)
                 elif is_short:
@@ -242,9 +243,8 @@ class CacheKeeper:
         eviction = self._eviction
         await eviction.collect()
         least = choose_least_cache(self._disk) // PAGE
-        if self._tracking.is_survey_due(least_s=WATCH_S, share=0.1) or (
-            eviction.resident <= least and not self._is_exhausted
-        ):
+        has_just_run_out = eviction.resident <= least and not self._is_exhausted
+        if has_just_run_out or self._tracking.is_survey_due(least_s=WATCH_S, share=0.1):
             await self._tracking.survey(tracks=True)
             await eviction.collect()
         keeps = least if self._disk.free >= self._limits.own_reserve + self._largest_demand else 0
@@ -257,13 +257,14 @@ class CacheKeeper:
         count = min(max(lack // PAGE, BLOB_PAGES), ROUND_PAGES, eviction.resident - keeps)
         may_spill = time.monotonic() >= self._spill_at
         chosen = await eviction.choose(count, may_spill=may_spill)
-        before = (eviction.evicted, self._spilled.written)
+        evicted = eviction.evicted
+        written = self._spilled.written
         try:
             await eviction.free(chosen)
         finally:
-            if self._spilled.written > before[1]:
+            if self._spilled.written > written:
                 self._note_upload()
-            self._is_exhausted = eviction.evicted == before[0] and time.monotonic() - self._refused_since > REFUSED_S
+            self._is_exhausted = eviction.evicted == evicted and time.monotonic() - self._refused_since > REFUSED_S
 
     def _note_upload(self) -> None:
         if self._spill_error:

@@ -129,9 +129,6 @@ class FileTracking:
 
 def _sort_nameless(files: list[TrackedFile]) -> tuple[list[TrackedFile], list[TrackedFile]]:
     """Return those of the files without a name that are closed, and those that are open."""
-    closed = list[TrackedFile]()
-    still_open = list[TrackedFile]()
-    for file in files:
-        if not file.is_forgotten and not file.has_name:
-            (still_open if file.is_open else closed).append(file)
-    return closed, still_open
+    nameless = [file for file in files if not file.is_forgotten and not file.has_name]
+    still_open = [file for file in nameless if file.is_open]
+    return list(set(nameless).difference(still_open)), still_open

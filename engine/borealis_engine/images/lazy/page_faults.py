@@ -101,7 +101,7 @@ class PageFaults:
         ManifestMalformed or OSError at once.
         """
         lost = None
-        for step in _plan_steps(self.sources.image):
+        for step in _plan_steps(self.sources.image) if self.sources.image else ():
             at = time.monotonic()
             await self.await_space(STEP * PAGE)
             if self.evicts:
@@ -343,12 +343,11 @@ def _split(file: TrackedFile, first: int, count: int) -> Wanted:
     return {(file, extent): pages for extent, pages in split_range(first, count).items()}
 
 
-def _plan_steps(image: ImagePages | None) -> Iterator[Wanted]:
+def _plan_steps(image: ImagePages) -> Iterator[Wanted]:
     """Yield all pages of an image, about STEP at a time. Small files share a step."""
     step = dict[Extent, int]()
     count = 0
-    for file in list(image.paths) if image else ():
-        assert image is not None
+    for file in list(image.paths):
         pages = image.size_of(file) // PAGE
         for first in range(0, pages, STEP):
             step[file, first // EXTENT_PAGES] = split_range(first % EXTENT_PAGES, STEP)[0]
