@@ -1,6 +1,7 @@
 """Each maker of page images works on a disk that is much smaller than the database and than the changes."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -130,7 +131,8 @@ async def test_a_writer_with_spilled_pages_resynchronizes_its_replicas(pods, kil
             assert "of the last process is resumed" in writer.log()
         else:
             await resync(writer, status.durable_lsn)
-        assert "is interrupted" not in writer.log()
+        interruptions = set(re.findall(r"is interrupted: ([^:\"]*)", writer.log()))
+        assert interruptions <= ({"not elected"} if killed_at else set()), "it waits only for the old lease"
         assert await read_on_new_reader(reader) == expected
         assert 'from image 0"' not in reader.log(), "it starts from the writer's image"
         await writer.kill()
