@@ -54,7 +54,7 @@ from borealis_engine.postgres.sql.active_sessions import observe_sessions
 from borealis_engine.postgres.sql.backend_stats import count_backends
 from borealis_engine.postgres.sql.login_roles import find_barred_roles
 from borealis_engine.postgres.sql.master_role import has_password
-from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
+from borealis_engine.postgres.sql.session import CONNECT_S, PATIENT_CONNECT_S, SqlAddress, session, sql_errors
 from borealis_engine.postgres.writer_rules import WriterRules, preload
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.damage import DamageReports
@@ -90,7 +90,10 @@ class PostgresServer:
         image: StartingImage,
         records: RecordStream,
     ) -> None:
-        self.sql_address = SqlAddress(sockets=str(setup.run), port=setup.place.port, major=binaries.major)
+        connect_s = CONNECT_S if configuration.purpose is Purpose.CLIENTS else PATIENT_CONNECT_S
+        self.sql_address = SqlAddress(
+            sockets=str(setup.run), port=setup.place.port, major=binaries.major, connect_s=connect_s
+        )
         self.feed = FeedServer(records, identifier=image.system_identifier, version=binaries.version)
         first = PostgresConfiguration(place=setup.place).with_choices(configuration)
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)

@@ -19,6 +19,7 @@
 
 #define CREDIT (2 << 20)        /* bytes between two checks, at most */
 #define ALLOWANCE (16 << 20)    /* bytes by which a process may enlarge files beyond the spill limit */
+#define LIGHT (512 << 10)       /* bytes a second that a process may write into the top of the reserve */
 #define NOTICE_NS 20000000      /* between two notices that nobody waits for */
 #define REFUSAL_NS 1000000000LL /* for which a refusal stands: a server may try another call for the same bytes */
 
@@ -122,6 +123,18 @@ static int is_beyond_limit(int fd, const struct stat *file, uint64_t growth) {
   return 0;
 }
 
+/* Return whether a write may use the top eighth of the reserve. A session that only frees a few buffers would otherwise
+   wait behind a bulk load for each of them, and so would one that is just connecting. */
+static int is_light(uint64_t size, uint64_t free) {
+  static __thread int64_t second;
+  static __thread uint64_t written;
+  int64_t now = read_clock() / 1000000000;
+  if (now != second) written = 0;
+  second = now;
+  written += size;
+  return written <= LIGHT && free + get(&map->least) / 4 >= get(&map->reserve) + size;
+}
+
 /* Check the disk, renew the credit, and wait if space is short. Return whether the write is refused. */
 static int is_refused_for_space(int fd, const struct stat *file, uint64_t size, int enlarges) {
   uint64_t free = find_free(fd);
@@ -132,7 +145,7 @@ static int is_refused_for_space(int fd, const struct stat *file, uint64_t size, 
 
   struct request request = {.inode = file->st_ino, .size = size};
   int can_spill = classify(fd, file) != OTHER_FILE;
-  if (can_spill && free < reserve) request.reason = enlarges ? WAITS_TO_ENLARGE : WAITS;
+  if (can_spill && free < reserve && !is_light(size, free)) request.reason = enlarges ? WAITS_TO_ENLARGE : WAITS;
   if (!can_spill && free < get(&map->least) + size) request.reason = WAITS_FOR_RESERVE;
   if (insists && request.reason != WRITES) request.reason = WAITS_FOR_RESERVE;
   if (request.reason != WRITES) return is_refused_by_agent(request, can_spill ? fd : -1);

@@ -199,3 +199,14 @@ async def test_an_old_refusal_does_not_shorten_the_wait_for_claims_that_grow(cac
     assert await cached.run(FILL + f"print(attempt(opened('sort.tmp'), {2 * DISK}))") == "ENOSPC"
     await cached.run("os.unlink('sort.tmp')")
     await eventually(lambda: cached.cache._keeper._refused_since == math.inf, seconds=60)
+
+
+async def test_a_process_that_writes_little_does_not_wait_behind_a_load(cached):
+    cached.store.failure = BlobUnavailable("away")
+    loading = asyncio.create_task(cached.run(FILL + f"fill(opened('tables/new'), {DISK})"))
+    await eventually(lambda: find_free(cached) < find_limits(cached).reserve + MIB, seconds=60)
+    for turn in range(4):
+        await cached.run(f"for page in range(50): write({FIRST!r}, 50 * {turn} + page, 7)")
+    assert find_free(cached) < find_limits(cached).reserve
+    cached.store.failure = None
+    await loading

@@ -23,6 +23,8 @@ from borealis_engine.transport.tasks import expect_within
 AGENT: Final = "borealis agent"  # application_name
 RELOAD_S: Final = 10.0  # seconds until a new configuration must be in force
 POLL_S: Final = 0.005
+CONNECT_S: Final = 5  # seconds after which a server that admits no session counts as dead
+PATIENT_CONNECT_S: Final = 120  # likewise without clients; a new session may wait for many pages of a busy cache
 BATCH: Final = 1000  # rows that are converted in one turn of the event loop
 _OWN_WAY: Final = {  # settings of the agent's sessions: value, and the first major version that knows it
     "statement_timeout": ("0", 15),
@@ -80,6 +82,7 @@ class SqlAddress:
     port: int
     major: int  # PostgreSQL's major version
     plain: bool = False  # connect like a client, without the agent's own settings
+    connect_s: int = CONNECT_S
 
     @property
     def options(self) -> str:
@@ -96,7 +99,7 @@ class SqlAddress:
             port=self.port,
             user=SUPERUSER,
             dbname=database,
-            connect_timeout=5,
+            connect_timeout=self.connect_s,
             application_name=AGENT,
             options=self.options,
         )
