@@ -56,10 +56,12 @@ class TrackedFile:
 
     @property
     def is_open(self) -> bool:
-        """Return whether a process has it open, or the file system cannot tell. Only then is a lease refused."""
+        """Return whether a process has this deleted file open, or the file system cannot tell: a lease is refused."""
         with self.opened() as descriptor:
             assert descriptor is not None
             try:
+                if os.fstat(descriptor).st_uid != os.geteuid():  # root in a container lacks CAP_LEASE
+                    os.fchown(descriptor, os.geteuid(), -1)
                 fcntl.fcntl(descriptor, fcntl.F_SETSIG, signal.SIGURG)  # SIGIO would end this process
                 fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_WRLCK)
             except OSError:
