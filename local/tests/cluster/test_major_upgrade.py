@@ -30,6 +30,7 @@ OBJECTS = """
     create index on codes (weigh(code));
     select borealis_publish_all_tables('everything')
 """
+FIND_NOTES = "alter function weigh set search_path = public"  # pg_amcheck calls it with an empty one
 MOMENTS: dict[str, str] = {}
 
 
@@ -147,6 +148,7 @@ def test_one_backup_restores_either_side(local: LocalCluster, major: str, notes:
     local.until(reaches_it, "the backup stands")
     local.borealis("backup", "restore", "shop", name := f"restored{major}", "--to", MOMENTS[major])
     assert (read_version(local, name), local.ask(NOTES, name)) == (major, notes)
+    local.ask(FIND_NOTES, name)
     check_integrity(local, name)
     delete(local, name)
 
@@ -162,6 +164,7 @@ def test_the_undo_keeps_later_commits_in_a_snapshot(local: LocalCluster) -> None
 
     assert "are undone" in said
     assert (read_version(local), local.ask(NOTES), local.spec()["engineVersion"]) == ("15", ["before"], "15")
+    local.ask(FIND_NOTES)
     check_integrity(local)
     [snapshot] = [name for name in local.names("snapshots") if "undone" in name]
     local.borealis("clone", "shop", "salvage", "--snapshot", snapshot)
