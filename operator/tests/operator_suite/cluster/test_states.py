@@ -48,6 +48,7 @@ CustomEndpointsReady   T       T         T       T         ?           ?      - 
 ParametersApplied      T       T         T       T         ?           ?      -       -       -
 ExtensionsReady        T       ?         ?       F         F           F      -       -       -
 CollationsCurrent      -       -         -       -         -           -      -       -       -
+InstancesRenewed       -       -         -       -         -           -      -       -       -
 EngineVersionCurrent   -       -         -       -         -           -      -       -       -
 TablesHaveKeys         -       -         -       -         -           -      -       -       -
 SlotsHealthy           -       -         -       -         -           -      -       -       -
