@@ -210,8 +210,10 @@ async def check_given_up_wait(server, sink):
             await given_up.wait()
 
 
-async def test_the_audit_log_holds_against_roles_and_parameters(attach, volume, binaries):
+async def test_the_audit_log_holds_against_roles_and_parameters(attach, volume, binaries, monkeypatch):
     require_pgaudit(binaries.path("postgres"))
+    # The guard is for a server without PostgreSQL's library, which would not let the commit give up its wait
+    monkeypatch.setattr("borealis_engine.postgres.server.is_available", lambda: False)
     server = Audited()
     await server.start(attach, Settings(parameters=PARAMETERS))
     assert set(server.tuning.refused) == set(PARAMETERS) - {"shared_preload_libraries", "log_statement"}
