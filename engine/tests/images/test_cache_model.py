@@ -16,6 +16,7 @@ from borealis_engine.images.cache import spilled_pages
 from borealis_engine.images.capture import Capture, compare
 from borealis_engine.images.testing import TOY
 from borealis_engine.images.write_notes import WriteNotes
+from borealis_engine.testing.waiting import eventually
 
 from tests.suites import FULL
 
@@ -73,6 +74,22 @@ async def disturb(cached, chance, events):
                 raise
 
 
+def watch_reads(sources):
+    """Return a set that has an object for each read of pages that is under way."""
+    reads = set()
+    read = sources.read
+
+    async def read_watched(wanted, **options):
+        reads.add(this := object())
+        try:
+            return await read(wanted, **options)
+        finally:
+            reads.remove(this)
+
+    sources.read = read_watched
+    return reads
+
+
 async def run_model(folder, seed, variables=None):
     """Work in phases. After each, the directory becomes an image, onto which it is re-based during the next one."""
     keys = KeyRing.generate() if seed % 2 else None
@@ -82,11 +99,13 @@ async def run_model(folder, seed, variables=None):
     lazy = cached.directory.lazy_files()
     capture = Capture(cached.path, folder / "spool", TOY, base=cached.directory.tree, notes=notes, lazy=lazy, keys=keys)
     events = Counter()
+    reads = watch_reads(cached.faults.sources)
 
     async def rebase(fence, image):
         await cached.cache.rebase(fence, image)
         needed = {image.name, *image.manifest.blobs}
-        await asyncio.sleep(0.5)  # fetches of the old image are still under way, as the volume allows for some seconds
+        earlier = set(reads)  # which the volume would allow some seconds to end
+        await eventually(lambda: not earlier & reads, seconds=60)
         cached.images.blobs = {name: blob for name, blob in cached.images.blobs.items() if name in needed}
 
     async with cached.serve(), asyncio.timeout(600), asyncio.TaskGroup() as tasks:

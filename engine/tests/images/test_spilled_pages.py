@@ -54,8 +54,8 @@ os.close(file); os.unlink({NEW!r}); print(flush=True)
     await cached.evict()
     await resume(process)
     assert await process.wait() == 0
-    await eventually(lambda: not cached.store.blobs, seconds=60)
-    assert len(list((cached.path / ".cache").iterdir())) == 1 + 7
+    await eventually(lambda: len(list((cached.path / ".cache").iterdir())) == 1 + 7, seconds=60)
+    assert not cached.store.blobs  # they are released before the links
 
 
 @pytest.mark.parametrize(
