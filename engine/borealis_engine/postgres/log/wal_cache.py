@@ -41,7 +41,7 @@ FULL: Final = "the server restarts, because its disk has no space for WAL"
 
 def choose_share(disk: DiskSpace, used: int) -> int:
     """Return the bytes that pg_wal may take, if it has `used` bytes now. It leaves as much free as it takes."""
-    return max(LEAST, min(int((disk.size - disk.kept) * SHARE), (used + disk.spare) // 2))
+    return max(LEAST, min(int(disk.size * SHARE), (used + disk.spare) // 2))
 
 
 class _WalTable(ctypes.Structure):

@@ -42,7 +42,8 @@ COUNT = "select count(*) from t"
         (DiskSpace(size=512 * MIB, free=400 * MIB), 0, 64 * MIB),
         (DiskSpace(size=256 * MIB, free=200 * MIB), 0, LEAST),
         (DiskSpace(size=80_000 * MIB, free=16_600 * MIB, kept=16_000 * MIB), 200 * MIB, 400 * MIB),
-        (DiskSpace(size=80_000 * MIB, free=70_000 * MIB, kept=16_000 * MIB), 200 * MIB, 8000 * MIB),
+        (DiskSpace(size=64_000 * MIB, free=70_000 * MIB, kept=16_000 * MIB), 200 * MIB, 8000 * MIB),
+        (DiskSpace(size=8000 * MIB, free=23_000 * MIB, kept=16_000 * MIB), 200 * MIB, 1000 * MIB),
     ],
 )
 def test_the_share_follows_the_disk_and_its_free_space(disk: DiskSpace, used: int, share: int) -> None:
