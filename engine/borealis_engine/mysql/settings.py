@@ -24,7 +24,9 @@ BUFFER_POOL: Final = "innodb_buffer_pool_size"
 TIME_ZONE: Final = "time_zone"  # has no option of its name, and needs the database's tables: it is set after the start
 # Only the writer has this limit. A replica must apply a transaction that was committed under a higher one
 TRANSACTION_LIMIT: Final = "max_binlog_cache_size"
-NO_OPTIONS: Final = (COMPARE_SECONDS, TIME_ZONE, TRANSACTION_LIMIT, *AT_CREATION)  # parameters that are not passed on
+# Accepted, and always 0: the preloaded library would not see accesses to a mapped file
+MAPPED_TABLES: Final = "temptable_max_mmap"
+NO_OPTIONS: Final = (COMPARE_SECONDS, TIME_ZONE, TRANSACTION_LIMIT, MAPPED_TABLES, *AT_CREATION)  # not passed on
 
 FORMAT: Final[Mapping[str, str]] = {  # for every mysqld, also the one that creates the database
     "character_set_server": "utf8mb4",  # conda-forge's build has another default
@@ -82,7 +84,7 @@ REPLICATION: Final[Mapping[str, str]] = {
     # Warnings about what is meant here: a new UUID, no certificate or keys, the pid file's place, and no redo log
     "log_error_suppression_list": "MY-010075,MY-013595,MY-010069,MY-010284,MY-011810,MY-013600,MY-013601",
     "tmpdir": TEMPORARY,
-    "temptable_max_mmap": "0",  # the preloaded library would not see accesses to a mapped file
+    MAPPED_TABLES: "0",
 }
 WITHOUT_WAITS: Final[
     Mapping[str, str]

@@ -18,7 +18,7 @@ from borealis_engine.contract.mysql_parameters import (
 )
 from borealis_engine.host.errors import ServerDied
 from borealis_engine.mysql.creation import find_conflicts
-from borealis_engine.mysql.settings import BUFFER_POOL, NO_OPTIONS, TRANSACTION_LIMIT, parse_number
+from borealis_engine.mysql.settings import BUFFER_POOL, MAPPED_TABLES, NO_OPTIONS, TRANSACTION_LIMIT, parse_number
 from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Sessions
 from borealis_engine.sql_engine.setup import ServerConfiguration
 from borealis_engine.sql_engine.values import ParameterReport
@@ -95,7 +95,7 @@ class Variables:
         """Set them, and make the report. A refused one loses its earlier value, which no new instance would have."""
         wanted = {TRANSACTION_LIMIT: str(LARGEST_TRANSACTION), **self.configuration.parameters}
         refused, pending = find_conflicts(wanted, self.created), list[str]()
-        for name in sorted({*wanted, *self._in_force} - {COMPARE_SECONDS, *AT_CREATION}):
+        for name in sorted({*wanted, *self._in_force} - {COMPARE_SECONDS, MAPPED_TABLES, *AT_CREATION}):
             if wanted.get(name) == self._in_force.get(name) or (name == TRANSACTION_LIMIT and not self._writer):
                 continue
             try:

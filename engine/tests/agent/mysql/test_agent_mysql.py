@@ -155,8 +155,11 @@ async def test_the_master_user_manages_others_and_is_restored(pods, dialect):
 
 async def test_parameters_are_tried_and_a_transaction_beyond_the_limit_is_refused(pods, dialect):
     wrong = {"innodb_io_capacity": "much", "sync_binlog": "0"}
-    status = await pods.tune(max_binlog_cache_size="24M", back_log="77", collation_server="utf8mb4_bin", **wrong)
+    status = await pods.tune(
+        max_binlog_cache_size="24M", back_log="77", collation_server="utf8mb4_bin", temptable_max_mmap="1G", **wrong
+    )
     assert (set(status.refused), status.pending_restart) == ({*wrong, "max_conections"}, ("back_log",))
+    assert await ask(pods.writer, SPEC, "select @@temptable_max_mmap") == [(0,)]
     in_force = "select @@max_binlog_cache_size, @@global.collation_server"
     assert await ask(pods.writer, SPEC, in_force) == [(24 * MIB, "utf8mb4_bin")]
     await ask(pods.writer, SPEC, f"insert into t values (1, repeat('x', {20 * MIB}))")  # more than one packet
