@@ -113,11 +113,12 @@ class Installation:
     def __init__(self, folder: Path) -> None:
         self.python = _create_python(folder)
 
-    def install(self, tree: Path) -> None:
-        """Have new processes run the programs of a tree, and restart the operator if it runs."""
+    def install(self, tree: Path, *variables: str) -> None:
+        """Have new processes run a tree's programs with `variables` (NAME=VALUE). Restart the operator if it runs."""
         for name, main in _read_scripts(tree).items():
             script = self.python.with_name(name)
-            script.write_text(f'#!/bin/sh\necho $$ > "$0.pid"\nexec {shlex.join(render_command(tree, main))} "$@"\n')
+            command = shlex.join(["env", *variables, *render_command(tree, main)])
+            script.write_text(f'#!/bin/sh\necho $$ > "$0.pid"\nexec {command} "$@"\n')
             script.chmod(0o755)
         if (operator := self.python.with_name("borealis-operator.pid")).exists():
             os.kill(int(operator.read_text()), signal.SIGTERM)

@@ -23,7 +23,7 @@ from borealis_local.node.paths import MountPathRewriter
 
 Object = Mapping[str, Any]
 Lookup = Callable[[str, str], Object | None]  # kind ("Secret" or "ConfigMap"), name -> object
-IMAGE: Final = "local"  # name of the only image: this machine's own programs
+IMAGE: Final = "local"  # name of the only image, with any tag: this machine's own programs
 _REFERENCE = re.compile(r"\$\$|\$\(([A-Za-z0-9_.-]+)\)")
 _FIELD_KEY = re.compile(r"^metadata\.(labels|annotations)\['([^']+)'\]$")
 
@@ -51,7 +51,7 @@ def container_command(
     container: Object, pod: Object, *, base: Mapping[str, str], lookup: Lookup, paths: MountPathRewriter
 ) -> Command:
     """Return the command of a container; PodError if its image, command or variables cannot be resolved."""
-    if container.get("image", IMAGE) != IMAGE:
+    if container.get("image", IMAGE).partition(":")[0] != IMAGE:
         why = f"local mode pulls no images; it runs this machine's programs under the image name {IMAGE}"
         raise _not_pulled(str(container["image"]), why)
     env = container_variables(container, pod, lookup=lookup, paths=paths)
