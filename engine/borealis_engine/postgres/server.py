@@ -22,6 +22,7 @@ from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import AttachFailed, CommandFailed, ServerDied, StartFailed
 from borealis_engine.host.process import STOP_GRACE_S
 from borealis_engine.images.cache.eviction import FindEvictable
+from borealis_engine.images.cache.space_limits import SpaceLimits
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.images.still_point import StillPoint
@@ -54,7 +55,7 @@ from borealis_engine.postgres.sql.active_sessions import observe_sessions
 from borealis_engine.postgres.sql.backend_stats import count_backends
 from borealis_engine.postgres.sql.login_roles import find_barred_roles
 from borealis_engine.postgres.sql.master_role import has_password
-from borealis_engine.postgres.sql.session import CONNECT_S, PATIENT_CONNECT_S, SqlAddress, session, sql_errors
+from borealis_engine.postgres.sql.session import SqlAddress, session, sql_errors
 from borealis_engine.postgres.writer_rules import WriterRules, preload
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.damage import DamageReports
@@ -90,9 +91,9 @@ class PostgresServer:
         image: StartingImage,
         records: RecordStream,
     ) -> None:
-        connect_s = CONNECT_S if configuration.purpose is Purpose.CLIENTS else PATIENT_CONNECT_S
+        may_be_slow = partial(_may_be_slow, configuration.purpose, setup.data)
         self.sql_address = SqlAddress(
-            sockets=str(setup.run), port=setup.place.port, major=binaries.major, connect_s=connect_s
+            sockets=str(setup.run), port=setup.place.port, major=binaries.major, may_be_slow=may_be_slow
         )
         self.feed = FeedServer(records, identifier=image.system_identifier, version=binaries.version)
         first = PostgresConfiguration(place=setup.place).with_choices(configuration)
@@ -374,6 +375,12 @@ async def _await_session(server: PostgresServer, data: Path, consistent: Lsn, wh
             since = clock() - patience
         await asyncio.sleep(POLL_S)
     raise ServerDied(f"PostgreSQL admits no session, and has made no progress for {START_S:g} s")
+
+
+def _may_be_slow(purpose: Purpose, folder: Path) -> bool:
+    """Return whether to keep waiting for a new session. With clients and free space, a restart would be faster."""
+    disk = DiskSpace.of(folder)
+    return purpose is not Purpose.CLIENTS or disk.free < SpaceLimits.of(disk).ample
 
 
 def _prepare_slots(

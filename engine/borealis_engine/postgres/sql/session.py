@@ -24,7 +24,7 @@ AGENT: Final = "borealis agent"  # application_name
 RELOAD_S: Final = 10.0  # seconds until a new configuration must be in force
 POLL_S: Final = 0.005
 CONNECT_S: Final = 5  # seconds after which a server that admits no session counts as dead
-PATIENT_CONNECT_S: Final = 120  # likewise without clients; a new session may wait for many pages of a busy cache
+PATIENT_CONNECT_S: Final = 120  # likewise if it may be slow: a new session may wait for many pages of a full cache
 BATCH: Final = 1000  # rows that are converted in one turn of the event loop
 _OWN_WAY: Final = {  # settings of the agent's sessions: value, and the first major version that knows it
     "statement_timeout": ("0", 15),
@@ -82,7 +82,7 @@ class SqlAddress:
     port: int
     major: int  # PostgreSQL's major version
     plain: bool = False  # connect like a client, without the agent's own settings
-    connect_s: int = CONNECT_S
+    may_be_slow: Callable[[], bool] = lambda: False  # whether a session that has timed out gets PATIENT_CONNECT_S
 
     @property
     def options(self) -> str:
@@ -99,7 +99,7 @@ class SqlAddress:
             port=self.port,
             user=SUPERUSER,
             dbname=database,
-            connect_timeout=self.connect_s,
+            connect_timeout=CONNECT_S,
             application_name=AGENT,
             options=self.options,
         )
@@ -119,12 +119,22 @@ async def session(sql_address: SqlAddress, database: str = "postgres") -> AsyncI
     """Open an autocommit session. A connection error becomes ServerDied, or SessionLost once the session was open."""
     died = ServerDied
     try:
-        async with await psycopg.AsyncConnection.connect(sql_address.conninfo(database), autocommit=True) as connection:
+        async with await _connect(sql_address, database) as connection:
             died, connection.cursor_factory = SessionLost, _WatchedCursor
             yield connection
     except (psycopg.OperationalError, psycopg.InterfaceError) as error:
         kind = died if error.sqlstate in _LOST else ServerDied
         raise kind(f"PostgreSQL does not answer: {str(error).strip()}") from error
+
+
+async def _connect(sql_address: SqlAddress, database: str) -> Session:
+    conninfo = sql_address.conninfo(database)
+    try:
+        return await psycopg.AsyncConnection.connect(conninfo, autocommit=True)
+    except psycopg.errors.ConnectionTimeout:
+        if not sql_address.may_be_slow():
+            raise
+    return await psycopg.AsyncConnection.connect(conninfo, autocommit=True, connect_timeout=PATIENT_CONNECT_S)
 
 
 @contextmanager
