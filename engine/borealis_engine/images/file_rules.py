@@ -33,6 +33,10 @@ class FileRules(Protocol):
     def temporary_files(self) -> Sequence[str]:
         """Likewise for the files that only statements of clients write, and never replay."""
 
+    @property
+    def status_files(self) -> Sequence[str]:
+        """Likewise for the files whose writes must not fail. They use the reserve, and ignore the spill limit."""
+
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return those of a folder's entries that belong in an image.
 

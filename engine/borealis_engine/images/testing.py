@@ -184,6 +184,7 @@ class ToyFiles:
     rebases = True
     table_files = ("tables/*",)
     temporary_files = ("*.tmp",)
+    status_files = ("*.status",)
 
     ROTTEN: Final = b"this page is rotten"
 

@@ -41,6 +41,7 @@ class MysqlFiles:
     table_files = ("*.ibd", "*.ibu", "ibdata1", "undo_[0-9][0-9][0-9]")
     # The logs are no part of an image. `preload/refusals.c` sees to it that the spill limit refuses no write to them
     temporary_files = ("ibtmp1", "#innodb_temp/*", f"{TEMPORARY}/*", f"{BINLOG}.[0-9]*", f"{RELAY_LOG}.[0-9]*")
+    status_files = ()
 
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return the entries that belong in an image."""

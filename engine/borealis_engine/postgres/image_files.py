@@ -53,7 +53,9 @@ class PostgresFiles:
         "pg_tblspc/*/pgsql_tmp/*",
         "pg_tblspc/*/t[0-9]*",
         "pg_replslot/*.spill",
+        "pg_notify/*",
     )
+    status_files = ("pg_xact/*", "pg_multixact/*", "pg_commit_ts/*", "pg_subtrans/*", "pg_serial/*")
 
     def select(self, folder: str, names: Set[str]) -> Set[str]:
         """Return the entries that belong in an image. Of an unlogged relation, that is only the init fork."""

@@ -4,7 +4,7 @@
    not poll, and a write costs one subtraction while there is space. Once space is short, that process also passes the
    file that it is writing to the agent, which thereby learns of the files that grow fastest and of those without a name.
 
-   Files of tables and temporary files can be spilled. Writes to them wait below the reserve, which is for all others. */
+   Writes to the files of tables and to temporary files wait below the reserve, which is for all other files. */
 #include "disk_space.h"
 
 #include <fnmatch.h>
@@ -23,7 +23,7 @@
 #define NOTICE_NS 20000000      /* between two notices that nobody waits for */
 #define REFUSAL_NS 1000000000LL /* for which a refusal stands: a server may try another call for the same bytes */
 
-enum kind { OTHER_FILE, TABLE_FILE, TEMPORARY_FILE };
+enum kind { OTHER_FILE, STATUS_FILE, TABLE_FILE, TEMPORARY_FILE };
 enum reason { WRITES, WAITS, WAITS_TO_ENLARGE, WAITS_FOR_RESERVE, HAS_DELETED };
 
 struct request {
@@ -33,12 +33,6 @@ struct request {
 static __thread int insists;
 
 void borealis_insist(int on) { insists = on; }
-
-static int64_t read_clock(void) {
-  struct timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
-  return now.tv_sec * 1000000000LL + now.tv_nsec;
-}
 
 static uint64_t find_free(int fd) {
   struct statvfs disk;
@@ -60,8 +54,11 @@ static enum kind classify(int fd, const struct stat *file) {
   size_t start = strlen(map->data);
   if (strncmp(path, map->data, start)) return OTHER_FILE;
   if (matches(map->temporary_files, path + start)) return TEMPORARY_FILE;
-  return matches(map->table_files, path + start) ? TABLE_FILE : OTHER_FILE;
+  if (matches(map->table_files, path + start)) return TABLE_FILE;
+  return matches(map->status_files, path + start) ? STATUS_FILE : OTHER_FILE;
 }
+
+static int may_use_reserve(enum kind kind) { return kind == OTHER_FILE || kind == STATUS_FILE; }
 
 /* Send a request, with the descriptor `fd` unless that is -1. Return the connection, or -1 if there is no agent. */
 static int send_request(struct request request, int fd) {
@@ -113,7 +110,7 @@ static int is_beyond_limit(int fd, const struct stat *file, uint64_t growth) {
     return 0;
   }
   enum kind kind = classify(fd, file);
-  if (kind == OTHER_FILE || (kind == TABLE_FILE && refusal == REFUSES_TEMPORARY)) return 0;
+  if (may_use_reserve(kind) || (kind == TABLE_FILE && refusal == REFUSES_TEMPORARY)) return 0;
   if (grown >= ALLOWANCE) {
     grown = 0;
     refused_until = read_clock() + REFUSAL_NS;
@@ -144,9 +141,13 @@ static int is_refused_for_space(int fd, const struct stat *file, uint64_t size, 
   if (free >= get(&map->ample) + size && file->st_nlink) return 0;
 
   struct request request = {.inode = file->st_ino, .size = size};
-  int can_spill = classify(fd, file) != OTHER_FILE;
-  if (can_spill && free < reserve && !is_light(size, free)) request.reason = enlarges ? WAITS_TO_ENLARGE : WAITS;
-  if (!can_spill && free < get(&map->least) + size) request.reason = WAITS_FOR_RESERVE;
+  enum kind kind = classify(fd, file);
+  int can_spill = kind != OTHER_FILE;
+  if (may_use_reserve(kind)) {
+    if (free < get(&map->least) + size) request.reason = WAITS_FOR_RESERVE;
+  } else if (free < reserve && !is_light(size, free)) {
+    request.reason = enlarges ? WAITS_TO_ENLARGE : WAITS;
+  }
   if (insists && request.reason != WRITES) request.reason = WAITS_FOR_RESERVE;
   if (request.reason != WRITES) return is_refused_by_agent(request, can_spill ? fd : -1);
   if (is_time_for_notice()) notify(request, can_spill ? fd : -1);

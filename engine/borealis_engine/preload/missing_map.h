@@ -19,7 +19,7 @@
 #include <signal.h>
 #include <time.h>
 
-#define MISSING_MAGIC "borealis-pages-4" /* the layout of the map and of questions: change it with map_layout.py */
+#define MISSING_MAGIC "borealis-pages-5" /* the layout of the map and of questions: change it with map_layout.py */
 #define EXTENT_PAGES 1024
 #define WORDS (EXTENT_PAGES / 64)
 #define PROCESSES 32768 /* twice the highest max_connections */
@@ -76,8 +76,9 @@ struct map {
   uint64_t padding;
 
   char page_socket[128], space_socket[128];
-  char data[2624];                             /* the real path of the data directory, and a slash */
-  char table_files[512], temporary_files[512]; /* patterns for paths below it; each ends with a zero byte */
+  char data[2112]; /* the real path of the data directory, and a slash */
+  /* Patterns for paths below it; each ends with a zero byte */
+  char table_files[512], temporary_files[512], status_files[512];
   struct process processes[PROCESSES];
   uint64_t table[]; /* then the extents */
 };

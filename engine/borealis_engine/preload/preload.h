@@ -10,6 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #define PAGE 8192 /* bytes; the unit in which images keep files (proto/pages.py) */
 
@@ -27,6 +28,13 @@
     mode = va_arg(more, mode_t); \
     va_end(more); \
   }
+
+/* Return the monotonic clock in nanoseconds. */
+static inline int64_t read_clock(void) {
+  struct timespec now;
+  clock_gettime(CLOCK_MONOTONIC, &now);
+  return now.tv_sec * 1000000000LL + now.tv_nsec;
+}
 
 #pragma GCC visibility push(hidden)
 /* Map the file that an environment variable names. Return NULL if it is not set; end the process if that fails. */

@@ -5,9 +5,10 @@ import math
 
 import pytest
 from borealis_engine.client.errors import BlobUnavailable, SpillRefused
+from borealis_engine.core.room import MIB
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.cache import cache_keeper
-from borealis_engine.images.cache.space_limits import MIB, SpaceLimits
+from borealis_engine.images.cache.space_limits import SpaceLimits
 from borealis_engine.testing.waiting import eventually
 from borealis_engine.transport.tasks import stop_tasks
 
@@ -115,8 +116,9 @@ async def test_without_space_on_the_storage_nodes_only_the_growth_of_files_fails
         (True, "tables/new", "ENOSPC"),
         (False, "sort.tmp", "ENOSPC"),
         (False, "tables/new", "done"),
+        (True, "commits.status", "done"),
     ],
-    ids=["sort", "insert", "sort on a reader", "replay"],
+    ids=["sort", "insert", "sort on a reader", "replay", "status of transactions"],
 )
 async def test_at_the_limit_only_the_process_fails_that_goes_on_enlarging_files(cached, is_writer, name, result):
     cached.is_writer = is_writer

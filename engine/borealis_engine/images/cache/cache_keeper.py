@@ -16,10 +16,11 @@ from collections.abc import Callable
 from typing import Final
 
 from borealis_engine.client.errors import BlobUnavailable, SpillRefused
+from borealis_engine.core.room import MIB
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.cache.eviction import Eviction
 from borealis_engine.images.cache.file_tracking import FileTracking
-from borealis_engine.images.cache.space_limits import MIB, SpaceLimits, choose_least_cache
+from borealis_engine.images.cache.space_limits import SpaceLimits, choose_least_cache
 from borealis_engine.images.cache.space_requests import SpaceReason, SpaceRequest
 from borealis_engine.images.cache.spilled_pages import BLOB_PAGES, SpilledPages
 from borealis_engine.images.lazy.map_layout import GrowthRefusal
@@ -138,7 +139,7 @@ class CacheKeeper:
     async def _admit_write(self, request: SpaceRequest) -> bool:
         """Without space, the statements that enlarge files fail first. The log may take all that the disk has."""
         if request.reason is SpaceReason.WAITS_FOR_RESERVE:
-            if self._can_free_space:
+            if self._can_free_space or request.descriptor is not None:  # that file may bring pages to spill
                 await self._wait(request.size, lambda: self._limits.least)
             return True
         if await self._wait(request.size, lambda: self._limits.reserve):

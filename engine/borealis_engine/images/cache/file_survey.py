@@ -16,7 +16,8 @@ class SpillableFiles:
 
     def __init__(self, data: Path, rules: FileRules) -> None:
         self._data = f"{data.resolve()}/"
-        self._pattern = re.compile("|".join(map(fnmatch.translate, (*rules.table_files, *rules.temporary_files))))
+        patterns = (*rules.table_files, *rules.temporary_files, *rules.status_files)
+        self._pattern = re.compile("|".join(map(fnmatch.translate, patterns)))
         self._temporary = rules.temporary_files
 
     def has(self, path: str) -> bool:

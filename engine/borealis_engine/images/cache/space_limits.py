@@ -1,11 +1,10 @@
 """How much of a disk stays free for the log, and when pages have to go. Pure."""
 
 from dataclasses import dataclass
-from typing import Final, Self
+from typing import Self
 
+from borealis_engine.core.room import MIB
 from borealis_engine.host.disk_space import DiskSpace
-
-MIB: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -25,7 +25,7 @@ class SpaceReason(IntEnum):
     WRITES = 0  # and goes on
     WAITS = 1  # to overwrite pages
     WAITS_TO_ENLARGE = 2
-    WAITS_FOR_RESERVE = 3  # to write a file that cannot be spilled, such as the log
+    WAITS_FOR_RESERVE = 3  # for a write that must not fail, such as one of the log
     HAS_DELETED = 4
 
 

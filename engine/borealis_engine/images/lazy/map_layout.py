@@ -10,7 +10,7 @@ from typing import Any, Final
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.pages import EXTENT_PAGES
 
-MAGIC: Final = b"borealis-pages-4"
+MAGIC: Final = b"borealis-pages-5"
 TABLE_AT: Final = 4096 + 32768 * 16  # offset of the hash table, behind the head and the processes
 EXTENT_BYTES: Final = 64 + 5 * EXTENT_PAGES // 8  # struct extent
 
@@ -51,9 +51,10 @@ class Head(ctypes.Structure):
         *_numbers("missing touched collecting reads misses credit noticed_ns padding"),
         ("page_socket", ctypes.c_char * 128),
         ("space_socket", ctypes.c_char * 128),
-        ("data", ctypes.c_char * 2624),
+        ("data", ctypes.c_char * 2112),
         ("table_files", ctypes.c_ubyte * 512),
         ("temporary_files", ctypes.c_ubyte * 512),
+        ("status_files", ctypes.c_ubyte * 512),
     )
 
 

@@ -65,6 +65,7 @@ class MissingPages:
             data=os.fsencode(data.resolve()) + b"/",
             table_files=_render_patterns(rules.table_files),
             temporary_files=_render_patterns(rules.temporary_files),
+            status_files=_render_patterns(rules.status_files),
         )
         (data / FOLDER).mkdir()
         with (data / FOLDER / "map").open("xb") as file:

@@ -112,12 +112,6 @@ FILE *fopen64(const char *path, const char *mode) {
 
 enum { SPINS = 4, SPIN_NS = 10000, NAP_NS = 100000 }; /* so many calls in a row, each so soon after the last, spin */
 
-static int64_t read_clock(void) {
-  struct timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
-  return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
-}
-
 int sched_yield(void) {
   NEXT(sched_yield);
   static __thread int64_t returned_at, spins;

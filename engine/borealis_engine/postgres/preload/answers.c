@@ -80,12 +80,6 @@ ssize_t writev(int fd, const struct iovec *data, int count) {
 
 /* --- rule 2 */
 
-static int64_t read_clock(void) {
-  struct timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
-  return now.tv_sec * 1000000000LL + now.tv_nsec;
-}
-
 /* Whenever the log has grown by a stride, hand it to the volume, and wait for the stride before it. A short transaction
    does not wait: its process's last stride became durable with an earlier commit. The stride shrinks if the volume is slow.
 

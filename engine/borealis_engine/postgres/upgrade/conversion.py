@@ -44,6 +44,7 @@ from borealis_engine.postgres.upgrade import carrying
 from borealis_engine.postgres.upgrade.pg_upgrade import prepare_template, run_pg_upgrade
 from borealis_engine.postgres.upgrade.slot_transfer import create_slots, store_slots
 from borealis_engine.postgres.upgrade.statistics import mark_incomplete, rehearse_statistics
+from borealis_engine.postgres.upgrade.status_folders import moving_status_folders
 from borealis_engine.postgres.upgrade.survey import ServerSurvey, list_emptied, list_obstacles, take_survey
 from borealis_engine.sql_engine.major_upgrade import Conversion, Converted
 from borealis_engine.sql_engine.parameters import replace_refused
@@ -103,9 +104,10 @@ class PostgresUpgrade:
         await asyncio.gather(server.shut_down(is_current=True), asyncio.to_thread(self._initialize, conversion, survey))
         tell("running pg_upgrade")
         settings = self._choose_settings(survey)
-        warnings = await run_pg_upgrade(
-            self._old, self._new, conversion, settings=settings, sockets=setup.run, account=setup.account
-        )
+        with moving_status_folders(conversion.old, conversion.new):
+            warnings = await run_pg_upgrade(
+                self._old, self._new, conversion, settings=settings, sockets=setup.run, account=setup.account
+            )
         tell(f"starting PostgreSQL {self._new.major}")
         async with self._start(conversion) as (postmaster, sql_address):
             with sql_errors():
@@ -164,7 +166,10 @@ class PostgresUpgrade:
                 if not postmaster.alive or time.monotonic() > until:
                     raise ServerDied(f"PostgreSQL {self._new.major} was killed, or did not start in {START_S:g} s")
                 await asyncio.sleep(POLL_S)
-            yield postmaster, SqlAddress(sockets=str(setup.run), port=setup.place.port, major=self._new.major)
+            sql_address = SqlAddress(
+                sockets=str(setup.run), port=setup.place.port, major=self._new.major, may_be_slow=lambda: True
+            )
+            yield postmaster, sql_address
         finally:
             await postmaster.stop()
 

@@ -7,11 +7,15 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.contract.volume import Epoch
+from borealis_engine.host.disk_space import DiskSpace
+from borealis_engine.host.errors import ServerDied
+from borealis_engine.images.cache.space_limits import SpaceLimits
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import MemorySpill
 from borealis_engine.postgres.image_files import FILES
+from borealis_engine.postgres.sql.session import SqlAddress, session
 from borealis_engine.postgres.testing import MemoryVolume
 from borealis_engine.postgres.testing.writer import make_writer
 from borealis_engine.sql_engine.setup import MIB
@@ -91,3 +95,49 @@ async def test_an_instance_reads_and_changes_more_than_its_disk_holds(
     await run(small, CHECKS)
     await replayed(standby, volume.end)
     assert await run(small, SUMS.format("a")) == await run(standby, SUMS.format("a"))
+
+
+async def test_the_status_of_transactions_and_the_queue_of_notifications_exceed_the_disk(
+    folder: Path, attach: Attach, volume: MemoryVolume, small_disk: Path
+) -> None:
+    writer = attach(1)
+    await writer.start(ignore)
+    await make_writer(writer.server, volume, Epoch(2))
+    await run(writer, "create table t as select 1 i", "begin; insert into t values (2); rollback", "checkpoint")
+    standby = attach(2)
+    await standby.start(ignore)
+    for segment in range(1, 5 * DISK):  # as large as after 587 million transactions
+        (standby.data / f"pg_xact/{segment:04X}").write_bytes(b"\x55" * (MIB // 4))
+    maker = Maker(standby, Capture(standby.data, folder / "spool", FILES))
+    image = await maker.make_image(volume.end)
+
+    later = LaterImage(image.name, image.manifest, maker.images.read, lazily=True)
+    small = attach(3, later=later, open_spill=MemorySpill)
+    await small.start(ignore)
+    await replayed(small, volume.end)
+    await writer.stop()
+    await make_writer(small.server, volume, Epoch(3))
+    assert await run(small, "select i from t") == [(1,)]
+
+    count = DISK * MIB // 7000
+    async with session(small.server.sql_address) as listener:
+        await listener.execute("listen jobs")
+        async with listener.transaction():  # during which the queue keeps all notifications
+            await run(small, f"select pg_notify('jobs', lpad(i::text, 7000)) from generate_series(1, {count}) i")
+        received = [int(each.payload) async for each in listener.notifies(stop_after=count, timeout=60)]
+    assert received == [*range(1, count + 1)]
+
+
+async def test_a_slow_connection_counts_as_the_death_of_the_server_only_while_the_cache_has_space(
+    attach: Attach, small_disk: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reader = attach(3, open_spill=MemorySpill)
+    await reader.start(ignore)
+    await reader.cache.freeze()
+    monkeypatch.setattr("borealis_engine.postgres.sql.session.CONNECT_S", 2)
+    monkeypatch.setattr(SqlAddress, "options", "-c post_auth_delay=3")
+    with pytest.raises(ServerDied, match="timeout"):
+        await run(reader, "select 1")
+    disk = DiskSpace.of(small_disk)
+    (small_disk / "ballast").write_bytes(bytes(disk.free - SpaceLimits.of(disk).reserve))
+    assert await run(reader, "select 1") == [(1,)]
