@@ -14,7 +14,7 @@ class Wait(Enum):
 
     LOG = auto()
     QUERY = auto()  # a query on this replica, which the engine cancels after a bounded time
-    WORK = auto()  # a long transaction or statement, which a replica of a logical log repeats
+    WORK = auto()  # a long transaction or statement, which the replica repeats
     OTHER = auto()  # something else, or nothing
 
 

@@ -65,11 +65,11 @@ class Agent:
             main = "borealis_engine.testing.prepared_image:main"
         self.process = await Program.start(main, environment=environment, output=self.log_path)
 
-    async def lead(self, spec: DatabaseSpec) -> None:
+    async def lead(self, spec: DatabaseSpec, deadline_s: float = DEADLINE_S) -> None:
         """Make it the writer of a new volume, with the database specification in force; after `start`."""
         await self.until(lambda status: status.role is Role.STARTING)
         promoted = await self.post(names.PROMOTE)
-        await self.ready(Role.WRITER)
+        await self.ready(Role.WRITER, deadline_s)
         if (answers := (promoted, await self.apply(spec))) != (202, 200):
             raise RuntimeError(f"{self.name} answered {answers}:\n{self.log()}")
 

@@ -43,6 +43,7 @@ from borealis_engine.proto.engine_tag import describe_engine
 from borealis_engine.proto.manifest import ImagePoint, ManifestMalformed
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
+from borealis_engine.sql_engine.values import Wait
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
@@ -326,7 +327,9 @@ async def _reach(replica: Replica, environment: Mapping[str, str], end: Lsn, tel
 
 async def _replay(replica: Replica, end: Lsn, tell: Tell) -> Lsn:
     """Wait until replay has reached the last record at or below `end`, and return where that ends."""
-    records, seen, since = replica.records, Lsn(0), time.monotonic()
+    records = replica.records
+    replayed = received = Lsn(0)  # the highest so far: a receiver that starts again makes no progress
+    since = time.monotonic()
     async with aclosing(replica.server.observe_replay()) as looks:
         while True:
             progress = await anext(looks)
@@ -336,8 +339,10 @@ async def _replay(replica: Replica, end: Lsn, tell: Tell) -> Lsn:
             replica.require_following()
             if progress.error:
                 raise ImageNotMade(f"a transaction before {format_lsn(end)} cannot be replayed; name another point")
-            if reached != seen:
-                seen, since = reached, time.monotonic()
+            if reached > replayed or progress.receive > received or progress.wait is Wait.WORK:
+                replayed = reached
+                received = max(received, progress.receive)
+                since = time.monotonic()
             elif time.monotonic() - since > (SOURCE_S if reached >= records.whole else REPLAY_S):
                 raise ServerDied(
                     f"replay stands at {format_lsn(reached)}: the source has given log up to"

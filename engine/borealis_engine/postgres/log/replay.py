@@ -54,4 +54,6 @@ def parse_wait(kind: object, event: object) -> Wait:
     """Return what `wait_event_type` and `wait_event` of the startup process mean."""
     if kind in ("Lock", "BufferPin") or str(event).startswith("RecoveryConflict"):
         return Wait.QUERY
+    if str(event).startswith("CopyFile"):  # one record of CREATE DATABASE may copy a whole database
+        return Wait.WORK
     return Wait.LOG if event in ("RecoveryWalStream", "RecoveryRetrieveRetryInterval") else Wait.OTHER

@@ -218,5 +218,5 @@ async def test_a_failover_a_new_reader_and_a_restore_have_the_rows(pods, shared_
     nodes = RestoredNodes(folder, pods.backup.place, "latest").encrypt(source=pods.writer.nodes)
     with mount_small_disk(folder / "data-0", DISK):
         async with running(nodes) as restored:
-            await restored.lead(NEW)
+            await restored.lead(NEW, PATIENCE_S)  # it repeats the load, the large transaction and the index
             assert await ask(restored, NEW, SUM) == rows

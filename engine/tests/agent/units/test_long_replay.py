@@ -1,0 +1,49 @@
+"""A restore waits for a long transaction, and gives up only on replay that stands still."""
+
+from types import SimpleNamespace
+
+import pytest
+from borealis_engine.agent.travel import restoration
+from borealis_engine.host.errors import ServerDied
+from borealis_engine.postgres.log.replay import parse_wait
+from borealis_engine.sql_engine.values import ReplayProgress, Wait
+
+END = 100
+
+
+@pytest.fixture
+def replay(tmp_path, monkeypatch):
+    """Return a function that restores up to END, while the server reports these states. None may lack progress."""
+    monkeypatch.setattr(restoration, "REPLAY_S", 0.0)
+
+    async def run(wait, positions):
+        async def observe_replay():
+            for position in positions:
+                yield ReplayProgress(receive=position, replay=1, epoch=1, connected=True, wait=wait)
+            yield ReplayProgress(receive=END, replay=END, epoch=1, connected=True, wait=Wait.LOG)
+
+        replica = SimpleNamespace(
+            records=SimpleNamespace(scanned=END, whole=END),
+            server=SimpleNamespace(observe_replay=observe_replay),
+            require_following=lambda: None,
+            data=tmp_path,
+            faults=None,
+        )
+        return await restoration._replay(replica, END, lambda text: None)
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("wait", "positions"),
+    [(Wait.WORK, [END] * 3), (parse_wait("IO", "CopyFileWrite"), [END] * 3), (Wait.LOG, [10, 20, 30])],
+    ids=["a long statement", "the copy of a database", "a long record arrives"],
+)
+async def test_work_within_one_record_is_progress(replay, wait, positions):
+    assert await replay(wait, positions) == END
+
+
+@pytest.mark.parametrize("positions", [[END] * 3, [20, 10, 20]], ids=["nothing moves", "the receiver restarts"])
+async def test_replay_that_stands_still_fails(replay, positions):
+    with pytest.raises(ServerDied, match="replay stands at 0/1"):
+        await replay(Wait.OTHER, positions)
