@@ -288,12 +288,18 @@ class Imaging:
         self.trouble = NO_SPACE
 
     async def _differs(self, captured: Captured, *, whole: bool) -> bool:
-        """Compare an image with the directory, and report every difference."""
+        """Compare an image with the directory, and report every difference.
+
+        Replay then gets as much time as that took. Otherwise it might never catch up while each image is compared.
+        """
+        began = time.monotonic()
         try:
             differences = await self._comparison.find_differences(captured, whole=whole)
         except BlobUnavailable as error:
             log.warning("an image cannot be compared with its directory now: %s", error)
             return False
+        seconds = time.monotonic() - began
+        self._again_at = max(self._again_at, time.monotonic() + seconds)
         self._counters.compared += 1
         self._counters.differences += len(differences)
         for difference in differences[:NAMED]:

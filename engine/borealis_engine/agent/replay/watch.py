@@ -11,7 +11,7 @@ from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.history import epoch_of, timeline_of
 from borealis_engine.host.errors import AttachFailed
-from borealis_engine.sql_engine.values import ReplayProgress
+from borealis_engine.sql_engine.values import ReplayProgress, Wait
 
 FOLLOW_S: Final = 3.0  # seconds on an older epoch after which a reader attaches again
 HEARD_S: Final = 1.5  # seconds; storage nodes send at least one message a second
@@ -30,6 +30,7 @@ class Sight:
     streamed: Epoch  # timeline that the server streams; 0 before the first one
     newest: Epoch  # newest timeline that the server may know
     heard_at: float  # when a storage node last sent anything
+    is_busy: bool = False  # replay has log left, and waits for something else, such as space on the disk
 
 
 def sight(records: RecordStream, progress: ReplayProgress) -> Sight:
@@ -44,6 +45,7 @@ def sight(records: RecordStream, progress: ReplayProgress) -> Sight:
         streamed=progress.epoch,
         newest=timeline_of(records.begun),
         heard_at=records.heard_at,
+        is_busy=progress.replay < records.passed and progress.wait is not Wait.LOG and not progress.error,
     )
 
 
@@ -67,7 +69,7 @@ class Watch:
     def observe(self, seen: Sight, *, now: float) -> None:
         """Take the reader's present state.
 
-        Raise AttachFailed if the server has taken and replayed no log on an older epoch for FOLLOW_S.
+        Raise AttachFailed if the server has been idle on an older epoch for FOLLOW_S.
         """
         grown = (seen.passed, seen.scanned, seen.replay) != self._progress
         self._progress = (seen.passed, seen.scanned, seen.replay)
@@ -76,7 +78,7 @@ class Watch:
         to_last_end = seen.scanned >= self._durable and seen.replay >= seen.whole
         reached = seen.replay >= self._durable or to_last_end
         self.caught_up = self.caught_up or (reached and seen.streamed > 0)
-        if grown or seen.streamed == seen.newest or now - seen.heard_at > HEARD_S:
+        if grown or seen.is_busy or seen.streamed == seen.newest or now - seen.heard_at > HEARD_S:
             self._astray_since = None
         elif self._astray_since is None:
             self._astray_since = now

@@ -1,9 +1,14 @@
 """When a reader is fit for clients, and when it has to attach again."""
 
+from contextlib import nullcontext
+from types import SimpleNamespace
+
 import pytest
+from borealis_engine.agent.replay import watch as watch_module
 from borealis_engine.agent.replay.watch import FOLLOW_S, Sight, Watch
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.errors import AttachFailed
+from borealis_engine.sql_engine.values import ReplayProgress, Wait
 
 
 def sight(
@@ -108,3 +113,27 @@ def test_neither_log_on_the_way_nor_silent_nodes_are_a_reason() -> None:
         watch.observe(seen, now=at)
     for second in range(20, 40):
         watch.observe(sight(passed=119, newest=7, heard_at=18), now=second)
+
+
+@pytest.mark.parametrize(
+    ("replay", "wait", "error", "restarts"),
+    [
+        (50, Wait.OTHER, "", False),
+        (50, Wait.QUERY, "", False),
+        (50, Wait.WORK, "", False),
+        (50, Wait.LOG, "", True),
+        (50, Wait.OTHER, "a transaction fails", True),
+        (100, Wait.OTHER, "", True),
+    ],
+)
+def test_slow_replay_of_an_older_epoch_is_no_reason_to_attach_again(replay, wait, error, restarts) -> None:
+    """On a small disk, replay waits for seconds. Each new server would do so again, and none become the writer."""
+    history = (SimpleNamespace(epoch=3, timeline=3),)
+    records = SimpleNamespace(
+        passed=100, whole=100, scanned=100, durable=200, history=history, begun=history, heard_at=60
+    )
+    progress = ReplayProgress(receive=100, replay=replay, epoch=2, connected=True, wait=wait, error=error)
+    watch = begin(200)
+    with pytest.raises(AttachFailed, match="stays in epoch 2") if restarts else nullcontext():
+        for now in range(60):
+            watch.observe(watch_module.sight(records, progress), now=now)
