@@ -14,7 +14,7 @@ from e2e.workload import ClientPod, Ledger
 
 DISK_MIB = 2048
 THRESHOLD = 15  # percent
-BATCH_ROWS = 1024  # a page has two rows, so a commit adds 4 MiB
+BATCH_ROWS = 512  # a page has one row, so a commit adds 4 MiB
 BATCHES = DISK_MIB // 4  # for each time that the database has the size of the disk
 # Arguments: MiB, the threshold. kind's kubelet has none. The mounts of running pods stay below the new file system.
 SHRINK = """
@@ -33,12 +33,12 @@ LOAD = """
 import psycopg, sys
 first, count, rows = map(int, sys.argv[2:])
 with psycopg.connect(sys.argv[1], autocommit=True) as connection:
-    connection.execute("create table if not exists grown (id int primary key, filler text) with (fillfactor = 30)")
+    connection.execute("create table if not exists grown (id int primary key, filler text) with (fillfactor = 10)")
     for batch in range(first, first + count):
         ids = f"generate_series({batch * rows}, {(batch + 1) * rows - 1})"
-        connection.execute(f"insert into grown select id, repeat(md5(id::text), 32) from {ids} id")
+        connection.execute(f"insert into grown select id, repeat(md5(id::text), 13) from {ids} id")
 """
-RIGHT_ROWS = "select count(*) from grown where filler = repeat(md5(id::text), 32)"
+RIGHT_ROWS = "select count(*) from grown where filler = repeat(md5(id::text), 13)"
 
 
 def test_three_times_the_disk(
@@ -55,15 +55,18 @@ def test_three_times_the_disk(
         epoch = cached.status()["epoch"]
         with Ledger(client=client, url=cached.url(), name="cached", clients=1) as ledger:
             client.python(LOAD, cached.url(), "0", str(BATCHES), str(BATCH_ROWS), timeout=600)
-            cached.patch_spec({"readers": 1})  # it starts beside full caches
+            # It starts beside full caches. Without its feedback, vacuum would cancel its scan on any disk
+            cached.patch_spec({"readers": 1, "parameters": {"hot_standby_feedback": "on"}})
             cached.wait_until_whole(1, timeout=300)
             client.python(LOAD, cached.url(), str(BATCHES), str(2 * BATCHES), str(BATCH_ROWS), timeout=1200)
-        ledger.audit(scenario)
+        ledger.audit_undisturbed(scenario)
         size = int(client.ask(cached.url(), "select pg_relation_size('grown')"))
         assert size >= 3 * DISK_MIB << 20
         rows = str(3 * BATCHES * BATCH_ROWS)
-        assert client.ask(cached.url(), RIGHT_ROWS) == rows
-        wait_until("the reader has all rows", lambda: client.ask(cached.reader_url(), RIGHT_ROWS) == rows, timeout=600)
+        assert client.ask(cached.url(), RIGHT_ROWS, timeout=600) == rows
+        last = "select max(id) + 1 from grown"
+        wait_until("the reader has the last row", lambda: client.ask(cached.reader_url(), last) == rows, timeout=600)
+        assert client.ask(cached.reader_url(), RIGHT_ROWS, timeout=600) == rows
 
         least_free = min(map(int, cluster.run_on(node, "cat /tmp/free").split()))
         scenario.figures |= {"table_mib": size >> 20, "disk_mib": DISK_MIB, "least_free_mib": least_free}

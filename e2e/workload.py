@@ -83,9 +83,9 @@ class ClientPod:
         """Run a Python script in the pod, which has psycopg and SQLAlchemy, and return its output."""
         return self.kind.kubectl("exec", "-i", self.pod, "--", "python", "-", *arguments, timeout=timeout, stdin=script)
 
-    def ask(self, url: str, *statements: str) -> str:
+    def ask(self, url: str, *statements: str, timeout: float = 240) -> str:
         """Return the first value of the last statement, once the endpoint leads to an instance."""
-        return self.python(scripts.ASK, url, *statements, timeout=240).strip()
+        return self.python(scripts.ASK, url, *statements, timeout=timeout).strip()
 
     @contextmanager
     def converse(self, script: str, *arguments: str) -> "Iterator[subprocess.Popen[str]]":
