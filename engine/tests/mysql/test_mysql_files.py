@@ -39,7 +39,9 @@ def test_a_flipped_bit_in_a_page_is_found():
 def test_no_parameter_replaces_a_setting_of_a_server_with_clients():
     place = LocalSettings(name="i", addresses=("127.0.0.1",), port=3306, sockets="")
     fixed = choose_options(place, Purpose.CLIENTS, {}, {}).keys() - choose_defaults(place).keys()
-    assert [name for name in fixed if not explain_own(name)] == []
+    accepted = {name: "1G" for name in fixed if not explain_own(name)}
+    assert list(accepted) == ["temptable_max_mmap"]  # 0.3.0 accepted it, so it is ignored instead of refused
+    assert choose_options(place, Purpose.CLIENTS, accepted, {}) == choose_options(place, Purpose.CLIENTS, {}, {})
 
 
 @pytest.mark.parametrize("name", ["skip_log_bin", "replicate_ignore_db", "plugin_load", "server_id_bits", "init_file"])
