@@ -29,6 +29,7 @@ from borealis_local.node.disks import choose_file_system, explain_unenforced
 from borealis_local.state import State, default_directory, read_identity
 
 READY_S, POLL_S = 180.0, 0.3
+MATERIALIZER_S = 60.0  # seconds to wait for it: it serves no clients, and may have much WAL to replay
 SHOWN = ("DBCluster", "DBInstance", "Snapshot", "Backtrack", "Database", "DatabaseRole", "Pod", "Service", "Node")
 NO_TEXT = re.compile(r'must be of type (integer,)?string: "(integer|number|boolean)"')  # in the server's refusal
 ClusterOption = Annotated[
@@ -154,11 +155,13 @@ def apply_manifest(client: ApiClient, manifest: Manifest) -> str:
 def _await_clusters(client: ApiClient, progress: Progress, timeout: float) -> None:
     from borealis_manage.operations.sql.endpoints import is_usable  # the drivers would slow the start of every command
 
-    deadline = time.monotonic() + timeout
+    began = time.monotonic()
+    deadline = began + timeout
     while True:
+        needs_materializer = time.monotonic() - began < MATERIALIZER_S
         listed = client.items(f"{clusters.GROUP}/dbclusters")
         found = [c for c in listed if not clusters.is_deleted(c) and not clusters.is_stopped(c)]
-        unready = [c for c in found if not is_usable(client, c)]
+        unready = [c for c in found if not is_usable(client, c, needs_materializer=needs_materializer)]
         if found:
             progress("; ".join(f"{c['metadata']['name']}: {clusters.progress(c)}" for c in unready or found))
         if not unready:

@@ -25,7 +25,7 @@ def open_session(
     return postgres.open_session(trust.uri(login) if trust else login.uri, notify)
 
 
-def is_usable(client: ApiClient, cluster: Mapping[str, Any]) -> bool:
+def is_usable(client: ApiClient, cluster: Mapping[str, Any], *, needs_materializer: bool = True) -> bool:
     """Return whether a cluster is available, its pods are ready now, and its writer's Service leads to a writer.
 
     Pods and connection are checked too because the status can be older than the last start: the old writer comes back
@@ -36,6 +36,8 @@ def is_usable(client: ApiClient, cluster: Mapping[str, Any]) -> bool:
     metadata = cluster["metadata"]
     query = urlencode({"labelSelector": f"borealis.dev/cluster={metadata['name']}"})
     pods = client.items(f"/api/v1/namespaces/{metadata['namespace']}/pods?{query}")
+    if not needs_materializer:
+        pods = [pod for pod in pods if pod["metadata"]["labels"].get("borealis.dev/component") != "materializer"]
     if not pods or not all(clusters.is_ready(pod) for pod in pods if pod["spec"].get("nodeName")):
         return False
     writer = not clusters.is_secondary(cluster)
