@@ -82,6 +82,8 @@ class TestOnSmallDisk:
         prepared = volume.end
         await replayed(reader, prepared)
         await run(reader, "select pg_wal_replay_pause()")
+        # The replay of both statements waits for each process, and so for the receiver that is held
+        await run(writer, "create database copied strategy file_copy", "drop database copied")
         await run(writer, FILL, "insert into t values (2)")
         await eventually(lambda: reader.records.is_held)
         assert measure_wal(reader) <= LEAST
