@@ -38,7 +38,7 @@ def read(path: Path = LATEST) -> Results:
 
 def describe_part(part: str, mode: str, machine: Results, date: str) -> Results:
     """Return when, on which processor and how a part was measured. The note warns of a quick or disturbed run."""
-    note = f"{date}, {machine['machine.processor']}, {SIZES[mode].rounds} rounds"
+    note = f"{date}, {machine['machine.processor']}, {SIZES[mode].count_rounds(part)} rounds"
     if mode == "quick":
         note += ", **a quick run that is not to be quoted**"
     if (share := float(machine["machine.busy_before"])) > QUIET_BUSY:

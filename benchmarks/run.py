@@ -34,6 +34,10 @@ class Size:
     copies: int = 10  # of the small database of the part `size`, which make up the large one
     loaded_disks: float = 4  # the load of the part `spill`, as a multiple of the small disk
 
+    def count_rounds(self, part: str) -> int:
+        """Return the rounds of a part. Each turn of `spill` takes minutes, so it has fewer."""
+        return min(self.rounds, 3) if part == "spill" else self.rounds
+
 
 SIZES: Final = {
     "quick": Size(rounds=1, seconds=5, scale=10, batch_rows=200_000, tables=1000, copies=2, loaded_disks=1.25),

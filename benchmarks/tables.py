@@ -43,6 +43,7 @@ COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = { 
         "features.slot.cpu_ms": "logical replication slot with a consumer",
         "repair.commit_p99_ms": "repair of a storage node: p99 of a commit, ms",
         "spill.load": "a small disk: a load of four times its size, MB/s",
+        "spill.writer_cpu_s": "the same: CPU time of the writer for a GB, s",
         "cache.fits.read_cpu_us": "the cache, where the data fits: CPU time for a read, µs",
         "cache.fits.commit_cpu_ms": "the same: for a commit, ms",
         "cache.tracked.read_cpu_us": "the cache, after the disk was full: CPU time for a read, µs",

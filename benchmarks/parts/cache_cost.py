@@ -62,7 +62,7 @@ def _prepare(run: Run, cluster: Cluster) -> None:
     database = cluster.database
     if cluster.name == TRACKED:
         spill.load(database, SMALLEST_DISK)
-        database.ask("DROP TABLE loaded", "CHECKPOINT")
+        database.ask("DROP TABLE loaded")
     accounts.load(run.bench, database, SCALE)
     await_image(cluster)
 

@@ -22,7 +22,6 @@ from benchmarks.run import Run
 from benchmarks.usage import Meter
 
 LARGE_DISK: Final = 16 * SMALLEST_DISK
-MOST_ROUNDS: Final = 3  # a turn takes about a minute
 WIDTH: Final = 460  # bytes of text, with which a row takes a sixteenth of a page
 ROW: Final = 8192 // 16
 
@@ -32,7 +31,7 @@ def measure(run: Run) -> Results:
     if choose_file_system(LARGE_DISK) is None:
         raise BenchmarkFailed(explain_unenforced("spec.instance.scratch.size"))
     run.require_space(8 * run.size.loaded_disks * SMALLEST_DISK / 1e9 + LARGE_DISK / 1e9)
-    run = replace(run, size=replace(run.size, rounds=min(run.size.rounds, MOST_ROUNDS)))
+    run = replace(run, size=replace(run.size, rounds=run.size.count_rounds("spill")))
     return run.compare("spill", SMALLEST_DISK, LARGE_DISK, partial(_take_turn, run))
 
 
@@ -47,7 +46,7 @@ def read_cache(cluster: Cluster) -> CacheStatus:
 
 
 def load(database: Database, size: float) -> int:
-    """Create the table `loaded` with about `size` bytes, and write its pages out. Return its size."""
+    """Create the table `loaded` with about `size` bytes. Return its size."""
     batches = round(size / ROW / accounts.BATCH)
     with database.connect() as connection, connection.cursor() as cursor:
         cursor.execute(
@@ -56,7 +55,7 @@ def load(database: Database, size: float) -> int:
         with cursor.copy("COPY loaded FROM STDIN") as copy:
             for batch in islice(accounts.render_rows(batches, WIDTH), batches):
                 copy.write(batch)
-    return int(database.ask("CHECKPOINT", "SELECT pg_relation_size('loaded')"))
+    return int(database.ask("SELECT pg_relation_size('loaded')"))
 
 
 def _take_turn(run: Run, disk: int) -> Turn:
