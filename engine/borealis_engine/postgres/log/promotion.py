@@ -25,14 +25,16 @@ from borealis_engine.postgres.formats import timelines
 from borealis_engine.postgres.log.feed import FeedServer
 from borealis_engine.postgres.log.guard import take_first_place
 from borealis_engine.postgres.log.logwriter import connect_log_writer
+from borealis_engine.postgres.log.replay import read_wait
 from borealis_engine.postgres.slots.lasting import Inheritance
 from borealis_engine.postgres.slots.watch import Slots
 from borealis_engine.postgres.sql.provisioner import PostgresProvisioner
 from borealis_engine.postgres.sql.session import Session, SqlAddress, persist, read_recovery, session, sql_errors
 from borealis_engine.postgres.writer import PostgresWriter
 from borealis_engine.postgres.writer_rules import WriterRules
+from borealis_engine.sql_engine.values import Wait
 
-REPLAY_S: Final = 30.0  # seconds without progress in bytes; a single record may have 1 GB
+REPLAY_S: Final = 30.0  # seconds without progress. A single record may have 1 GB, or copy a whole database
 PROMOTE_S: Final = 30.0  # seconds from pg_promote to the end of recovery
 POLL_S: Final = 0.005
 PROMOTE_SIGNAL: Final = "promote"  # file in the data directory (PROMOTE_SIGNAL_FILE, access/xlog.h)
@@ -173,12 +175,15 @@ async def _replay(connection: Session, records: RecordStream, end: Lsn) -> None:
     while (seen := await read_recovery(connection)).replay != end:
         if seen.replay > end:
             raise PromotionFailed(f"replay is at {format_lsn(seen.replay)}, beyond E = {format_lsn(end)}")
-        further = _farthest(reached, (seen.replay, seen.receive, records.passed, records.scanned))
-        if further != reached:
-            reached, since = further, clock()
         if records.gone:
             raise PromotionFailed(records.gone)
-        if clock() - since > REPLAY_S:
+        further = _farthest(reached, (seen.replay, seen.receive, records.passed, records.scanned))
+        if further != reached:
+            reached = further
+            since = clock()
+        elif clock() - since > REPLAY_S / 2 and await read_wait(connection) is Wait.WORK:
+            since = clock()
+        elif clock() - since > REPLAY_S:
             raise PromotionFailed(f"replay stands at {format_lsn(seen.replay)}, below E = {format_lsn(end)}")
         await asyncio.sleep(POLL_S)
 

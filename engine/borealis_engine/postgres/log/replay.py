@@ -9,7 +9,7 @@ from borealis_engine.host.errors import SessionLost
 from borealis_engine.postgres.fence import is_image_requested
 from borealis_engine.postgres.log.feed import FeedServer
 from borealis_engine.postgres.log.restartpoint import measure_replay
-from borealis_engine.postgres.sql.session import POLL_S, SqlAddress, read_recovery, rows, session, sql_errors
+from borealis_engine.postgres.sql.session import POLL_S, Session, SqlAddress, read_recovery, rows, session, sql_errors
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.sql_engine.values import ReplayProgress, Wait
 
@@ -33,7 +33,7 @@ async def observe_replay(
             async with session(sql_address) as connection:
                 while True:
                     seen = await read_recovery(connection)
-                    waits = await rows(connection, _WAIT) if before == seen.replay < feed.records.durable else []
+                    wait = await read_wait(connection) if before == seen.replay < feed.records.durable else Wait.OTHER
                     effort, before = await measure_replay(connection) if measure else None, seen.replay
                     if measure and await is_image_requested(connection):
                         requested_s += REQUESTED_S
@@ -43,11 +43,17 @@ async def observe_replay(
                         replay=seen.replay,
                         epoch=feed.timeline,
                         connected=feed.connected,
-                        wait=parse_wait(*waits[0]) if waits else Wait.OTHER,
+                        wait=wait,
                         effort=effort,
                         repeated_s=requested_s,
                     )
         await backoff.wait()
+
+
+async def read_wait(connection: Session) -> Wait:
+    """Return what the startup process waits for at this moment."""
+    waits = await rows(connection, _WAIT)
+    return parse_wait(*waits[0]) if waits else Wait.OTHER
 
 
 def parse_wait(kind: object, event: object) -> Wait:

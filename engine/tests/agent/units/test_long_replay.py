@@ -1,10 +1,12 @@
-"""A restore waits for a long transaction, and gives up only on replay that stands still."""
+"""A restore and a promotion wait for a long transaction, and give up only on replay that stands still."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from borealis_engine.agent.travel import restoration
-from borealis_engine.host.errors import ServerDied
+from borealis_engine.host.errors import PromotionFailed, ServerDied
+from borealis_engine.postgres.log import promotion
 from borealis_engine.postgres.log.replay import parse_wait
 from borealis_engine.sql_engine.values import ReplayProgress, Wait
 
@@ -47,3 +49,16 @@ async def test_work_within_one_record_is_progress(replay, wait, positions):
 async def test_replay_that_stands_still_fails(replay, positions):
     with pytest.raises(ServerDied, match="replay stands at 0/1"):
         await replay(Wait.OTHER, positions)
+
+
+async def test_a_promotion_waits_for_the_copy_of_a_database_and_for_nothing_else(monkeypatch):
+    async def promote(wait):
+        states = [SimpleNamespace(replay=position, receive=END) for position in (1, 1, 1, END)]
+        monkeypatch.setattr(promotion, "read_recovery", AsyncMock(side_effect=states))
+        monkeypatch.setattr(promotion, "read_wait", AsyncMock(return_value=wait))
+        await promotion._replay(None, SimpleNamespace(passed=END, scanned=END, gone=""), END)
+
+    monkeypatch.setattr(promotion, "REPLAY_S", 0.0)
+    await promote(parse_wait("IO", "CopyFileRead"))
+    with pytest.raises(PromotionFailed, match="replay stands at 0/1"):
+        await promote(Wait.OTHER)
