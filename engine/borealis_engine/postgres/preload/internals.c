@@ -56,6 +56,7 @@ extern int MyBackendType __attribute__((weak));
 const char *GetBackendTypeDesc(int type) __attribute__((weak));
 extern volatile sig_atomic_t ShutdownRequestPending __attribute__((weak));
 extern pid_t PostmasterPid __attribute__((weak));
+void ProcessProcSignalBarrier(void) __attribute__((weak));
 
 int process_id(void) { return &MyProcPid ? MyProcPid : 0; }
 int client_socket(void) { return &MyProcPort && MyProcPort ? MyProcPort[SOCKET_AT] : -1; }
@@ -90,6 +91,7 @@ void wake_walsenders(void) {
 }
 
 void flush_log(uint64_t end) { XLogFlush(end); }
+void accept_barrier(void) { ProcessProcSignalBarrier(); }
 
 int serves_user(void) {
   struct sockaddr_storage address;

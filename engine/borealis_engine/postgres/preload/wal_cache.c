@@ -160,15 +160,6 @@ static int must_wait(uint64_t number) {
   return replayed && number > replayed + MARGIN && is_process("walreceiver") && !is_shutting_down();
 }
 
-/* The replay of DROP DATABASE, and of a database's copy, waits until every process has closed its files of relations
-   (WaitForProcSignalBarrier, procsignal.c). The receiver has none open, and holds no lock while it waits for replay. */
-static void accept_barrier(void) {
-  static void (*process)(void);
-  if (!process) process = (void (*)(void))dlsym(RTLD_DEFAULT, "ProcessProcSignalBarrier");
-  if (!process) die("PostgreSQL lacks ProcessProcSignalBarrier");
-  process();
-}
-
 static void await_change(void) {
   uint64_t replayed = load(&table->replayed), share = load(&table->share);
   for (int left = WAITS; left && replayed == load(&table->replayed) && share >= load(&table->share); left--)
@@ -183,7 +174,7 @@ static void prepare_write(const char *path, uint64_t number) {
   int is_missing = access(path, F_OK) != 0;
   while (!make_space((uint64_t)is_missing) && is_missing && must_wait(number)) {
     raise_to(&table->held, number);
-    accept_barrier();
+    accept_barrier(); /* the receiver has no file of a relation open, and holds no lock here */
     await_change();
   }
 }
