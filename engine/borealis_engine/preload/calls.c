@@ -98,7 +98,7 @@ static ssize_t begin_read(const struct call *call, uint64_t start, size_t size, 
   int before = errno;
   uint64_t inode = call->info.st_ino;
   begin_call();
-  count_read(inode, start);
+  count_read(inode);
   int result = buffer ? read_past_disk(inode, start, size, buffer) : 0;
   if (!result) result = fetch_pages(inode, start, start + size);
   if (result < 0) return -1;

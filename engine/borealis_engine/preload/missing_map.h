@@ -1,13 +1,16 @@
 /* The map of the pages that an instance has on its disk: shared by the server's processes and the agent
    (borealis_engine/images/lazy/missing_pages.py, which creates it).
 
-   It lists extents of files, by inode, and has five bits for each of their pages. A page of any other extent is present.
+   It lists extents of files, by inode, and has five bits for each of their pages.
    Whoever sets the first bit has *claimed* the page: nobody else writes it until the second one says that it is
    *present*. So a page is filled once, and what the server has written is never overwritten.
 
    The other bits serve eviction. The server marks what it has *written* and *used*, and the agent clears these marks when
    it takes note of them. Before it evicts pages, it marks them as *leaving*, and waits until all calls have ended that
    began before. Later calls wait for that mark to go.
+
+   The first extent of a file says how many of its extents are *tracked*. All pages of any other extent are present. A
+   tracked extent that has no page on the disk may be *omitted*, so the map's size follows the disk and not the database.
 
    Only the agent adds and removes extents. A process holds a pointer to one only during a call, and so the agent reuses
    its memory only after the same wait. */
@@ -19,7 +22,7 @@
 #include <signal.h>
 #include <time.h>
 
-#define MISSING_MAGIC "borealis-pages-5" /* the layout of the map and of questions: change it with map_layout.py */
+#define MISSING_MAGIC "borealis-pages-6" /* the layout of the map and of questions: change it with map_layout.py */
 #define EXTENT_PAGES 1024
 #define WORDS (EXTENT_PAGES / 64)
 #define PROCESSES 32768 /* twice the highest max_connections */
@@ -40,7 +43,7 @@ struct extent {
   uint64_t next_touched; /* in that list */
   uint64_t is_removed;
   uint64_t next_unused; /* in the list `removed` or `unused` */
-  uint64_t padding;
+  uint64_t tracked;     /* in a file's first extent. It rises after an extent was added, and is 0 before any is removed */
   uint64_t bits[BITS * WORDS];
 };
 
@@ -64,6 +67,7 @@ struct map {
   uint64_t places;     /* that were ever used */
   uint64_t removed;    /* list of extents to which a call may still point */
   uint64_t unused;     /* list of free places */
+  uint64_t descriptor; /* of the map's file */
 
   /* These change often */
   uint64_t missing;    /* pages that are not present */
@@ -73,7 +77,6 @@ struct map {
   uint64_t misses;     /* waits for the agent's fetch */
   int64_t credit;      /* bytes that may be written until somebody checks the free space */
   int64_t noticed_ns;  /* when a process last told the agent of a write */
-  uint64_t padding;
 
   char page_socket[128], space_socket[128];
   char data[2112]; /* the real path of the data directory, and a slash */
@@ -116,6 +119,16 @@ static inline struct extent *find_extent(struct map *map, uint64_t inode, uint64
   return NULL;
 }
 
+/* Return whether an extent is omitted, and set `listed` to it or to NULL. The count is read before and after the search,
+   since the agent may be adding or removing extents whose pages are present. */
+static inline int is_omitted(struct map *map, uint64_t inode, uint64_t number, struct extent **listed) {
+  if ((*listed = find_extent(map, inode, number)) || !number) return 0;
+  struct extent *first = find_extent(map, inode, 0);
+  if (!first || number >= get(&first->tracked)) return 0;
+  *listed = find_extent(map, inode, number);
+  return !*listed && number < get(&first->tracked);
+}
+
 /* Put an extent into the list that the agent collects, after its bits have changed. */
 static inline void touch(struct map *map, struct extent *extent) {
   if (get(&extent->is_touched) || __atomic_exchange_n(&extent->is_touched, 1, __ATOMIC_SEQ_CST)) return;
@@ -125,7 +138,8 @@ static inline void touch(struct map *map, struct extent *extent) {
 }
 
 /* A walk over the pages [page, end) of a file, word by word: `bits` are the claims, `mask` has the pages that are meant.
-   The words of the next bit are WORDS behind `bits`, and so on. Extents that are not in the map are left out. */
+   The words of the next bit are WORDS behind `bits`, and so on. It skips the extents that are not tracked, and
+   ends early at an omitted one: `page` is then below `end`. */
 struct walk {
   struct map *map;
   uint64_t inode, page, end;
@@ -141,7 +155,8 @@ static inline struct walk walk_over(struct map *map, uint64_t inode, uint64_t fi
 static inline int step(struct walk *walk) {
   while (walk->page < walk->end) {
     uint64_t page = walk->page;
-    if (!walk->extent || page % EXTENT_PAGES == 0) walk->extent = find_extent(walk->map, walk->inode, page / EXTENT_PAGES);
+    int enters_extent = !walk->extent || page % EXTENT_PAGES == 0;
+    if (enters_extent && is_omitted(walk->map, walk->inode, page / EXTENT_PAGES, &walk->extent)) return 0;
     if (!walk->extent) {
       walk->page = (page / EXTENT_PAGES + 1) * EXTENT_PAGES;
       continue;

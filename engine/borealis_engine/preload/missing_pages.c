@@ -73,11 +73,12 @@ static struct question ask_for(uint64_t inode, uint64_t first, uint64_t last, en
 
 /* --- for reading */
 
-enum state { THERE, BUSY, ABSENT }; /* BUSY: somebody writes some of the pages, or takes them away */
+enum state { THERE, BUSY, ABSENT, OMITTED }; /* BUSY: somebody writes some of the pages, or takes them away */
 
 static enum state look_at(uint64_t inode, uint64_t first, uint64_t last) {
   enum state state = THERE;
-  for (struct walk walk = walk_over(map, inode, first, last); step(&walk);) {
+  struct walk walk = walk_over(map, inode, first, last);
+  while (step(&walk)) {
     uint64_t *claimed = walk.bits, *present = walk.bits + PRESENT * WORDS;
     add_bits(walk.bits + USED * WORDS, walk.mask & get(present));
     if (get(walk.bits + LEAVING * WORDS) & walk.mask) {
@@ -88,7 +89,7 @@ static enum state look_at(uint64_t inode, uint64_t first, uint64_t last) {
     if (missing & ~get(claimed) & ~get(present)) return ABSENT;
     if (missing) state = BUSY;
   }
-  return state;
+  return walk.page < last ? ABSENT : state;
 }
 
 /* Ask, or only nap without a question. The agent must not wait for this process meanwhile. */
@@ -108,8 +109,8 @@ static int wait_outside(const struct question *question, void *content) {
 
 /* Wait until something has changed. Return -1 with errno EIO if pages cannot be had. */
 static int await_change(enum state state, uint64_t inode, uint64_t first, uint64_t last) {
-  struct question question = ask_for(inode, first, last, FETCH);
-  return wait_outside(state == ABSENT ? &question : NULL, NULL) ? -1 : 0;
+  struct question question = ask_for(inode, first, last, state == OMITTED ? LIST : FETCH);
+  return wait_outside(state == BUSY ? NULL : &question, NULL) ? -1 : 0;
 }
 
 /* The agent has a copy of an absent page as the file would have it at this moment. */
@@ -142,8 +143,8 @@ int expect_pages(uint64_t inode, uint64_t start, uint64_t end) {
   return 1;
 }
 
-void count_read(uint64_t inode, uint64_t start) {
-  if (find_extent(map, inode, start / PAGE / EXTENT_PAGES)) __atomic_fetch_add(&map->reads, 1, __ATOMIC_RELAXED);
+void count_read(uint64_t inode) {
+  if (find_extent(map, inode, 0)) __atomic_fetch_add(&map->reads, 1, __ATOMIC_RELAXED);
 }
 
 /* --- for writing: claim, call, settle */
@@ -156,7 +157,8 @@ static void unclaim(uint64_t inode, uint64_t first, uint64_t last) {
 
 /* Claim all of the pages that are not present, or none. */
 static enum state claim(uint64_t inode, uint64_t first, uint64_t last) {
-  for (struct walk walk = walk_over(map, inode, first, last); step(&walk);) {
+  struct walk walk = walk_over(map, inode, first, last);
+  while (step(&walk)) {
     uint64_t before = walk.mask, theirs = walk.mask;
     if (!(get(walk.bits + LEAVING * WORDS) & walk.mask)) {
       before = __atomic_fetch_or(walk.bits, walk.mask, __ATOMIC_SEQ_CST);
@@ -168,7 +170,9 @@ static enum state claim(uint64_t inode, uint64_t first, uint64_t last) {
       return BUSY;
     }
   }
-  return THERE;
+  if (walk.page >= last) return THERE;
+  unclaim(inode, first, walk.page);
+  return OMITTED;
 }
 
 /* Only the ends of [start, end) can be parts of pages, whose other parts have to be there. */
@@ -180,7 +184,8 @@ int claim_pages(uint64_t inode, uint64_t start, uint64_t end) {
     if (state == THERE && end % PAGE) state = look_at(inode, part = last - 1, last);
     if (state == THERE) state = claim(inode, first, last);
     if (state == THERE) return 0;
-    if (await_change(state, inode, part, part + 1)) return -1;
+    int failed = state == OMITTED ? await_change(state, inode, first, last) : await_change(state, inode, part, part + 1);
+    if (failed) return -1;
   }
 }
 

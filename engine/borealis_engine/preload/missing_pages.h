@@ -10,7 +10,7 @@ int fetch_pages(uint64_t inode, uint64_t start, uint64_t end);
    0 if the file has to be read, or -1 with errno EIO. */
 int read_past_disk(uint64_t inode, uint64_t start, size_t size, void *data);
 int expect_pages(uint64_t inode, uint64_t start, uint64_t end); /* whether any of them is missing */
-void count_read(uint64_t inode, uint64_t start);
+void count_read(uint64_t inode);
 
 /* For writing: claim pages before the call (0, or -1 with errno EIO), and say after it how far they were written. */
 int claim_pages(uint64_t inode, uint64_t start, uint64_t end);

@@ -4,7 +4,7 @@
 #define BOREALIS_PAGE_QUESTION_H
 #include <stdint.h>
 
-enum kind { FETCH, EXPECT, READ };
+enum kind { FETCH, EXPECT, READ, LIST }; /* LIST: add the omitted extents of these pages to the map */
 #define CONTENT (1 << 16) /* an answer to READ: the pages follow */
 #define READ_PAGES 2      /* at most: a page of any SQL engine */
 

@@ -1,7 +1,7 @@
 /* The agent's side of the map. It loads this library by itself, where it wraps no calls.
 
-   One thread at a time adds, removes, collects or evicts. Any number of others fill pages and read bits meanwhile, and so
-   do the server's processes. A function that returns a number returns minus errno if it fails. */
+   One thread at a time adds, removes, collects or evicts. Any number of others list omitted extents, fill pages and read
+   bits meanwhile, beside the server's processes. A function that returns a number returns minus errno if it fails. */
 #include "missing_map.h"
 
 #include <fcntl.h>
@@ -19,6 +19,7 @@ struct pages {
 };
 
 static pthread_rwlock_t looking = PTHREAD_RWLOCK_INITIALIZER; /* what a call is to the server, for the agent's threads */
+static pthread_mutex_t listing = PTHREAD_MUTEX_INITIALIZER;   /* of the chains, the free places, and `tracked` */
 
 /* Wait until all calls have ended that are under way. Return -EBUSY if one does not end soon. */
 static long await_calls(struct map *map) {
@@ -32,8 +33,8 @@ static long await_calls(struct map *map) {
 
 /* --- extents */
 
-/* Return a free place. `fd` is the map's file, in which a hole would end a process once the disk is full. */
-static long find_place(struct map *map, int fd) {
+/* Return a free place. A hole in the map's file would end a process once the disk is full. */
+static long find_place(struct map *map) {
   uint64_t place = map->unused;
   if (place) {
     map->unused = extent_at(map, place)->next_unused;
@@ -42,7 +43,7 @@ static long find_place(struct map *map, int fd) {
   if (map->places % GROWTH == 0) {
     uint64_t start = (uint64_t)((char *)extent_at(map, map->places + 1) - (char *)map);
     uint64_t size = GROWTH * sizeof(struct extent);
-    int error = start + size > map->length ? ENOSPC : posix_fallocate(fd, (off_t)start, (off_t)size);
+    int error = start + size > map->length ? ENOSPC : posix_fallocate((int)map->descriptor, (off_t)start, (off_t)size);
     if (error) return -error;
   }
   return (long)++map->places;
@@ -53,52 +54,95 @@ static uint64_t below(uint64_t count, uint64_t first) { /* the pages of the word
   return count - first >= 64 ? ~0ULL : (1ULL << (count - first)) - 1;
 }
 
-/* Add the extents [first, end) of a file that are not in the map. The first `absent` pages of the file are missing, and
-   all others count as written. Only a file that no server has opened may have missing ones. */
-long borealis_add(struct map *map, uint64_t inode, int fd, uint64_t first, uint64_t end, uint64_t absent) {
-  for (uint64_t number = first; number < end; number++) {
-    if (find_extent(map, inode, number)) continue;
-    long place = find_place(map, fd);
-    if (place < 0) return place;
-    struct extent *extent = extent_at(map, (uint64_t)place);
-    uint64_t *chain = find_chain(map, inode, number);
-    *extent = (struct extent){.inode = inode, .number = number, .next = get(chain)};
-    for (uint64_t word = 0; word < WORDS; word++) {
-      uint64_t gone = below(absent, number * EXTENT_PAGES + word * 64);
-      extent->bits[CLAIMED * WORDS + word] = extent->bits[PRESENT * WORDS + word] = ~gone;
-      extent->bits[WRITTEN * WORDS + word] = ~gone;
-      __atomic_fetch_add(&map->missing, __builtin_popcountll(gone), __ATOMIC_SEQ_CST);
-    }
-    if (!map->extents++) put(&map->phase, map->phase + 1);
-    put(chain, (uint64_t)place);
-    if (absent < (number + 1) * EXTENT_PAGES) touch(map, extent);
+/* Put an extent into its chain. The first `absent` pages of its file are missing, and all others count as written. */
+static long link_extent(struct map *map, uint64_t inode, uint64_t number, uint64_t absent) {
+  long place = find_place(map);
+  if (place < 0) return place;
+  struct extent *extent = extent_at(map, (uint64_t)place);
+  uint64_t *chain = find_chain(map, inode, number);
+  *extent = (struct extent){.inode = inode, .number = number, .next = get(chain)};
+  for (uint64_t word = 0; word < WORDS; word++) {
+    uint64_t gone = below(absent, number * EXTENT_PAGES + word * 64);
+    extent->bits[CLAIMED * WORDS + word] = extent->bits[PRESENT * WORDS + word] = ~gone;
+    extent->bits[WRITTEN * WORDS + word] = ~gone;
+  }
+  if (!map->extents++) put(&map->phase, map->phase + 1);
+  put(chain, (uint64_t)place);
+  if (absent < (number + 1) * EXTENT_PAGES) touch(map, extent);
+  return 0;
+}
+
+static void unlink_extent(struct map *map, struct extent *extent) {
+  uint64_t *link = find_chain(map, extent->inode, extent->number);
+  while (*link != place_of(map, extent)) link = &extent_at(map, *link)->next;
+  put(link, extent->next);
+  extent->is_removed = 1;
+  extent->next_unused = map->removed;
+  map->removed = place_of(map, extent);
+  if (!--map->extents) put(&map->phase, map->phase + 1);
+}
+
+static long track(struct map *map, uint64_t inode, uint64_t count, uint64_t absent) {
+  long error = find_extent(map, inode, 0) ? 0 : link_extent(map, inode, 0, absent);
+  if (error) return error;
+  struct extent *first = find_extent(map, inode, 0);
+  if (!first->tracked) {
+    __atomic_fetch_add(&map->missing, absent, __ATOMIC_SEQ_CST);
+    put(&first->tracked, absent > EXTENT_PAGES ? absent / EXTENT_PAGES : 1);
+  }
+  while (first->tracked < count) {
+    if ((error = link_extent(map, inode, first->tracked, absent))) return error;
+    put(&first->tracked, first->tracked + 1);
   }
   return 0;
 }
 
-/* Remove the first `count` extents of a file, which nobody has open or which has no missing page. */
-long borealis_remove(struct map *map, uint64_t inode, uint64_t count) {
+/* Track the first `count` extents of a file. Its first `absent` pages are missing, and all others that are new to the map
+   count as written. Only a file that no server has opened may have missing ones. */
+long borealis_add(struct map *map, uint64_t inode, uint64_t count, uint64_t absent) {
+  pthread_mutex_lock(&listing);
+  long error = track(map, inode, count, absent);
+  pthread_mutex_unlock(&listing);
+  return error;
+}
+
+/* List the omitted extents of `count` pages of a file, so that these can be claimed. */
+long borealis_list(struct map *map, uint64_t inode, uint64_t from, uint64_t count) {
+  long error = 0;
+  struct extent *listed;
+  pthread_mutex_lock(&listing);
+  for (uint64_t number = from / EXTENT_PAGES; !error && number * EXTENT_PAGES < from + count; number++)
+    if (is_omitted(map, inode, number, &listed)) error = link_extent(map, inode, number, UINT64_MAX);
+  pthread_mutex_unlock(&listing);
+  return error;
+}
+
+/* Remove all extents of a file, which nobody has open or which has no missing page. */
+long borealis_remove(struct map *map, uint64_t inode) {
+  pthread_mutex_lock(&listing);
+  struct extent *first = find_extent(map, inode, 0);
+  uint64_t count = first ? take(&first->tracked) : 0;
   for (uint64_t number = 0; number < count; number++) {
     struct extent *extent = find_extent(map, inode, number);
-    if (!extent) continue;
-    uint64_t *link = find_chain(map, inode, number);
-    while (*link != place_of(map, extent)) link = &extent_at(map, *link)->next;
-    put(link, extent->next);
+    if (!extent) {
+      __atomic_fetch_sub(&map->missing, EXTENT_PAGES, __ATOMIC_SEQ_CST);
+      continue;
+    }
+    unlink_extent(map, extent);
     for (uint64_t word = 0; word < WORDS; word++) set_present(map, extent->bits + word, ~0ULL);
-    extent->is_removed = 1;
-    extent->next_unused = map->removed;
-    map->removed = place_of(map, extent);
-    if (!--map->extents) put(&map->phase, map->phase + 1);
   }
+  pthread_mutex_unlock(&listing);
   return 0;
 }
 
 /* Free the places of removed extents, except those that `borealis_collect` has yet to pass. */
 long borealis_recycle(struct map *map) {
-  long error = map->removed ? await_calls(map) : 0;
+  if (!map->removed) return 0;
+  long error = await_calls(map);
   if (error) return error;
   pthread_rwlock_wrlock(&looking);
   pthread_rwlock_unlock(&looking);
+  pthread_mutex_lock(&listing);
   for (uint64_t *link = &map->removed; *link;) {
     struct extent *extent = extent_at(map, *link);
     if (get(&extent->is_touched)) {
@@ -109,16 +153,18 @@ long borealis_recycle(struct map *map) {
     extent->next_unused = map->unused;
     map->unused = place_of(map, extent);
   }
+  pthread_mutex_unlock(&listing);
   return 0;
 }
 
 /* --- bits */
 
-/* Copy one kind of bits of an extent. One that is not in the map has all of them. */
+/* Copy one kind of bits of an extent. An omitted one has none of them, and one that is not tracked has all. */
 long borealis_read_bits(struct map *map, uint64_t inode, uint64_t number, uint64_t bit, uint64_t *pages) {
   pthread_rwlock_rdlock(&looking);
-  struct extent *extent = find_extent(map, inode, number);
-  for (uint64_t word = 0; word < WORDS; word++) pages[word] = extent ? get(&extent->bits[bit * WORDS + word]) : ~0ULL;
+  struct extent *extent;
+  uint64_t otherwise = is_omitted(map, inode, number, &extent) ? 0 : ~0ULL;
+  for (uint64_t word = 0; word < WORDS; word++) pages[word] = extent ? get(&extent->bits[bit * WORDS + word]) : otherwise;
   pthread_rwlock_unlock(&looking);
   return 0;
 }
@@ -193,7 +239,8 @@ static long write_run(int fd, uint64_t first, uint64_t count, const void *given)
 /* Write those pages of `content` into a file that nobody has claimed. `from` is the number of the first one in the
    file, which `fd` has open. Return the number of pages written. */
 long borealis_fill(struct map *map, uint64_t inode, int fd, uint64_t from, uint64_t count, const char *content) {
-  long filled = 0;
+  long filled = borealis_list(map, inode, from, count);
+  if (filled < 0) return filled;
   pthread_rwlock_rdlock(&looking);
   for (struct walk walk = walk_over(map, inode, from, from + count); step(&walk);) {
     uint64_t ours = walk.mask & ~__atomic_fetch_or(walk.bits, walk.mask, __ATOMIC_SEQ_CST);
@@ -242,6 +289,38 @@ static void mark_leaving(struct map *map, const struct pages *pages, uint64_t ma
   for (uint64_t word = 0; extent && word < WORDS; word++) put(&extent->bits[LEAVING * WORDS + word], pages->bits[word] & mask);
 }
 
+/* Return an extent if it could be omitted at this moment, or NULL. */
+static struct extent *find_vacant(struct map *map, const struct pages *pages) {
+  struct extent *extent = pages->number ? find_extent(map, pages->inode, pages->number) : NULL;
+  for (uint64_t word = 0; extent && word < WORDS; word++)
+    if (get(&extent->bits[CLAIMED * WORDS + word])) return NULL;
+  return extent;
+}
+
+static void mark_all_leaving(struct extent *extent, uint64_t mask) {
+  for (uint64_t word = 0; word < WORDS; word++) put(&extent->bits[LEAVING * WORDS + word], mask);
+}
+
+/* Omit those of the extents that have lost their last page. Each keeps its marks, so that a call which still points to it
+   claims nothing there, and searches again. If a call takes long, they stay listed, which only costs their places. */
+static void omit_vacant(struct map *map, const struct pages *wanted, uint64_t count) {
+  int has_marked = 0;
+  for (uint64_t at = 0; at < count; at++) {
+    struct extent *extent = find_vacant(map, &wanted[at]);
+    if (extent) mark_all_leaving(extent, ~0ULL);
+    has_marked |= extent != NULL;
+  }
+  int have_calls_ended = has_marked && !await_calls(map);
+  pthread_mutex_lock(&listing);
+  for (uint64_t at = 0; at < count; at++) {
+    struct extent *extent = find_extent(map, wanted[at].inode, wanted[at].number);
+    if (!extent || !get(&extent->bits[LEAVING * WORDS])) continue;
+    if (have_calls_ended && find_vacant(map, &wanted[at])) unlink_extent(map, extent);
+    else mark_all_leaving(extent, 0);
+  }
+  pthread_mutex_unlock(&listing);
+}
+
 /* Evict pages of `count` extents of the map, whose files are open as `fds`. The caller has a copy of each page as it was
    at the last `borealis_collect`, and fills none meanwhile. Pages stay that were written since then, or used since the
    last `borealis_take_used`. Return the number of evicted pages; -EBUSY is worth another attempt. */
@@ -254,5 +333,6 @@ long borealis_evict(struct map *map, const struct pages *wanted, const int *fds,
     taken = done < 0 ? done : taken + done;
     mark_leaving(map, &wanted[at], 0);
   }
+  if (taken > 0) omit_vacant(map, wanted, count);
   return taken;
 }

@@ -57,10 +57,9 @@ class Rebase:
             for file in self._fence.files.keys() - self._faults.files.by_inode.values():
                 new.files.pop(new.paths.pop(file, ""), None)
             await self._faults.change_image(new)
-            for count, (file, pages) in enumerate(self._pages.items()):
-                # A file of one page may be a sequence, whose value is higher after replay
-                if pages > 1 or self._fence.is_exact:
-                    self._adopt(file, pages)
+            unsaved = {(file, number) for file in self._pages for number in file.unsaved}
+            for count, extent in enumerate(unsaved | self._spilled.extents):
+                self._adopt(extent)
                 if count % COLLECTED == 0:
                     await asyncio.sleep(0)
 
@@ -98,10 +97,11 @@ class Rebase:
             file.unsaved[number] = file.unsaved.get(number, 0) | pages
         await self._faults.fetch_pages(file, number, pages)
 
-    def _adopt(self, file: TrackedFile, count: int) -> None:
-        """Let the first `count` pages of a file come from the new image, except those written since the fence."""
-        for number in range(file.extents):
-            if number in file.unsaved or self._spilled.pages_of((file, number)):
-                pages = find_below(count, number) & ~file.recent.get(number, 0)
-                mark_saved((file, number), pages)
-                self._spilled.drop((file, number), pages)
+    def _adopt(self, extent: Extent) -> None:
+        """Let the pages of an extent come from the new image, except those written since the fence."""
+        file, number = extent
+        count = self._pages.get(file, 0)
+        if count > 1 or self._fence.is_exact:  # a file of one page may be a sequence, which is higher after replay
+            pages = find_below(count, number) & ~file.recent.get(number, 0)
+            mark_saved(extent, pages)
+            self._spilled.drop(extent, pages)

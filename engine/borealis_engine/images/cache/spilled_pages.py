@@ -77,6 +77,11 @@ class SpilledPages:
         """Return the part of `size` that is not for temporary files, as estimated from the numbers of pages."""
         return self.size * self._counts[False] // max(1, self._counts.total())
 
+    @property
+    def extents(self) -> set[Extent]:
+        """Return the extents that have spilled pages."""
+        return set(self._live)
+
     def pages_of(self, extent: Extent) -> int:
         """Return the pages of an extent that are spilled, as bits. Threads may call it."""
         return self._live.get(extent, 0)

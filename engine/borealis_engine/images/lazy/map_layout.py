@@ -10,13 +10,14 @@ from typing import Any, Final
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.pages import EXTENT_PAGES
 
-MAGIC: Final = b"borealis-pages-5"
+MAGIC: Final = b"borealis-pages-6"
 TABLE_AT: Final = 4096 + 32768 * 16  # offset of the hash table, behind the head and the processes
 EXTENT_BYTES: Final = 64 + 5 * EXTENT_PAGES // 8  # struct extent
 
 # preload/page_question.h
 QUESTION: Final = struct.Struct("=QIIII")  # inode, first page, number of pages, its kind, unused
-FETCH, EXPECT, READ = range(3)  # the kinds: pages that a process waits for, will wait for, or could take as bytes
+# The kinds: pages that a process waits for, will wait for, could take as bytes, or will overwrite in an omitted extent
+FETCH, EXPECT, READ, LIST = range(4)
 ANSWER: Final = struct.Struct("=i")  # 0, the error of the call, or CONTENT
 CONTENT: Final = 1 << 16  # the pages follow, and are still missing in the file
 
@@ -48,7 +49,7 @@ class Head(ctypes.Structure):
     _fields_ = (
         ("magic", ctypes.c_char * 16),
         *_numbers("device length chains phase evicts users ample reserve least refusal extents places removed unused"),
-        *_numbers("missing touched collecting reads misses credit noticed_ns padding"),
+        *_numbers("descriptor missing touched collecting reads misses credit noticed_ns"),
         ("page_socket", ctypes.c_char * 128),
         ("space_socket", ctypes.c_char * 128),
         ("data", ctypes.c_char * 2112),
@@ -81,8 +82,9 @@ def load_library() -> ctypes.CDLL:
     number = ctypes.c_uint64
     pointer = ctypes.c_void_p
     functions: Mapping[str, tuple[Any, ...]] = {
-        "add": (number, ctypes.c_int, number, number, number),
-        "remove": (number, number),
+        "add": (number, number, number),
+        "list": (number, number, number),
+        "remove": (number,),
         "recycle": (),
         "read_bits": (number, number, number, pointer),
         "take_used": (number, number, pointer),

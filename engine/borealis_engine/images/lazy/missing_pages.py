@@ -16,6 +16,7 @@ from typing import Final, Self
 
 from borealis_engine.fastpath import find_address, is_wanted
 from borealis_engine.host.account import Account
+from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.path_aliases import name_library
 from borealis_engine.host.process import Launcher
 from borealis_engine.images.file_rules import FileRules
@@ -29,6 +30,7 @@ FOLDER: Final = ".cache"  # in the data directory; no image has it, and no datab
 ALL: Final = (1 << EXTENT_PAGES) - 1
 GROWTH: Final = 1 << 21  # extents by which the files may grow beyond twice their first size: 16 TiB
 LEAST_CHAINS: Final = 1 << 16
+CHAIN_BYTES: Final = 8 * PAGE  # of the disk for each chain, since a listed extent has a page there
 COLLECTED: Final = 256  # extents that one call of `collect` returns, at most
 
 
@@ -44,6 +46,7 @@ class MissingPages:
         length = layout.Head.from_buffer_copy(os.pread(self._descriptor, layout.TABLE_AT, 0)).length
         self._address = _map_beyond_end(self, self._descriptor, length)
         self.head = layout.Head.from_address(self._address)  # valid for as long as this object exists
+        self.head.descriptor = self._descriptor
 
     @classmethod
     def create(cls, data: Path, rules: FileRules, *, sockets: Path, extents: int = 0) -> Self:
@@ -52,7 +55,7 @@ class MissingPages:
         The server reaches the agent by sockets in the folder `sockets`, which its user has to be able to enter. Raise
         OSError if there is no space for the map.
         """
-        chains = max(LEAST_CHAINS, 1 << extents.bit_length())
+        chains = max(LEAST_CHAINS, 1 << min(extents, DiskSpace.of(data).size // CHAIN_BYTES).bit_length())
         size = layout.TABLE_AT + 8 * chains
         head = layout.Head(
             magic=layout.MAGIC,
@@ -106,13 +109,17 @@ class MissingPages:
         """Return how many pages are missing."""
         return int(self.head.missing)
 
-    def add(self, inode: int, extents: range, *, absent: int = 0) -> None:
-        """Add extents of a file, of which the first `absent` pages are missing. All others count as written."""
-        self._call("add", inode, self._descriptor, extents.start, extents.stop, absent)
+    def add(self, inode: int, extents: int, *, absent: int = 0) -> None:
+        """Track so many extents of a file. The first `absent` pages are missing; other new ones count as written."""
+        self._call("add", inode, extents, absent)
 
-    def remove(self, inode: int, extents: int) -> None:
+    def list_extents(self, inode: int, first: int, count: int) -> None:
+        """Let the server overwrite pages whose extents the map omits, because the disk has no page of them."""
+        self._call("list", inode, first, count)
+
+    def remove(self, inode: int) -> None:
         """Remove all extents of a file that nobody has open, or that has no missing page."""
-        self._call("remove", inode, extents)
+        self._call("remove", inode)
 
     def recycle(self) -> None:
         """Free the memory of removed extents. While a call on a file takes long, that is left to the next time."""

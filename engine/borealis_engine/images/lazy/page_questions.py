@@ -6,13 +6,14 @@ connection.
 
 import asyncio
 import errno
+import logging
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
 from borealis_engine.fastpath.page_layout import PageAsker
-from borealis_engine.images.lazy.map_layout import ANSWER, CONTENT, EXPECT, QUESTION, READ
+from borealis_engine.images.lazy.map_layout import ANSWER, CONTENT, EXPECT, LIST, QUESTION, READ
 from borealis_engine.images.lazy.native_pages import NativePages
 from borealis_engine.images.lazy.read_ahead import ReadAhead
 from borealis_engine.images.lazy.server_socket import accept_connections
@@ -21,6 +22,7 @@ from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT_PAGES
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
+log = logging.getLogger(__name__)
 AHEAD: Final = 2 * EXTENT_PAGES  # pages that are fetched while a scan works on earlier ones
 
 
@@ -78,6 +80,9 @@ class PageQuestions:
                 if kind == EXPECT:
                     self._expect(file, first, count)
                     continue
+                if kind == LIST:
+                    await loop.sock_sendall(connection, self._list_extents(file, first, count))
+                    continue
                 wanted = ahead.widen(inode, first, count)
                 if ahead.is_scanning and (next_extents is None or next_extents.done()):
                     next_extents = start_task(self._read_ahead(file, first + wanted), "the reading of pages ahead")
@@ -88,6 +93,14 @@ class PageQuestions:
                 await loop.sock_sendall(connection, answer)
                 if self._native is not None and not ahead.is_scanning:
                     await self._lend(self._native, asker, ahead, file, first)
+
+    def _list_extents(self, file: TrackedFile, first: int, count: int) -> bytes:
+        try:
+            self._files.map.list_extents(file.inode, first, count)
+        except OSError as error:
+            log.error("%s cannot be written, because the map of the cache cannot grow: %s", file.path, error)
+            return ANSWER.pack(errno.EIO)
+        return ANSWER.pack(0)
 
     async def _read_ahead(self, file: TrackedFile, first: int) -> None:
         await asyncio.gather(*(self._fetch(file, first + at, EXTENT_PAGES) for at in range(0, AHEAD, EXTENT_PAGES)))

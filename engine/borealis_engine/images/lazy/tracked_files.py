@@ -29,7 +29,7 @@ class TrackedFile:
     path: str = ""  # in the directory, when its tracking began; empty if it had no name
     is_temporary: bool = False  # its pages are freed when a statement or a session ends
     holder: int | None = None  # the descriptor that keeps a file without a name
-    extents: int = 0  # that are in the map
+    extents: int = 0  # that are tracked
     is_forgotten: bool = False
     unsaved: dict[int, int] = field(default_factory=dict)  # pages that may not be evicted before they are spilled
     recent: dict[int, int] = field(default_factory=dict)  # pages that were written since the last fence
@@ -115,26 +115,28 @@ class TrackedFiles:
         return file
 
     def extend(self, file: TrackedFile, size: int, *, absent: int = 0) -> None:
-        """Put all extents of a file of `size` bytes into the map."""
-        added = range(file.extents, count_extents(size))
-        if added:
-            file.extents = added.stop  # also if only some find space: `forget` has to remove those
-            self.map.add(file.inode, added, absent=absent)
+        """Track all extents of a file of `size` bytes."""
+        extents = count_extents(size)
+        if extents > file.extents:
+            file.extents = extents  # also if only some find space: pages of those may be spilled
+            self.map.add(file.inode, extents, absent=absent)
 
     def evict(self, wanted: Wanted) -> int:
         """Call `MissingPages.evict` for the pages of any extents."""
         with ExitStack() as stack:
             descriptors = {file: stack.enter_context(file.opened()) for file in {file for file, _ in wanted}}
             extents = ((file.inode, descriptors[file], number, pages) for (file, number), pages in wanted.items())
-            return self.map.evict(
+            evicted = self.map.evict(
                 [(inode, fd, number, pages) for inode, fd, number, pages in extents if fd is not None]
             )
+        self.map.recycle()
+        return evicted
 
     def forget(self, files: Iterable[TrackedFile]) -> None:
         """Take files out of the map. Each is complete, or nobody can read it any more."""
         for file in files:
             file.is_forgotten = True
-            self.map.remove(file.inode, file.extents)
+            self.map.remove(file.inode)
             del self.by_inode[file.inode]
             if file.holder is not None:
                 os.close(file.holder)
