@@ -18,10 +18,11 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, Self
 
 from borealis_engine.contract.formats import Extensible, add_unknown
-from borealis_engine.proto.manifest import Manifest, ManifestMalformed, parse_manifest
+from borealis_engine.proto.manifest import ImagePoint, Manifest, ManifestMalformed, parse_manifest
+from borealis_engine.store.blob_references import BlobReferences
 from borealis_engine.store.disk import Buffer, Disk
 from borealis_engine.store.errors import BlobUnknown, DiskCorrupt, check_fields, disk_errors, reading
 from borealis_engine.store.notes import read_note, write_note
@@ -37,11 +38,25 @@ _DIGITS: Final = "0123456789abcdef"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KnownImage(Extensible):
-    """A published image. `complete`: all its blobs were on their places. `stored_at`: seconds since 1970."""
+    """A published image. `Blobs.references` has the names of its blobs."""
 
-    manifest: Manifest
-    complete: bool
-    stored_at: float
+    point: ImagePoint
+    size: int  # bytes of its blobs
+    borrows: str  # the image of the volume's origin with which it shares blobs; empty if there is none
+    complete: bool  # all its blobs were on their places
+    stored_at: float  # seconds since 1970
+
+    @classmethod
+    def of(cls, manifest: Manifest, *, complete: bool, stored_at: float, unknown: str = "") -> Self:
+        """Return what a storage node keeps of a manifest."""
+        return cls(
+            point=manifest.point,
+            size=sum(manifest.blobs.values()),
+            borrows=manifest.loan.image,
+            complete=complete,
+            stored_at=stored_at,
+            unknown=unknown,
+        )
 
 
 class Blobs:
@@ -58,6 +73,8 @@ class Blobs:
         self._used = 0  # sum of `_sizes`
         self._folders = set[str]()  # those whose names are known to be durable
         self._images: dict[str, KnownImage] = {}
+        self.references = BlobReferences()  # has an image before `images` does, and loses it afterwards
+        self.changes = 0  # rises after each change of the blobs or the images
         # Known images whose manifest cannot be read: name -> reason. An entry ends when the manifest is stored again.
         self.unreadable: dict[str, str] = {}
         with disk_errors("opening the blobs"):
@@ -176,7 +193,7 @@ class Blobs:
 
         Raise ValueError for the manifest of a known image.
         """
-        with self._lock, disk_errors(f"blob {blob}"):
+        with self._changing(), disk_errors(f"blob {blob}"):
             if blob in self._images or blob in self.unreadable:
                 raise ValueError(f"blob {blob} is the manifest of an image that is still known")
             if blob in self._sizes:
@@ -188,7 +205,7 @@ class Blobs:
     def adopt(self, blob: str, temporary: str, size: int) -> None:
         """Rename a durable file to its blob, and make the new name durable. `BlobUpload.finish` calls this."""
         folder, mark = folder_of(blob), f"{temporary}{NAMED}"
-        with self._lock:
+        with self._changing():
             if folder not in self._folders:
                 self._disk.make_folder(folder)
                 self._folders.add(folder)
@@ -214,29 +231,34 @@ class Blobs:
         A complete image stays complete. Raise BlobUnknown if the blob is not here or is no manifest, and DiskCorrupt if
         it is damaged.
         """
-        with self._lock:
+        with self._changing():
             known = self._images.get(manifest)
+            references = self.references
             if known is None:
-                known = KnownImage(manifest=self._manifest(manifest), complete=complete, stored_at=self._clock())
+                parsed = self._manifest(manifest)
+                references = references.with_image(manifest, parsed)
+                known = KnownImage.of(parsed, complete=complete, stored_at=self._clock())
             elif known.complete or not complete:
                 return known
             image = replace(known, complete=complete)
             with disk_errors(f"image {manifest}"):
                 note = add_unknown({"complete": image.complete, "storedAt": image.stored_at}, image.unknown)
                 write_note(self._disk, f"{PUBLISHED}/{manifest}", json.dumps(note))
+            self.references = references
             self._images[manifest] = image
             self.unreadable.pop(manifest, None)
             return image
 
     def forget(self, manifest: str) -> None:
         """Forget an image durably. Its blobs stay, its manifest too. Nothing happens if it is not known."""
-        with self._lock, disk_errors(f"image {manifest}"):
+        with self._changing(), disk_errors(f"image {manifest}"):
             if manifest in self._images or manifest in self.unreadable:
                 with suppress(FileNotFoundError):
                     self._disk.remove(f"{PUBLISHED}/{manifest}")
                 self._disk.sync_directory(PUBLISHED)
                 self._images.pop(manifest, None)
                 self.unreadable.pop(manifest, None)
+                self.references = self.references.without_image(manifest)
 
     def _learn(self, image: str) -> None:
         """Read note and manifest of a known image. With a damaged note the image counts as not complete."""
@@ -250,7 +272,8 @@ class Blobs:
         except (BlobUnknown, DiskCorrupt) as error:
             self.unreadable[image] = str(error)
         else:
-            self._images[image] = KnownImage(manifest=manifest, complete=complete, stored_at=stored_at, unknown=unknown)
+            self.references = self.references.with_image(image, manifest)
+            self._images[image] = KnownImage.of(manifest, complete=complete, stored_at=stored_at, unknown=unknown)
             self.unreadable.pop(image, None)
 
     def _manifest(self, blob: str) -> Manifest:
@@ -258,6 +281,14 @@ class Blobs:
 
     def _file(self, blob: str) -> str:
         return file_of(blob, self.size(blob))
+
+    @contextmanager
+    def _changing(self) -> Iterator[None]:
+        with self._lock:
+            try:
+                yield
+            finally:
+                self.changes += 1
 
     @contextmanager
     def _reading(self, blob: str) -> Iterator[None]:

@@ -8,7 +8,7 @@ no step of the system's clock deletes anything.
 
 import threading
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -68,6 +68,7 @@ class PageInventory:
         # When one last said that it reads the pages of an image. After a start, all may be read.
         self._read = dict.fromkeys(blobs.images, clock())
         self._placed: tuple[object, dict[str, bool]] = (None, {})  # see `_placement`
+        self._surveyed: tuple[object, PageView] | None = None  # the last survey, and the state that it has seen
         # When the maker last spoke of an image that is not complete, or of a blob that is not named. The time of the
         # start counts for what was here before: its maker may live.
         unfinished = self.survey().unnamed | {name for name, image in blobs.images.items() if not image.complete}
@@ -86,14 +87,16 @@ class PageInventory:
             if manifest in self._outdated():
                 self.blobs.forget(manifest)
                 raise ImageOutdated(f"image {manifest} is older than those that the volume keeps")
-            for blob in image.manifest.blobs:
-                self._heard.pop(blob, None)
+            references = self.blobs.references
+            self._heard = {name: at for name, at in self._heard.items() if not references.is_listed(name, manifest)}
             if image.complete:
                 self._heard.pop(manifest, None)
             else:
                 self._heard[manifest] = self._clock()
         belongs = self._placement(self._config())
-        own = image.manifest.blobs.keys() - _find_borrowed([image], self._config()).keys()
+        own = references.find_listed([manifest])
+        if self._config().borrows:
+            own -= references.find_borrowed(manifest)
         return sum(belongs(blob) and not self.blobs.has(blob) for blob in own)
 
     def wants(self, image: HeldImage) -> bool:
@@ -153,7 +156,7 @@ class PageInventory:
     @property
     def log_start(self) -> Lsn | None:
         """Return where the log of the newest complete image begins, or None if there is none."""
-        starts = [image.manifest.point.log_start for image in self.blobs.images.values() if image.complete]
+        starts = [image.point.log_start for image in self.blobs.images.values() if image.complete]
         return max(starts, default=None)
 
     def describe_images(self) -> tuple[ImageStatus, ...]:
@@ -165,9 +168,9 @@ class PageInventory:
                 redo_lsn=held.redo,
                 end_lsn=held.end,
                 made_at=held.made_at,
-                size=sum(images[held.manifest].manifest.blobs.values()),
+                size=images[held.manifest].size,
                 complete=held.complete,
-                borrows=images[held.manifest].manifest.loan.image,
+                borrows=images[held.manifest].borrows,
             )
             for held in self.list_images()
             if held.manifest in images and not (held.complete and held.epoch == NOBODY)
@@ -187,8 +190,8 @@ class PageInventory:
         The blob then stays for GRACE_S, even if no image names it, and so does an unfinished image that lists it.
         """
         with self._lock:
-            unfinished = {name: image for name, image in self.blobs.images.items() if not image.complete}
-            spoken_of = {name for name, image in unfinished.items() if blob in image.manifest.blobs}
+            unfinished = (name for name, image in self.blobs.images.items() if not image.complete)
+            spoken_of = {name for name in unfinished if self.blobs.references.is_listed(blob, name)}
             if not self._is_named(blob):
                 spoken_of.add(blob)
             self._heard |= dict.fromkeys(spoken_of, self._clock())
@@ -214,16 +217,25 @@ class PageInventory:
     def survey(self) -> PageView:
         """Compare what is here with what known images need by the present configuration."""
         config = self._config()
-        images, here, unreadable = self.blobs.images, self.blobs.names(), self.blobs.unreadable.keys()
-        named = set[str]().union(*(image.manifest.blobs for image in images.values()))
+        state = (self.blobs.changes, config)
+        if self._surveyed is None or self._surveyed[0] != state:
+            self._surveyed = (state, self._survey(config))
+        return self._surveyed[1]
+
+    def _survey(self, config: VolumeConfig) -> PageView:
+        unreadable = set(self.blobs.unreadable)
+        images = self.blobs.images
+        references = self.blobs.references
+        here = self.blobs.names()
+        named = references.named
         unnamed = frozenset() if unreadable else frozenset(here - named - images.keys())
         if not self._keeps_pages(config):
             return PageView(version=config.version, nodes=_list_nodes(config), unnamed=unnamed)
         mine = set(filter(self._placement(config), named))
         known = self._placed[1]
         self._placed = self._placed[0], {blob: known[blob] for blob in known.keys() & named}
-        needed = set[str]().union(*(image.manifest.blobs for image in images.values() if image.complete))
-        borrowed = _find_borrowed(images.values(), config)
+        needed = references.find_listed(name for name, image in images.items() if image.complete)
+        borrowed = references.borrowed if config.borrows else {}  # without an origin, they count as any other blob
         return PageView(
             version=config.version,
             nodes=_list_nodes(config),
@@ -239,10 +251,7 @@ class PageInventory:
 
     def _is_named(self, blob: str) -> bool:
         """Return whether a known image lists the blob, or may list it: a manifest that cannot be read may list any."""
-        images = self.blobs.images
-        if blob in images or self.blobs.unreadable:
-            return True
-        return any(blob in image.manifest.blobs for image in images.values())
+        return bool(self.blobs.unreadable) or blob in self.blobs.images or blob in self.blobs.references.named
 
     def _keeps_pages(self, config: VolumeConfig) -> bool:
         """Return whether the node keeps pages, or hands them over. A member whose place another one is taking does
@@ -266,7 +275,7 @@ class PageInventory:
 
 def find_newest(images: Mapping[str, KnownImage], retained: Collection[str]) -> Lsn:
     """Return where replay begins from the newest retained image that is known here to be complete, or 0."""
-    redos = (images[name].manifest.point.redo for name in retained if name in images and images[name].complete)
+    redos = (images[name].point.redo for name in retained if name in images and images[name].complete)
     return max(redos, default=NOWHERE)
 
 
@@ -275,7 +284,7 @@ def find_outdated(images: Mapping[str, KnownImage], retained: Collection[str]) -
 
     An attempt at a restore that was not elected leaves an image of another database, which may seem to be newer.
     """
-    newest, points = find_newest(images, retained), {name: image.manifest.point for name, image in images.items()}
+    newest, points = find_newest(images, retained), {name: image.point for name, image in images.items()}
     own = {points[name].system_identifier for name in retained if name in points}
     foreign = {name for name, point in points.items() if own and point.system_identifier not in own}
     return foreign | {name for name, point in points.items() if point.redo < newest and name not in retained}
@@ -285,14 +294,8 @@ def _list_nodes(config: VolumeConfig) -> tuple[MemberId, ...]:
     return tuple(node.id for node in config.storage_nodes)
 
 
-def _find_borrowed(images: Iterable[KnownImage], config: VolumeConfig) -> dict[str, int]:
-    """Return the sizes of the blobs that the volume's origin keeps. Once it has none, they count as any other."""
-    manifests = [image.manifest for image in images] if config.borrows else []
-    return {blob: manifest.blobs[blob] for manifest in manifests for blob in manifest.loan.blobs}
-
-
 def _describe(name: str, image: KnownImage, unused: float) -> HeldImage:
-    point = image.manifest.point
+    point = image.point
     return HeldImage(
         manifest=name,
         epoch=point.epoch,

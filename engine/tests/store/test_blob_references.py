@@ -1,0 +1,59 @@
+"""The references of page images to blobs are those of their manifests, and take memory for each blob only once."""
+
+import hashlib
+import tracemalloc
+
+from borealis_engine.proto.manifest import Loan, Manifest, parse_manifest, render_manifest
+from borealis_engine.store.blob_references import BlobReferences
+from borealis_engine.store.blobs import Blobs
+from borealis_engine.store.testing import FakeDisk
+from hypothesis import given
+from hypothesis import strategies as st
+
+from .test_blobs import manifest_of, store
+
+POINT = parse_manifest(manifest_of()).point
+BLOBS = "abcdef"
+IMAGES = "1234"
+blob_sets = st.frozensets(st.sampled_from(BLOBS))
+
+
+@given(st.lists(st.tuples(st.sampled_from(IMAGES), blob_sets, blob_sets), max_size=20))
+def test_the_references_follow_the_images_that_come_and_go(steps):
+    references = BlobReferences()
+    manifests = {}
+    for image, own, borrowed in steps:
+        if manifests.pop(image, None):
+            references = references.without_image(image)
+        else:
+            sizes = {blob: ord(blob) for blob in own | borrowed}
+            manifests[image] = Manifest(point=POINT, tree=(), blobs=sizes, loan=Loan(blobs=borrowed))
+            references = references.with_image(image, manifests[image])
+        assert references.named == {blob for each in manifests.values() for blob in each.blobs}
+        assert references.named == references.find_listed(IMAGES)
+        assert references.borrowed == {blob: ord(blob) for each in manifests.values() for blob in each.loan.blobs}
+        for name, manifest in manifests.items():
+            assert references.find_listed([name]) == manifest.blobs.keys()
+            assert {blob for blob in BLOBS if references.is_listed(blob, name)} == manifest.blobs.keys()
+            assert references.find_borrowed(name) == manifest.loan.blobs
+
+
+def measure_memory(images):
+    """Return the bytes that an open disk takes whose images each replace one of 2,000 blobs."""
+    names = [hashlib.sha256(str(number).encode()).hexdigest() for number in range(2000 + images)]
+    disk = FakeDisk()
+    blobs = Blobs(disk)
+    for first in range(images):
+        manifest = Manifest(point=POINT, tree=(), blobs=dict.fromkeys(names[first : first + 2000], 1 << 25))
+        blobs.publish(store(blobs, render_manifest(manifest)), complete=True)
+    tracemalloc.start()
+    try:
+        opened = Blobs(disk)
+        assert len(opened.images) == images
+        return tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+
+
+def test_twenty_images_take_little_more_memory_than_one():
+    assert measure_memory(20) < 1.5 * measure_memory(1)
