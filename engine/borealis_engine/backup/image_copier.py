@@ -7,7 +7,7 @@ import asyncio
 import logging
 import secrets
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -21,6 +21,7 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.history import branch_start
 from borealis_engine.core.messages import History
 from borealis_engine.images.image_choice import ImageChoice, newest_usable
+from borealis_engine.images.image_reader import each_in_parallel
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.proto.backup import BLOBS, BackupImage
 from borealis_engine.proto.image import Image
@@ -33,6 +34,8 @@ MOST_LOG: Final = 1 << 30  # bytes of log that a restore may have to replay, mor
 MOST_S: Final = 3600.0  # seconds between two images, if there is a new one
 TIDY_S: Final = 3600.0  # seconds between two looks for what may go
 ADOPTED_S: Final = 43200.0  # blobs that no image names are used again for so long: their copier has died
+STREAMS: Final = 4  # blobs that are copied at once, at most
+IN_MEMORY: Final = 256 << 20  # bytes of those blobs together, unless there is only one
 
 
 class ImageCopier:
@@ -58,6 +61,7 @@ class ImageCopier:
         self._choice = ImageChoice(images, self._initial_image, lazily=False)
         self._chosen: StartingImage | None = None  # the image with which the backup begins
         self._tidied_at = float("-inf")  # monotonic clock
+        self._has_failed = False  # the last copy of blobs has not ended
 
     async def choose(self, history: History) -> StartingImage:
         """Choose the image with which the backup begins, and keep the volume from dropping it."""
@@ -121,16 +125,9 @@ class ImageCopier:
         """Copy the blobs of an image that are not there yet, and then its description."""
         began, contents = time.monotonic(), self._contents
         folders = await self._find_blobs()
-        blobs, size = dict[str, str](), 0
         names = [image.name, *image.manifest.blobs] if isinstance(image, LaterImage) else [image.name]
-        for blob in names:
-            if blob not in folders:
-                with expect_within(WORK):
-                    data = image.image.blob if isinstance(image, InitialImage) else await self._images.read_blob(blob)
-                await contents.store.put(f"{contents.folder}{BLOBS}/{self._name}/{blob}", data)
-                size += len(data)
-                self._on_blob()
-            blobs[blob] = folders.get(blob, self._name)
+        size = await self._copy_blobs(image, [blob for blob in names if blob not in folders])
+        blobs = {blob: folders.get(blob, self._name) for blob in names}
         await self._describe(contents, image)
         point = image.manifest.point if isinstance(image, LaterImage) else None
         await contents.put_image(
@@ -147,6 +144,28 @@ class ImageCopier:
         )
         took = time.monotonic() - began
         log.info("copied image %s into the backup: %d new bytes in %.1f s", image.name[:12], size, took)
+
+    async def _copy_blobs(self, image: StartingImage, blobs: Sequence[str]) -> int:
+        """Copy blobs of an image, and return their bytes. After a failure they go one by one: the link may be slow."""
+        store = self._contents.store
+        size = 0
+
+        async def copy(blob: str) -> None:
+            nonlocal size
+            with expect_within(WORK):
+                data = image.image.blob if isinstance(image, InitialImage) else await self._images.read_blob(blob)
+            await store.put(f"{self._contents.folder}{BLOBS}/{self._name}/{blob}", data)
+            size += len(data)
+            self._on_blob()
+
+        streams = 1
+        if isinstance(image, LaterImage) and not (self._has_failed or store.is_narrow):
+            largest = max((image.manifest.blobs.get(blob, 1) for blob in blobs), default=1)
+            streams = max(1, min(STREAMS, IN_MEMORY // largest))
+        self._has_failed = True
+        await each_in_parallel(blobs, copy, streams)
+        self._has_failed = False
+        return size
 
     async def _find_blobs(self) -> dict[str, str]:
         """Return the folders of blobs that need not be copied again.

@@ -133,3 +133,19 @@ async def test_a_backup_that_somebody_has_deleted_begins_anew(backup: FakeBackup
         await copied(backup, images)
         assert backup.contents.earliest == 2
         assert (await backup.contents.about()).cluster == "shop"
+
+
+async def test_the_blobs_of_an_image_are_copied_at_the_same_time(backup: FakeBackup, monkeypatch) -> None:
+    images = Images()
+    images.make(1)
+    all_under_way = asyncio.Barrier(len(images.blobs))
+    put = backup.contents.store.put
+
+    async def put_together(name, data):
+        if digest(data) in images.blobs:
+            await all_under_way.wait()
+        await put(name, data)
+
+    monkeypatch.setattr(backup.contents.store, "put", put_together)
+    async with copying(backup, images):
+        await copied(backup, images)

@@ -80,13 +80,18 @@ class ObjectStore:
             retry_config={"max_retries": settings.retries, "retry_timeout": ANSWER},
         )
 
+    @property
+    def is_narrow(self) -> bool:
+        """Whether concurrent uploads have timed out lately, as they do on a slow link."""
+        return time.monotonic() < self._narrow_until
+
     async def put(self, name: str, data: bytes) -> None:
         """Write an object. One of the same name is replaced."""
         await self._ask("write", name, lambda: self._put(name, data))
 
     def _put(self, name: str, data: bytes) -> None:
         """Write an object, and once more in another way if bucket or network ask for that."""
-        parts = 1 if time.monotonic() < self._narrow_until else PARTS
+        parts = 1 if self.is_narrow else PARTS
         try:
             obstore.put(self._store, name, data, chunk_size=PART, max_concurrency=parts)
         except Exception as error:
