@@ -18,7 +18,7 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.messages import EpochStart, History
 from borealis_engine.proto.engine_tag import parse_stored, render_stored
 from borealis_engine.proto.history import STORED_FIELDS, parse_stored_history, render_stored_history
-from borealis_engine.proto.manifest import unpack
+from borealis_engine.proto.manifest import pack, unpack
 
 FORMAT: Final = 1
 LOG, IMAGES, BLOBS, HISTORIES = "log", "images", "blobs", "history"  # folders
@@ -156,7 +156,7 @@ def render_log(start: Lsn, data: bytes | bytearray, *, complete_at: float, keys:
     """
     head: dict[str, Any]
     head = {"format": FORMAT, "start": start, "size": len(data), "crc": crc32c(data), "complete_at": complete_at}
-    body = zstandard.ZstdCompressor(level=1).compress(data)
+    body = pack(data, MAX_PART, level=1)
     if keys is not None:
         body = keys.seal(_name_purpose(start), body)
         # The checksum of the ciphertext can be checked without a key, and says nothing about the log

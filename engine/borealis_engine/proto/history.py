@@ -44,7 +44,9 @@ def drop_salts(history: History) -> History:
 
 
 def write_history(history: History) -> bytes:
-    """Return the history as a field of a frame."""
+    """Return the history as a field of a frame. Raise ValueError if it is too long."""
+    if len(history) > MAX_HISTORY:
+        raise ValueError(f"a history of {len(history)} epochs exceeds the limit of {MAX_HISTORY}")
     salted = needs_version_7(history)
     entries = [_write_salted(each) if salted else _ENTRY.pack(each.epoch, each.start) for each in history]
     marks = [

@@ -125,7 +125,7 @@ def render_manifest(manifest: Manifest) -> bytes:
         raw[_ENCRYPTION] = _render_encryption(manifest.encryption, sorted(manifest.blobs))
         raw[REQUIRED] = sorted({_ENCRYPTION, *raw.get(REQUIRED, ())})
     text = json.dumps(raw, separators=(",", ":")).encode()
-    return MAGIC + zstandard.ZstdCompressor(level=3).compress(text)
+    return MAGIC + pack(text, MAX_TEXT, level=3)
 
 
 def parse_manifest(data: bytes) -> Manifest:
@@ -169,6 +169,13 @@ def _parse_encryption(raw: Mapping[str, Any], blobs: Iterable[str]) -> Encryptio
     names = [KeyName(key_id=bytes.fromhex(key_id), salt=bytes.fromhex(salt)) for key_id, salt in raw["keys"]]
     keys = {blob: names[place] for blob, place in zip(blobs, raw["blobs"], strict=True)}
     return Encryption(keys=keys, tag=bytes.fromhex(raw["tag"]), unknown=unknown)
+
+
+def pack(data: bytes | bytearray, limit: int, *, level: int) -> bytes:
+    """Compress with zstd. Raise ValueError if `unpack` would refuse the result with this `limit`."""
+    if len(data) > limit:
+        raise ValueError(f"an object of {len(data)} bytes exceeds the limit of {limit}")
+    return zstandard.ZstdCompressor(level=level).compress(data)
 
 
 def unpack(data: bytes | memoryview, limit: int) -> bytes:

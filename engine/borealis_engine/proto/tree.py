@@ -22,7 +22,7 @@ import zstandard
 from crc32c import crc32c
 
 from borealis_engine.contract.formats import find_unknown
-from borealis_engine.proto.manifest import MAX_TEXT, NO_LOAN, KeyName, Loan, ManifestMalformed, Piece, unpack
+from borealis_engine.proto.manifest import MAX_TEXT, NO_LOAN, KeyName, Loan, ManifestMalformed, Piece, pack, unpack
 from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE, ChunkCipher, Layer, keep_plain
 
 BUCKET_FILES: Final = 32  # what a new number of buckets aims at
@@ -259,7 +259,7 @@ def _is_inside(path: str) -> bool:
 
 
 def _pack(raw: Mapping[str, Any]) -> bytes:
-    return zstandard.ZstdCompressor(level=3).compress(json.dumps(raw, separators=(",", ":")).encode())
+    return pack(json.dumps(raw, separators=(",", ":")).encode(), MAX_TEXT, level=3)
 
 
 def _unpack(data: bytes, *known: str) -> dict[str, Any]:

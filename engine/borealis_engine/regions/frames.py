@@ -23,7 +23,7 @@ from borealis_engine.contract.regions import RegionReport, Tip
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.core.messages import History
 from borealis_engine.proto.history import read_history
-from borealis_engine.proto.manifest import MAX_TEXT, ImagePoint, unpack
+from borealis_engine.proto.manifest import MAX_TEXT, ImagePoint, pack, unpack
 from borealis_engine.proto.pages import EXTENT
 from borealis_engine.regions.errors import LinkBroken
 
@@ -76,15 +76,18 @@ class FrameSource(Protocol):
 
 
 def render_frame(frame: GatewayFrame) -> bytes:
-    """Return the bytes of a frame."""
-    body = zstandard.compress(frame.body, 1) if frame.body else b""
+    """Return the bytes of a frame. Raise ValueError if it is too long."""
+    limit = _find_limit(frame.kind)
+    body = pack(frame.body, limit, level=1) if frame.body else b""
+    if len(body) > limit:
+        raise ValueError(f"a compressed frame of {len(body)} bytes exceeds the limit of {limit}")
     return _HEAD.pack(frame.kind, frame.at, frame.durable, len(body)) + body
 
 
 async def read_frame(source: FrameSource) -> tuple[GatewayFrame, int]:
     """Return the next frame, and the bytes that it took. Raise LinkBroken if it is none."""
     kind, at, durable, size = _HEAD.unpack(await source.readexactly(_HEAD.size))
-    limit = 2 * EXTENT if kind in (FrameKind.LOG, FrameKind.PAGES) else MAX_TEXT
+    limit = _find_limit(kind)
     if size > limit:
         raise LinkBroken(f"it sends a frame of {size} bytes, which no gateway does")
     try:
@@ -123,6 +126,11 @@ def parse_offer(text: bytes) -> ImageOffer:
         if not (IMAGE_NAME.fullmatch(offer.name) and point.alignment and point.log_start == offer.log_start):
             raise ValueError("it offers an image that cannot exist")
     return offer
+
+
+def _find_limit(kind: int) -> int:
+    """Return the bytes that the body of a frame may have, before and after its compression."""
+    return 2 * EXTENT if kind in (FrameKind.LOG, FrameKind.PAGES) else MAX_TEXT
 
 
 def _require_short(text: bytes) -> bytes:

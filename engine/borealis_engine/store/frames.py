@@ -29,7 +29,7 @@ _UNCOVERED: Final = struct.Struct("<4sI")  # the fields that the CRC does not co
 _COVERED: Final = struct.Struct("<IBBHQQ")  # the fields that it covers, with the payload
 CRC_FROM: Final = _UNCOVERED.size
 LAST: Final = 1  # flag of a batch's last frame
-MAX_PAYLOAD: Final = 8 << 20
+MAX_PAYLOAD: Final = 32 << 20  # bytes; enough for the longest history of epochs that the log protocol carries
 WINDOW: Final = 4 << 20  # bytes that a scan reads at once
 
 ReadAt = Callable[[int, int], bytes]  # (size, offset) -> bytes; fewer than `size` only at the end of the file
@@ -93,7 +93,9 @@ def parse_header(data: bytes) -> FileHeader:
 
 
 def render_frame(nonce: bytes, *, kind: int, last: bool, batch: int, lsn: int, payload: Buffer) -> tuple[bytes, Buffer]:
-    """Return head and payload of a frame. The payload is not copied."""
+    """Return head and payload of a frame. The payload is not copied. Raise ValueError if it is too long."""
+    if len(payload) > MAX_PAYLOAD:
+        raise ValueError(f"a journal record of {len(payload)} bytes exceeds the limit of {MAX_PAYLOAD}")
     head = _COVERED.pack(len(payload), kind, LAST if last else 0, 0, batch, lsn)
     return _UNCOVERED.pack(nonce, crc32c(payload, crc32c(head))) + head, payload
 
@@ -151,11 +153,12 @@ def find_later(read: ReadAt, nonce: bytes, start: int, end: int, batch: int) -> 
     """
     base = start
     while base < end:
-        window = memoryview(read(min(WINDOW + MAX_PAYLOAD + FRAME.size, end - base), base))
-        data = bytes(window)
+        data = bytes(read(min(WINDOW + len(nonce), end - base), base))
+        window = memoryview(data)
         at = data.find(nonce)
         while at >= 0:
-            frame = parse_frame(window, at, nonce, base)
+            # The frame may end beyond the window
+            frame = parse_frame(window, at, nonce, base) or _refill(read, nonce, base + at, end, FRAME.size)[0]
             if frame is not None and frame.batch > batch:
                 return frame
             at = data.find(nonce, at + 1)

@@ -27,7 +27,7 @@ UNCHECKED = 1  # format without checksums in the small files; opening such a dis
 IDENTITY = "identity.json"
 VOLUME = "volume.json"
 HOT_PAGES = "hot-pages"
-HOT_PAGES_LIMIT = 1_000_000  # characters of the list; a note holds few more
+HOT_PAGES_LIMIT = 1_000_000  # characters of the list; release 0.3.0 reads few more
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -9,7 +9,7 @@ from crc32c import crc32c
 from borealis_engine.store.disk import Disk, parent
 from borealis_engine.store.errors import DiskCorrupt, reading
 
-LIMIT = 1 << 20  # bytes
+STEP = 1 << 20  # bytes that are read at once
 _LABEL = "crc32c "
 
 
@@ -34,7 +34,10 @@ def read_note(disk: Disk, name: str, *, unchecked: bool = False) -> str:
     with reading(name):
         file = disk.open(name)
         try:
-            raw = file.read(LIMIT, 0)
+            raw = part = file.read(STEP, 0)
+            while len(part) == STEP:
+                part = file.read(STEP, len(raw))
+                raw += part
         finally:
             file.close()
     line, _, check = raw.partition(b"\n")
