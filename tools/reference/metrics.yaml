@@ -128,8 +128,9 @@ borealis_storage_refused_total: constant, except for `lease` and `epoch` in an e
 borealis_storage_repaired_total: constant
 borealis_storage_spill_dropped_bytes_total: constant. `expired` grows after an instance was killed, and `spare` or `revoked` if the claims cannot grow
 borealis_storage_spilled_bytes: 0 while the changes of each instance fit on its disk
-borealis_storage_scrub_timestamp_seconds: not older than an hour and the time of a round
-borealis_storage_scrubbed_bytes_total: rises while a round runs, at 8 MB/s at most
+borealis_storage_scrub_progress_ratio: rises during a scrub, and is 1 between two scrubs
+borealis_storage_scrub_timestamp_seconds: not older than a week
+borealis_storage_scrubbed_bytes_total: rises during a scrub
 borealis_storage_stalled_seconds: below 1 an hour; more means too few CPUs
 borealis_storage_state: '`current`'
 borealis_storage_sync_seconds: below 0.01; 0.001 on NVMe with power-loss protection

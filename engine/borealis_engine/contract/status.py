@@ -330,6 +330,7 @@ class StorageStatus(JsonValue):
     bytes_free: int = 0
     claim: int = 0  # bytes that the operator lets it use; 0 until the operator has said so since the start
     scrubbed_at: float = 0.0  # when the last scrub of the whole disk ended, in seconds since 1970; 0: none yet
+    scrub_progress: float = 0.0  # the share of the files that the present round has verified; 1 between rounds
     damaged: int = 0  # damaged files that are not repaired yet
     repaired: int = 0  # places repaired since the process started
     images: tuple[ImageStatus, ...] = ()  # oldest first

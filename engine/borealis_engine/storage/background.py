@@ -1,7 +1,7 @@
 """A thread that works on the disk in the background: at a low rate, and with less priority than commits.
 
-Invariant: it holds no lock while it waits, and waits after each step for as long as the step is worth at the stated
-rate, and many times as long as it took, so that commits find disk, processor and interpreter free.
+Invariant: it holds no lock while it waits, and waits after each step for at least as long as the step took. So commits
+find the disk, the CPU and the interpreter free.
 """
 
 import asyncio
@@ -30,6 +30,14 @@ class Pace:
     rest_s: float = 3600.0
     retry_s: float = 5.0
     share: float = 0.05
+
+    def find_pause(self, size: int, spent: float, least_rate: float) -> float:
+        """Return the seconds to wait after `size` bytes took `spent` seconds.
+
+        The pause is shortened to reach `least_rate` bytes a second, but the work never takes more than half the time.
+        """
+        pause = max(size / self.rate, spent / self.share)
+        return min(pause, max(spent, size / least_rate - spent)) if least_rate else pause
 
 
 PACE: Final = Pace()
@@ -85,10 +93,9 @@ class Background:
 
     # --- in the thread ----------------------------------------------------------------------------------------------
 
-    def pause(self, size: int) -> None:
+    def pause(self, size: int, *, least_rate: float = 0.0) -> None:
         """Wait for as long as `size` bytes, and the work since the last call, are worth; Stopped if it is to end."""
-        spent = time.monotonic() - self._since
-        self._owed += max(size / self.pace.rate, spent / self.pace.share)
+        self._owed += self.pace.find_pause(size, time.monotonic() - self._since, least_rate)
         self._allow(self._owed + STEP_S)
         if self._owed >= SHORTEST_S:
             if self._stop.wait(self._owed):

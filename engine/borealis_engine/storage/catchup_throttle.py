@@ -32,7 +32,7 @@ class CatchupThrottle:
         """Return the greatest number of bytes to send next."""
         return BULK if self._idle else PIECE
 
-    def pause(self, size: int, *, flush: Lsn) -> float:
+    def pause(self, size: int, *, flush: Lsn, rate: float = RATE) -> float:
         """Return the seconds to wait after a piece of `size` bytes went out, when the node's own log ended at `flush`.
 
         No pause follows a first piece: so little delays no commit, and a recovery that reads a tail is in a hurry.
@@ -45,4 +45,4 @@ class CatchupThrottle:
             self._at, self._flush = now, flush
             quiet = now - self._grown_at >= QUIET_S
             self._idle = quiet and not grown
-        return 0.0 if quiet or lasted <= 0 else size / max(RATE, GAIN * grown / lasted)
+        return 0.0 if quiet or lasted <= 0 else size / max(rate, GAIN * grown / lasted)

@@ -34,6 +34,7 @@ GAUGES: Final = {  # name: field of the status, meaning
         "scrubbed_at",
         "Time at which the last scrub of the whole disk finished; 0 before the first.",
     ),
+    "scrub_progress_ratio": ("scrub_progress", "Share of the files that the current scrub has verified."),
     "damaged_files": ("damaged", "Files with damage that is not repaired yet."),
 }
 

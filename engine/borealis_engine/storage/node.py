@@ -224,6 +224,7 @@ class StorageNode:
             bytes_free=self.shell.space.free,
             claim=self.shell.space.claim,
             scrubbed_at=repair.scrubbed_at if repair else 0.0,
+            scrub_progress=repair.scrub_progress if repair else 0.0,
             damaged=len(repair.damaged) if repair else 0,
             repaired=repair.repaired if repair else 0,
             images=self.shell.pages.inventory.describe_images() if self.shell.pages else (),

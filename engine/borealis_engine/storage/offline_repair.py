@@ -47,6 +47,7 @@ class OfflineRepair:
         self.damaged: dict[str, str] = {"journal": self._why}
         self.repaired = 0
         self.scrubbed_at = 0.0
+        self.scrub_progress = 0.0
         self.message = ""  # the node's status has a message already
         self.healed = False
 

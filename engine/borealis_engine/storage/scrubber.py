@@ -10,7 +10,7 @@ same (`store.holes`, `storage.repair_sources`), and a process whose disk failed 
 import logging
 import time
 from contextlib import nullcontext
-from typing import Protocol
+from typing import Final, Protocol
 
 from borealis_engine.storage.background import PACE, Background, Pace
 from borealis_engine.storage.damage import DamageReport, StoredBlob, Subject
@@ -20,6 +20,7 @@ from borealis_engine.storage.node_lender import NodeLender
 from borealis_engine.storage.pages.answers import Pages
 from borealis_engine.storage.peer_fetch import PeerFetch
 from borealis_engine.storage.repair_sources import Peers, fetch_log
+from borealis_engine.storage.scrub_position import ScrubPosition
 from borealis_engine.store.disk import Unopened
 from borealis_engine.store.errors import BlobUnknown, DiskCorrupt, DiskFailed, DiskFull, Exhausted, LogDamaged
 from borealis_engine.store.holes import RepairPiece
@@ -28,6 +29,7 @@ from borealis_engine.store.repair import check_file, check_image, repair_file, s
 from borealis_engine.store.survey import Unsettled
 
 log = logging.getLogger(__name__)
+ROUND_S: Final = 6 * 86400.0  # seconds that set the rate of a large disk. The rest of a week is for waits for commits
 
 
 class ScrubHost(NodeLock, Peers, Protocol):
@@ -54,6 +56,7 @@ class Scrubber:
     def __init__(self, shell: ScrubHost, store: Store, *, pace: Pace = PACE) -> None:
         self._shell, self._store = shell, store
         self._thread = Background("scrub", pace, busy=lambda: shell.syncing, failed=shell.fail)
+        self._position = ScrubPosition(store.disk)
         self._hopeless: set[Subject] = set()
         self._due = 0.0  # when to try again
         self.damaged: dict[Subject, str] = {}
@@ -65,6 +68,11 @@ class Scrubber:
     def message(self) -> str:
         """Return what is damaged, or an empty string."""
         return "; ".join(list(self.damaged.values()))
+
+    @property
+    def scrub_progress(self) -> float:
+        """Return the share of the files that the present round has verified."""
+        return self._position.progress
 
     @property
     def healed(self) -> bool:
@@ -95,15 +103,23 @@ class Scrubber:
     def _work(self) -> None:
         self._miss_image()
         while True:
-            for subject in self._subjects():
-                self._check(subject)
+            least_rate = self._store.bytes_used / ROUND_S
+            for subject in self._position.walk(self._subjects()):
+                self._save_position()
+                self._check(subject, least_rate)
                 self._repair()
+            self._save_position()
             self.scrubbed_at = time.time()
             log.info("scrubbed the disk: %d damaged, %d repaired", len(self.damaged), self.repaired)
             until = time.monotonic() + self._thread.pace.rest_s
             while (left := until - time.monotonic()) > 0:
                 self._thread.rest(min(left, self._thread.pace.retry_s) if self.damaged else left)
                 self._repair()
+
+    def _save_position(self) -> None:
+        """Save no position beyond damage that is not repaired: after a restart, the scrub has to find it again."""
+        if self._shell.failure is None and not self.damaged:
+            self._position.save()
 
     def _miss_image(self) -> None:
         """Fetch the volume's image at once if it was not readable at the start: without it no instance can begin."""
@@ -119,10 +135,10 @@ class Scrubber:
         """Return the files that there are now, and the image 0 that should be."""
         history, images = self._shell.node.durable.history, self._store.images.extents
         wanted = {history[0].image} if history else set()
-        blobs = map(StoredBlob, sorted(self._store.blobs.names()))
-        return [*sorted(self._store.journal.files), *sorted(wanted | set(images)), *blobs]
+        blobs = map(StoredBlob, self._store.blobs.names())
+        return [*self._store.journal.files, *wanted.union(images), *blobs]
 
-    def _check(self, subject: Subject) -> None:
+    def _check(self, subject: Subject, least_rate: float) -> None:
         store = self._store
         try:
             if isinstance(subject, StoredBlob):
@@ -135,7 +151,7 @@ class Scrubber:
                 return
             for size in steps:
                 self._shell.metrics.scrubbed(size)
-                self._thread.pause(size)
+                self._thread.pause(size, least_rate=least_rate)
         except Unopened as error:
             log.warning("not scrubbed: %s", error)
         except BlobUnknown:

@@ -222,10 +222,10 @@ class Pages:
                 self._give_way(len(data))
 
     def _give_way(self, size: int) -> None:
-        """Leave room for commits after `size` bytes for a storage node, which is in no hurry."""
+        """Leave room for commits after `size` bytes for a storage node."""
         with self._shell.lock:
             flush = self._shell.node.durable.flush
-        time.sleep(self._throttle.pause(size, flush=flush))
+        time.sleep(self._throttle.pause(size, flush=flush, rate=self.fetch.rate))
 
     def _refuse(self, stream: Stream, reason: Reason, message: str) -> None:
         self._shell.metrics.refused(reason)

@@ -6,6 +6,7 @@ right and durable. Several blobs come at once and from several nodes, but commit
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
@@ -20,7 +21,7 @@ from borealis_engine.core.config_gossip import ConfigGossip, config_of
 from borealis_engine.core.member.node import Node
 from borealis_engine.core.messages import BlobData, Envelope, GetBlob, ImageList, ListImages, Refused
 from borealis_engine.core.placement import places
-from borealis_engine.storage.catchup_throttle import CatchupThrottle
+from borealis_engine.storage.catchup_throttle import RATE, CatchupThrottle
 from borealis_engine.storage.metrics import StorageMetrics
 from borealis_engine.storage.pages.inventory import PageInventory
 from borealis_engine.storage.space import FOR_LOG, Space
@@ -36,6 +37,8 @@ R = TypeVar("R")
 
 FETCHES: Final = 3  # blobs that are fetched at once
 AGAIN_S: Final = 10.0  # before a blob that no node gave is asked for again
+REPAIR_S: Final = 6 * 3600.0  # seconds within which the rate limit lets a new node fetch all its blobs
+URGENCY: Final = 4  # factor of that rate for each further member that is unreachable
 
 
 class PagePeers(Protocol):
@@ -78,6 +81,16 @@ class PeerVolume:
             self._shell.configure(offered)
 
 
+def choose_repair_rate(config: VolumeConfig, size: int, *, reachable: Collection[MemberId]) -> float:
+    """Return the bytes a second for one stream of blobs, in a volume whose page images have `size` bytes.
+
+    The member that is being replaced does not count as unreachable.
+    """
+    node_size = size * config.page_copies / len(config.page_keepers)
+    unreachable = sum(member.id not in reachable for member in config.next_members)
+    return max(RATE, node_size / REPAIR_S / FETCHES) * math.pow(URGENCY, unreachable)
+
+
 class PageFetch:
     """The requests of one node to others; for the event loop."""
 
@@ -92,11 +105,16 @@ class PageFetch:
         self._under_way: set[str] = set()
         self._workers = 0  # tasks that fetch what is wanted
         self._later: dict[str, float] = {}  # when a blob that no node gave may be asked for again
+        self.rate = RATE  # bytes a second for each blob that is copied to or from this node beside commits
         self.trouble = ""  # why blobs that belong here do not come; empty if they do
 
     async def list_images(self) -> dict[MemberId, ImageList]:
-        """Return the image lists of the other members that answer in time."""
-        return await gather_lists(self._connections, self._others(self._volume.config.everyone), ListImages())
+        """Return the image lists of the other members that answer in time. Those that do not raise `rate`."""
+        config = self._volume.config
+        lists = await gather_lists(self._connections, self._others(config.everyone), ListImages())
+        size = max((image.size for image in self._blobs.images.values()), default=0)
+        self.rate = choose_repair_rate(config, size, reachable={*lists, self._shell.node.member})
+        return lists
 
     async def is_kept_elsewhere(self, blob: str) -> bool:
         """Return whether all nodes of this zone that are to keep a blob say that they hold it."""
@@ -181,7 +199,8 @@ class PageFetch:
                 upload = await self._in_thread(self._blobs.begin, blob, piece.size)
             await self._in_thread(upload.add, piece.offset, piece.data)
             self._shell.metrics.fetched(len(piece.data))
-            await asyncio.sleep(self._throttle.pause(len(piece.data), flush=self._shell.node.durable.flush))
+            flush = self._shell.node.durable.flush
+            await asyncio.sleep(self._throttle.pause(len(piece.data), flush=flush, rate=self.rate))
 
         try:
             async with self._connections.conversation(node) as conversation:
