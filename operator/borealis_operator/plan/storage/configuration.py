@@ -29,7 +29,7 @@ from borealis_engine.contract.volume import (
 
 from borealis_operator.api.names import storage_name
 from borealis_operator.plan.facts import Node, Pod
-from borealis_operator.plan.storage.zones import choose_volume_zones, is_stand_in
+from borealis_operator.plan.storage.zones import choose_volume_zones, is_stand_in, real_zones
 
 NOWHERE: Final = Lsn(0)
 FORMATTED: Final = (StorageState.EMPTY, StorageState.CATCHING_UP, StorageState.CURRENT)
@@ -62,11 +62,16 @@ def make_config(
     page_copies: int = PAGE_COPIES,
     weight: int = 1,
     members: int = MEMBERS,
+    instance_hosts: Sequence[Node] = (),
 ) -> VolumeConfig:
     """Return the first configuration: fresh identities over three zones, not sealed."""
     zones = choose_volume_zones(nodes, named_zones)
-    if members == 1:  # so that development clusters do not all gather in one zone
-        zones = zones if is_stand_in(zones[0]) else zones[int(member_id(entropy, 0), 16) % len(zones) :]
+    if members == 1 and not is_stand_in(zones[0]):
+        # The instances run in the same zone. It is drawn, so that development clusters do not all gather in one
+        with_instances = real_zones(instance_hosts)
+        offered = sorted(named_zones or real_zones(nodes))
+        zones = tuple(zone for zone in offered if zone in with_instances) or zones
+        zones = zones[int(member_id(entropy, 0), 16) % len(zones) :]
     return VolumeConfig(
         cluster_uid=uid,
         generation=Generation(0),

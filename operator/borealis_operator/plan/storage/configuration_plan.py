@@ -191,6 +191,7 @@ def _make_first_config(facts: Facts) -> VolumeConfig:
         find_candidates(facts),
         entropy=facts.entropy,
         named_zones=spec.availability_zones,
+        instance_hosts=facts.instance_hosts,
         page_copies=spec.storage.page_copies,
         weight=weigh_claim(parse_bytes(spec.storage.size)),
         members=spec.storage.members,

@@ -29,6 +29,13 @@ async def test_it_serves_on_one_node_with_one_claim_and_says_so(stage: Stage) ->
     assert (value("storage_members"), value("storage_members_current")) == (1, 1)
 
 
+@pytest.mark.parametrize("zone", "abc")
+async def test_its_zone_is_one_that_admits_the_instances(stage: Stage, zone: str) -> None:
+    stage.declare({**DEVELOPMENT, "instance": {"nodeSelector": {"topology.kubernetes.io/zone": zone}}})
+    await stage.settle()
+    assert [member.zone for member in volume_of(stage).members] == [zone]
+
+
 async def test_it_grows_to_two_copies_in_each_zone(stage: Stage) -> None:
     stage.declare(DEVELOPMENT)
     await stage.settle()
