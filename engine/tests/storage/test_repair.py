@@ -282,7 +282,7 @@ def small_disks(nodes: StorageNodes, *numbers: int) -> Iterator[None]:
 
 
 def fill_up(nodes: StorageNodes, number: int, *, leave: int = 0) -> Path:
-    """Leave no more room than so many bytes on a member's disk."""
+    """Leave no more room than so many bytes on a member's disk. It may block for longer than a lease."""
     ballast = nodes.data(number) / "ballast"
     with ballast.open("ab", buffering=0) as file:
         try:
@@ -296,7 +296,7 @@ def fill_up(nodes: StorageNodes, number: int, *, leave: int = 0) -> Path:
 async def push_until_full(nodes: StorageNodes, number: int) -> None:
     """Fill a disk and push configurations. The node may still give back room that it was just filling ahead."""
     for revision in range(2, 50):
-        fill_up(nodes, number)
+        await asyncio.to_thread(fill_up, nodes, number)
         await nodes.push(replace(nodes.config, revision=revision), number)
 
 
@@ -308,7 +308,7 @@ async def short_of_room(nodes: StorageNodes, number: int) -> None:
 
 async def full_disks(nodes: StorageNodes, *numbers: int) -> list[Path]:
     """Leave no byte on members' disks, and wait until they know: log that is under way meanwhile could find no room."""
-    ballast = [fill_up(nodes, number) for number in numbers]
+    ballast = [await asyncio.to_thread(fill_up, nodes, number) for number in numbers]
     for number in numbers:
         await short_of_room(nodes, number)
     return ballast
@@ -363,7 +363,7 @@ async def test_an_election_and_its_first_log_are_served_by_the_reserve(tmp_path:
             async with WriterDriver(nodes) as driver:
                 await driver.wait_elected()
                 await driver.append(bytes(2 << 20))
-                ballast = [fill_up(nodes, number, leave=16 << 20) for number in (0, 1, 2)]
+                ballast = [await asyncio.to_thread(fill_up, nodes, number, leave=16 << 20) for number in (0, 1, 2)]
                 lost = asyncio.ensure_future(driver.append(bytes(16 << 20)))
                 for number in (0, 1, 2):
                     await short_of_room(nodes, number)
