@@ -54,9 +54,11 @@ class Database:
             raise DeadlinePassed(f"{late}; conditions are {self.status().get('conditions')}") from late
 
     def status_if_whole(self, readers: int, *, word: str = "available") -> dict[str, Any] | None:
-        """Return the status if all is there: Ready, six of six storage nodes, all readers; else None."""
-        status = self.status()
-        ready = status.get("status") == word and status.get("storage") == "6/6"
+        """Return the status if all is there: Ready, all storage nodes, all readers; else None."""
+        raw = self.raw()
+        status = dict(raw.get("status", {}))
+        members = "1/1" if raw["spec"].get("storage", {}).get("profile") == "development" else "6/6"
+        ready = status.get("status") == word and status.get("storage") == members
         ready = ready and self.condition("Ready")["status"] == "True"
         return status if ready and status.get("readers") == readers else None
 
