@@ -1,6 +1,6 @@
 """A soak whose database is larger than the disks of its instances, so that they evict and spill during the faults.
 
-Invariant: each statement changes both halves of `soak_ballast` alike. A page that is too old shows as a difference
+Invariant: each statement changes both halves of `ballast` alike. A page that is too old shows as a difference
 between the halves, and a wrong one as a filler that does not fit its row.
 """
 
@@ -29,19 +29,19 @@ _DISK_FULL: Final = "53100"  # SQLSTATE
 
 def create_ballast(url: str) -> None:
     """Create and fill the table, in SQL that both engines understand."""
-    ask(url, "create table soak_numbers (n int primary key)")
-    ask(url, f"insert into soak_numbers values {', '.join(f'({n})' for n in range(2 * BATCH))}")
-    ask(url, "create table soak_ballast (id int primary key, version int not null, filler varchar(1800) not null)")
+    ask(url, "create table ballast_numbers (n int primary key)")
+    ask(url, f"insert into ballast_numbers values {', '.join(f'({n})' for n in range(2 * BATCH))}")
+    ask(url, "create table ballast (id int primary key, version int not null, filler varchar(1800) not null)")
     for first in range(0, 2 * HALF, 2 * BATCH):
-        ids = f"select n + {first} as id from soak_numbers"
-        ask(url, f"insert into soak_ballast select id, 0, {_FILLER.format(version=0)} from ({ids}) ids")
+        ids = f"select n + {first} as id from ballast_numbers"
+        ask(url, f"insert into ballast select id, 0, {_FILLER.format(version=0)} from ({ids}) ids")
 
 
 def check_ballast(url: str) -> list[str]:
     """Return what is wrong with the table."""
     wrong = f"sum(case when filler = {_FILLER.format(version='version')} then 0 else 1 end)"
     difference = f"sum(case when id < {HALF} then version else -version end)"
-    [found] = ask(url, f"select count(*), {wrong}, {difference} from soak_ballast")
+    [found] = ask(url, f"select count(*), {wrong}, {difference} from ballast")
     return [] if found == (2 * HALF, 0, 0) else [f"ballast: rows, wrong fillers and lost updates are {found}"]
 
 
@@ -57,7 +57,7 @@ class BallastChanges(Changes):
             ranges = " or ".join(f"id between {at} and {at + BATCH - 1}" for at in (first, first + HALF))
             # MySQL would see a new version in the assignments that follow it
             values = f"filler = {_FILLER.format(version='version + 1')}, version = version + 1"
-            ask(self._url, f"update soak_ballast set {values} where {ranges}")
+            ask(self._url, f"update ballast set {values} where {ranges}")
 
     def _judge(self, error: Exception) -> tuple[str, bool]:
         return type(error).__name__, not _FAULTS.search(str(error))
