@@ -91,6 +91,7 @@ void wake_walsenders(void) {
 }
 
 void flush_log(uint64_t end) { XLogFlush(end); }
+int may_hold_lock(void) { return InterruptHoldoffCount > 0; }
 void accept_barrier(void) { ProcessProcSignalBarrier(); }
 
 int serves_user(void) {

@@ -26,6 +26,7 @@ uint64_t flushed_lsn(void); /* the end of the WAL that a primary has flushed loc
 uint64_t segment_size(void);
 int is_process(const char *type); /* by `backend_type` of pg_stat_activity */
 int is_shutting_down(void);       /* whether an auxiliary process is to exit; only in PostgreSQL */
+int may_hold_lock(void);          /* an LWLock, each of which holds off interrupts; only in PostgreSQL */
 /* The replay of DROP DATABASE, and of a database's copy, waits until every process has done this (procsignal.c). So a
    process that waits for replay has to call it. Only in PostgreSQL. */
 void accept_barrier(void);

@@ -155,9 +155,11 @@ static int make_space(uint64_t added) {
 
 /* --- rule 2 */
 
+/* If the checkpointer creates a segment while the receiver fills its own file for it, the receiver installs that file as
+   a later segment. It holds ControlFileLock then (InstallXLogFileSegment, xlog.c), which replay needs. */
 static int must_wait(uint64_t number) {
   uint64_t replayed = load(&table->replayed);
-  return replayed && number > replayed + MARGIN && is_process("walreceiver") && !is_shutting_down();
+  return replayed && number > replayed + MARGIN && is_process("walreceiver") && !is_shutting_down() && !may_hold_lock();
 }
 
 static void await_change(void) {
@@ -167,8 +169,7 @@ static void await_change(void) {
 }
 
 /* The receiver has flushed the previous segment by now (XLogWalRcvClose, walreceiver.c), so replay can reach it. Only the
-   first call for a segment counts: the second one holds ControlFileLock (InstallXLogFileSegment, xlog.c), which replay
-   needs. The checkpointer opens future segments when it recycles old ones. */
+   first call for a segment counts. The checkpointer opens future segments when it recycles old ones. */
 static void prepare_write(const char *path, uint64_t number) {
   if (is_process("checkpointer") || !raise_to(&table->newest, number)) return;
   int is_missing = access(path, F_OK) != 0;

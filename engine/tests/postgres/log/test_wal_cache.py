@@ -3,7 +3,9 @@
 import asyncio
 import os
 import shutil
+import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -54,6 +56,25 @@ def measure_wal(replica: Replica) -> int:
     return len(list((replica.data / "pg_wal").glob("?" * 24))) * replica.image.alignment
 
 
+def preallocate_last_segment(replica: Replica) -> None:
+    """Create the last segment that fits while the receiver fills its own file, as the checkpointer may.
+
+    On a busy machine the receiver may be faster.
+    """
+    wal = replica.data / "pg_wal"
+    size = replica.image.alignment
+    spare = replica.data / "spare"
+    spare.write_bytes(bytes(size))
+    spare.chmod(0o666)
+    until = time.monotonic() + 60
+    while not replica.records.is_held and time.monotonic() < until:
+        names = os.listdir(wal)
+        segments = [name for name in names if len(name) == 24]
+        if len(segments) == LEAST // size - 1 and any(name.startswith("xlogtemp") for name in names):
+            with suppress(FileExistsError):
+                os.link(spare, wal / f"{int(max(segments), 16) + 1:024X}")
+
+
 class TestOnSmallDisk:
     """Instance 2 has the small disk."""
 
@@ -98,6 +119,19 @@ class TestOnSmallDisk:
         await run(reader, "commit prepared 'p'", "checkpoint")
         assert await run(reader, COUNT) == [(2,)]
         await eventually(lambda: not reader.records.needed_from)
+
+    async def test_the_receiver_is_not_held_while_it_installs_a_segment(
+        self, attach: Attach, volume: MemoryVolume, writer: Replica
+    ) -> None:
+        """The replay of a dropped table needs the lock under which segments are installed."""
+        reader = attach(2)
+        await reader.start(ignore)
+        await replayed(reader, volume.end)
+        await run(reader, "select pg_wal_replay_pause()")
+        await asyncio.gather(asyncio.to_thread(preallocate_last_segment, reader), run(writer, "drop table t", FILL))
+        await run(reader, "select pg_wal_replay_resume()")
+        await replayed(reader, volume.end)
+        assert await run(reader, "select to_regclass('t')") == [(None,)]
 
     async def test_a_standby_is_promoted_right_after_a_record_that_is_larger_than_its_disk(
         self, attach: Attach, volume: MemoryVolume, writer: Replica
