@@ -50,8 +50,8 @@ class SpillClient:
         """The bytes of blobs beyond which statements that enlarge files fail, by the configuration in force."""
         return self._connections.config.spill_limit
 
-    async def put(self, blob: bytes) -> str:
-        """Store a blob, and return its name, which is its SHA-256.
+    async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
+        """Store a blob, and return its name, which is its SHA-256. A nearly full volume takes it only `for_replay`.
 
         Raise SpillRefused if the storage nodes have no space for it or run an earlier release, and BlobUnavailable if
         they are unreachable.
@@ -62,7 +62,7 @@ class SpillClient:
         is_new = name not in self._ledger.sizes
         self._ledger.sizes[name] = len(blob)
         try:
-            await self._copier.store(name, blob)
+            await self._copier.store(name, blob, for_replay=for_replay)
         except BaseException:
             if is_new and name not in self._copier.uploading:
                 self._ledger.release(name)

@@ -348,6 +348,7 @@ class BeginSpill:
     blob: str
     size: int
     spare: bool
+    for_replay: bool = False  # replay waits for it, and not a statement that could fail instead
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

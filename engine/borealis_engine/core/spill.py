@@ -2,7 +2,8 @@
 
 A storage node's free space has three marks. Below the highest one it takes no private blob. Below the next one it
 deletes private blobs. Only below the lowest one does it refuse page images, and then the log. So by the time that a
-node refuses either, it holds no private blob.
+node refuses either, it holds no private blob, except a few for replay. Without those, no instance could start on a
+full volume, and the materializer could not make the page image that frees the log.
 """
 
 import re
@@ -21,6 +22,7 @@ ABANDONED_S: Final = 180.0  # without a renewal, after which a node that is shor
 UNIT_SHARE: Final = 0.02
 YIELD_UNITS: Final = 3  # page images leave two reserves free, and the operator makes a volume read-only at 95 %
 REFUSE_UNITS: Final = 5
+REPLAY_UNITS: Final = 3  # of private blobs for replay, which do not yield
 # Seconds of log at the fastest recent rate that have to fit as well. The writer turns read-only at 1.5 s.
 LOG_AHEAD_S: Final = 2.5
 
@@ -42,6 +44,11 @@ def choose_yield_mark(size: int, log_rate: float) -> int:
 def choose_refusal_mark(size: int, log_rate: float) -> int:
     """Return the free bytes that a new private blob has to leave on a disk of `size` bytes."""
     return REFUSE_UNITS * _choose_unit(size) + int(LOG_AHEAD_S * log_rate)
+
+
+def choose_replay_allowance(size: int) -> int:
+    """Return the bytes of private blobs that a disk of `size` bytes keeps for replay, however full it is."""
+    return REPLAY_UNITS * _choose_unit(size)
 
 
 def _choose_unit(size: int) -> int:

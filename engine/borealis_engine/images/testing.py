@@ -141,7 +141,7 @@ class MemorySpill:
         self.blobs: dict[str, bytes] = {}
         self.failure: Exception | None = None
 
-    async def put(self, blob: bytes) -> str:
+    async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
         """Keep a blob."""
         await asyncio.sleep(0)
         if self.failure is not None:

@@ -166,7 +166,7 @@ LAYOUTS: Final[dict[int, Layout]] = {
     15: _row(m.HotPages, pages=_TEXT),
     16: _row(m.StandbyFeedback, "Q", "xmin", instance=_TEXT),
     17: _row(m.GetRanges, blob=_TEXT, ranges=_RANGES),
-    18: _row(m.BeginSpill, "Q?", "size", "spare", since=SPILLING, lease=_TEXT, blob=_TEXT),
+    18: _row(m.BeginSpill, "Q??", "size", "spare", "for_replay", since=SPILLING, lease=_TEXT, blob=_TEXT),
     19: _row(m.PutSpill, since=SPILLING, data=True),
     20: _row(m.GetSpill, since=SPILLING, lease=_TEXT, blob=_TEXT, ranges=_RANGES),
     21: _row(m.RenewSpill, since=SPILLING, lease=_TEXT, released=_NAMES, spare=_NAMES, needed=_NAMES),

@@ -63,6 +63,11 @@ class Space:
 
         self._host.input(tell)
 
+    def takes_log(self, size: int) -> bool:
+        """Return whether the disk has space for `size` more bytes beside the reserve and the part for page images."""
+        free = self.free
+        return self._store is not None and free - size >= LOG_STAYS_OFF * choose_reserve(self._store.bytes_used + free)
+
     def takes_pages(self, size: int, *, urgent: bool = False) -> bool:
         """Return whether `size` more bytes of pages leave the log its room.
 

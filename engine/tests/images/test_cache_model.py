@@ -46,12 +46,12 @@ async def disturb(cached, chance, events):
     put = cached.store.put
     read = cached.store.read
 
-    async def put_late(blob):
+    async def put_late(blob, **options):
         await asyncio.sleep(chance.choice([0, 0, 0.005]))
         if chance.random() < 0.2:
             events["failed uploads"] += 1
             raise chance.choice([SpillRefused, BlobUnavailable])("not now")
-        return await put(blob)
+        return await put(blob, **options)
 
     async def read_late(piece):
         await asyncio.sleep(chance.choice([0] * 20 + [0.005]))

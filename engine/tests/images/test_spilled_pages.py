@@ -96,7 +96,7 @@ async def test_a_page_that_is_written_during_its_upload_stays(cached):
     await cached.run(f"write({NEW!r}, 0, 7, 2)", on_both=True)
     put = cached.store.put
 
-    async def write_and_put(blob):
+    async def write_and_put(blob, **_):
         await cached.run(f"write({NEW!r}, 0, 8)", on_both=True)
         cached.faults.map.take_used(cached.file(NEW).inode, 0)
         return await put(blob)

@@ -18,7 +18,8 @@ from borealis_engine.core import messages as m
 from borealis_engine.core.room import choose_reserve
 from borealis_engine.core.spill import ABANDONED_S, LEASE_S, choose_refusal_mark, choose_yield_mark
 from borealis_engine.storage import node as storage_node
-from borealis_engine.storage.space import PAGES_STAY_OFF
+from borealis_engine.storage.space import LOG_STAYS_OFF, PAGES_STAY_OFF
+from borealis_engine.storage.spill import keeper
 from borealis_engine.storage.spill.log_rate import LogRate
 from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.errors import DiskFull
@@ -54,10 +55,10 @@ async def peer(site, members):
     connections.close()
 
 
-async def put(peer, lease, size=100 * KIB, *, spare=False):
+async def put(peer, lease, size=100 * KIB, *, spare=False, for_replay=False):
     data = secrets.token_bytes(size)
     name = hashlib.sha256(data).hexdigest()
-    await put_spill(peer, m.BeginSpill(lease=lease, blob=name, size=size, spare=spare), data)
+    await put_spill(peer, m.BeginSpill(lease=lease, blob=name, size=size, spare=spare, for_replay=for_replay), data)
     return name
 
 
@@ -117,6 +118,24 @@ async def test_abandoned_leases_yield_first_then_spare_copies_and_then_the_large
         await asyncio.to_thread(site.shell.spill.yield_space, 0)
         await eventually(lambda left=left: count_blobs(site) == left, lambda: count_blobs(site))
     assert site.shell.store.spill.bytes_used == 0
+
+
+async def test_replay_spills_on_a_full_node_and_yields_only_beyond_its_allowance(site, peer, monkeypatch):
+    await put(peer, "promoted", for_replay=True)
+    await put(peer, "promoted")
+    leave_free(site, choose_yield_mark, -MIB)
+    for lease in ("large", "large", "small"):
+        await put(peer, lease, for_replay=True)
+    with pytest.raises(RequestRefused, match="full"):
+        await put(peer, "small")
+    await asyncio.to_thread(site.shell.spill.yield_space, 0)
+    assert count_blobs(site) == {"large": 2, "small": 1}
+    monkeypatch.setattr(keeper, "choose_replay_allowance", lambda size: 250 * KIB)
+    await asyncio.to_thread(site.shell.spill.yield_space, 0)
+    assert count_blobs(site) == {"small": 1}
+    leave_free(site, lambda *_: int(LOG_STAYS_OFF * choose_reserve(0)), 0)  # the rest is for images and elections
+    with pytest.raises(RequestRefused, match="full"):
+        await put(peer, "small", for_replay=True)
 
 
 async def test_a_copy_whose_twin_is_lost_is_no_longer_displaced(site, peer):

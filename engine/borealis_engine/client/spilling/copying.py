@@ -42,11 +42,11 @@ class Copier:
         self._zone = zone
         self._usual_s = 0.0  # moving average of the duration of an upload
 
-    async def store(self, blob: str, data: bytes) -> None:
+    async def store(self, blob: str, data: bytes, *, for_replay: bool) -> None:
         """Store a first copy, and a second one if a node takes it at once. Errors are those of `SpillClient.put`."""
         with self._note_upload(blob):
             if not self._ledger.list_dependable(blob):
-                await self._store_first(blob, data)
+                await self._store_first(blob, data, for_replay=for_replay)
             if self._lacks_copy(blob) and not await self._add_copy(blob, data, {}):
                 self._ledger.review(blob)
 
@@ -87,13 +87,13 @@ class Copier:
     def _lacks_copy(self, blob: str) -> bool:
         return len(self._ledger.list_dependable(blob)) < count_copies(self._connections.config)
 
-    async def _store_first(self, blob: str, data: bytes) -> None:
+    async def _store_first(self, blob: str, data: bytes, *, for_replay: bool) -> None:
         backoff = Backoff(PAUSE_S)
         until = time.monotonic() + PATIENCE_S
         while True:
             config = self._connections.config
             errors: dict[str, NetError] = {}
-            if await self._add_copy(blob, data, errors):
+            if await self._add_copy(blob, data, errors, for_replay=for_replay):
                 return
             reasons = "; ".join(f"{name}: {error}" for name, error in errors.items())
             if config is self._connections.config and any(map(_is_declined, errors.values())):
@@ -102,11 +102,11 @@ class Copier:
                 raise BlobUnavailable(f"no storage node is reachable for spilled pages: {reasons}")
             await backoff.wait()
 
-    async def _add_copy(self, blob: str, data: bytes, errors: dict[str, NetError]) -> bool:
+    async def _add_copy(self, blob: str, data: bytes, errors: dict[str, NetError], *, for_replay: bool = False) -> bool:
         """Offer a blob to each node that lacks it, until one has it. `errors` gets the failures by the nodes' names."""
         ledger = self._ledger
         spare = bool(ledger.list_dependable(blob))
-        request = BeginSpill(lease=ledger.lease, blob=blob, size=len(data), spare=spare)
+        request = BeginSpill(lease=ledger.lease, blob=blob, size=len(data), spare=spare, for_replay=for_replay)
 
         async def upload(member: Member, hearing: Hearing) -> bool:
             async with converse_about_spill(self._connections, member) as conversation:

@@ -46,7 +46,6 @@ class CacheKeeper:
     """The free space for one data directory."""
 
     def __init__(self, faults: PageFaults, spilled: SpilledPages, eviction: Eviction, tracking: FileTracking) -> None:
-        self.is_writer: Callable[[], bool] = lambda: False
         self.waited_s = 0.0  # by the server's writes
         self._faults = faults
         self._head = faults.map.head
@@ -293,7 +292,7 @@ class CacheKeeper:
         """Have the library refuse further growth while the spilled pages exceed their limit. Replay never fails so."""
         refusal = GrowthRefusal.NOTHING
         if self._spilled.size and self._spilled.size >= self._spilled.store.limit:
-            refusal = GrowthRefusal.ALL if self.is_writer() else GrowthRefusal.TEMPORARY
+            refusal = GrowthRefusal.ALL if self._spilled.is_writer() else GrowthRefusal.TEMPORARY
         if refusal != GrowthRefusal.NOTHING and self._head.refusal == GrowthRefusal.NOTHING:
             log.warning("%s, so statements that go on enlarging files fail", AT_LIMIT)
         self._head.refusal = refusal

@@ -149,7 +149,7 @@ class PageCache:
             await halt()
 
         self.spilled.on_lost = lost.put_nowait
-        self._keeper.is_writer = is_writer
+        self.spilled.is_writer = is_writer
         self.faults.await_space = self._keeper.await_space
         self._keeping = start_task(self._keeper.run(), "the eviction of pages")
         watching = start_task(halt_after_loss(), "the watch for lost pages")

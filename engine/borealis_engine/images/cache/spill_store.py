@@ -19,8 +19,8 @@ class SpillStore(Protocol):
     def limit(self) -> int:
         """The bytes of blobs beyond which statements that enlarge files fail. `put` does not enforce it."""
 
-    async def put(self, blob: bytes) -> str:
-        """Store a blob, and return its name, which is its SHA-256.
+    async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
+        """Store a blob, and return its name, which is its SHA-256. A nearly full volume takes it only `for_replay`.
 
         Raise SpillRefused if the storage nodes have no space for it, and BlobUnavailable if they are unreachable.
         """
@@ -53,7 +53,7 @@ class NoSpill:
     def __init__(self, lease: str | None = None) -> None:
         self.lease = lease or ""
 
-    async def put(self, blob: bytes) -> str:
+    async def put(self, blob: bytes, *, for_replay: bool = False) -> str:
         """Raise SpillRefused for any blob."""
         raise SpillRefused(_NO_VOLUME)
 

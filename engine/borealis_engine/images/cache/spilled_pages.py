@@ -61,6 +61,7 @@ class SpilledPages:
         self.store = store
         self.size = 0  # bytes of all blobs
         self.written = 0  # pages that were ever spilled, without those that a compaction has moved
+        self.is_writer: Callable[[], bool] = lambda: False
         self.on_lost: Callable[[BlobAbsent], None] = lambda error: None
         self._key = AESGCM.generate_key(256)
         self._cipher = AESGCM(self._key)
@@ -175,7 +176,8 @@ class SpilledPages:
         first = self._numbers
         self._numbers += len(wanted)
         content, layers = await in_thread(self._pack, wanted, read, first)
-        name = await self.store.put(content)
+        for_replay = not self.is_writer() and not any(file.is_temporary for file, _ in wanted)
+        name = await self.store.put(content, for_replay=for_replay)
         self._blobs[name] = _Blob(size=len(content))
         self.size += len(content)
         for number, (extent, layer) in enumerate(zip(wanted, layers, strict=True), first):

@@ -63,7 +63,8 @@ class SpillAnswers:
     def _begin(self, conn: Conn, request: m.BeginSpill) -> None:
         self.closed(conn)
         blob = PrivateBlob(lease=request.lease, name=request.blob, size=request.size)
-        self._transfers[conn] = _Transfer(upload=self._keeper.admit(blob, spare=request.spare), spare=request.spare)
+        upload = self._keeper.admit(blob, spare=request.spare, for_replay=request.for_replay)
+        self._transfers[conn] = _Transfer(upload=upload, spare=request.spare)
 
     def _put(self, conn: Conn, data: bytes, stream: Stream) -> None:
         if (transfer := self._transfers.get(conn)) is None:

@@ -12,7 +12,14 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Final, Protocol
 
 from borealis_engine.core.member.node import Node
-from borealis_engine.core.spill import ABANDONED_S, LEASE_S, Loss, choose_refusal_mark, choose_yield_mark
+from borealis_engine.core.spill import (
+    ABANDONED_S,
+    LEASE_S,
+    Loss,
+    choose_refusal_mark,
+    choose_replay_allowance,
+    choose_yield_mark,
+)
 from borealis_engine.storage.clock import StallFreeClock
 from borealis_engine.storage.fault_isolation import isolate_task
 from borealis_engine.storage.metrics import StorageMetrics
@@ -49,6 +56,7 @@ class SpillKeeper:
         self._blobs = store.spill
         self._rate = LogRate()
         self._renewed = dict.fromkeys(self._blobs.list_leases(), shell.clock.now())  # when, by lease
+        self._replaying = set(self._renewed)  # leases whose last first copy was for replay; after a start, any may be
         self._lock = threading.Lock()  # one thread at a time decides about space
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="spill")
         self._job: Future[None] | None = None
@@ -80,10 +88,14 @@ class SpillKeeper:
     def end_lease(self, lease: str) -> int:
         """Delete the blobs of a lease, and return their bytes."""
         self._renewed.pop(lease, None)
+        self._replaying.discard(lease)
         return sum(self._blobs.drop(lease, blob.name) for blob in self._blobs.list_blobs(lease))
 
-    def admit(self, blob: PrivateBlob, *, spare: bool) -> PrivateUpload:
-        """Begin to store a blob. A first copy displaces spare ones. Raise DiskFull if there is no space for it."""
+    def admit(self, blob: PrivateBlob, *, spare: bool, for_replay: bool) -> PrivateUpload:
+        """Begin to store a blob. Raise DiskFull if there is no space for it.
+
+        A first copy displaces spare ones. If it is `for_replay`, it may also take the space of further log.
+        """
 
         def is_short() -> bool:
             return self._is_below(choose_refusal_mark, blob.size)
@@ -93,12 +105,17 @@ class SpillKeeper:
             self._drop_abandoned(is_short)
             if not spare:
                 self._drop_spare(is_short)
-            if is_short():
+            is_urgent = for_replay and not spare and self._shell.space.takes_log(blob.size)
+            if is_short() and not is_urgent:
                 raise DiskFull(NO_SPACE)
+            if for_replay:
+                self._replaying.add(blob.lease)
+            elif not spare:
+                self._replaying.discard(blob.lease)
             return self._blobs.begin(blob)
 
     def yield_space(self, size: int) -> None:
-        """Delete private blobs until `size` more bytes of other data leave enough space, or none is left."""
+        """Delete private blobs until `size` more bytes of other data leave enough space, or no more may go."""
 
         def is_short() -> bool:
             return self._must_yield(size)
@@ -108,7 +125,7 @@ class SpillKeeper:
         with self._lock:
             self._drop_abandoned(is_short)
             self._drop_spare(is_short)
-            while is_short() and (leases := self._blobs.list_leases()):
+            while is_short() and (leases := self._list_revocable()):
                 lease = max(leases, key=self._measure_lease)
                 freed = self._note_loss(Loss.REVOKED, self.end_lease(lease))
                 log.warning("deleted the %d bytes of spilled pages of lease %s: %s", freed, lease, NO_SPACE)
@@ -147,6 +164,14 @@ class SpillKeeper:
         since = self._shell.clock.now() - seconds
         renewals = sorted((at, lease) for lease, at in self._renewed.copy().items())
         return [lease for at, lease in renewals if at < since]
+
+    def _list_revocable(self) -> list[str]:
+        """Return the leases that yield next: those of statements, and then those of replay beyond its allowance."""
+        leases = self._blobs.list_leases()
+        if others := [lease for lease in leases if lease not in self._replaying]:
+            return others
+        allowance = choose_replay_allowance(self._store.bytes_used + self._shell.space.free)
+        return leases if self._blobs.bytes_used > allowance else []
 
     def _measure_lease(self, lease: str) -> int:
         return sum(blob.size for blob in self._blobs.list_blobs(lease))

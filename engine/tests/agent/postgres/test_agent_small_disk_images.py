@@ -10,6 +10,7 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.status import BacktrackStage, ResyncRequest, Role
 from borealis_engine.contract.volume import Lsn, Pin
+from borealis_engine.core.spill import choose_yield_mark
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.proto.pages import PAGE
 from borealis_engine.testing import StorageNodes
@@ -171,3 +172,22 @@ async def test_a_backup_is_verified_and_restored_on_small_disks(folder):
                 assert NO_SPACE not in agent.log()
             finally:
                 await agent.kill()
+
+
+async def test_an_instance_starts_and_takes_over_on_a_volume_that_is_too_full_for_the_spill_of_statements(pods):
+    writer, reader, _ = pods
+    content = "select count(*), sum(hashtext(t::text)) from wide t"
+    await lead(writer)
+    rows = await ask(writer, SPEC, WIDE.format("wide", PAGES // 2), content)
+    await writer.kill()
+    for number in range(6):
+        await writer.nodes.hold(number, (await writer.nodes.status(number)).bytes_used + choose_yield_mark(0, 0))
+    with small_disk(reader, DISK):
+        await reader.start()
+        await reader.ready(Role.READER)
+        await reader.until(lambda status: status.cache and status.cache.spilled)
+        assert await ask(reader, SPEC, content) == rows
+        await reader.take_over()
+        await reader.ready(Role.WRITER)
+        assert await ask(reader, SPEC, "create table few as table wide limit 9", "select count(*) from few") == [(9,)]
+        assert "spilled pages are lost" not in reader.log()

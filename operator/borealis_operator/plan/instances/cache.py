@@ -16,6 +16,7 @@ from borealis_operator.plan.facts import Facts, Pod
 CACHE_SUFFICIENT: Final = "CacheSufficient"
 SHOWN: Final = 3  # pods in the message
 _REMEDY: Final = "end the statement or transaction that writes most, or raise spec.storage.spillLimit"
+_IF_FULL: Final = "if the storage nodes have no space, see condition StorageSpace"
 
 
 def list_caches(facts: Facts) -> Iterator[tuple[Pod, CacheStatus]]:
@@ -32,7 +33,7 @@ def cache_conditions(facts: Facts) -> Iterator[Condition]:
     near = [f"{pod.name} is close to its spill limit" for pod, cache in caches if cache.is_near_limit]
     short = [f"{pod.name}: {cache.shortage}" for pod, cache in caches if cache.shortage]
     if refused:
-        message = f"statements that enlarge tables or temporary files fail on {_join(refused)}; {_REMEDY}"
+        message = f"statements that enlarge tables or temporary files fail on {_join(refused)}; {_REMEDY}; {_IF_FULL}"
         yield condition(CACHE_SUFFICIENT, False, "SpillRefused", message)
     elif near:
         message = f"{_join(near)}, above which statements that enlarge tables or temporary files fail; {_REMEDY}"
