@@ -14,10 +14,12 @@ import pytest_asyncio
 from borealis_engine.contract import names
 from borealis_engine.contract.status import Role
 from borealis_engine.contract.volume import SPILL_LIMIT, Lsn
+from borealis_engine.postgres.testing import place
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
 from borealis_engine.testing.clones import RestoredNodes, revise
 from borealis_engine.testing.forked import ENV_CONSTANTS
+from borealis_engine.testing.prepared_image import prepare_image
 from borealis_engine.testing.waiting import eventually
 
 from tests.suites import FULL
@@ -90,6 +92,14 @@ def measure_logs(agent):
             with suppress(FileNotFoundError):
                 total += file.stat().st_size
     return total
+
+
+@pytest.fixture(scope="module")
+def shared_folder(engine):
+    """At full depth the six storage nodes take more than 20 GB, which is too much for a folder in memory."""
+    with place(on_disk=FULL) as path:
+        prepare_image(path, engine)
+        yield path
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
