@@ -53,7 +53,7 @@ def test_three_times_the_disk(
         isolated.database(cluster, database, "cached", readers=0, instance=instance, **storage) as cached,
     ):
         epoch = cached.status()["epoch"]
-        with Ledger(client=client, url=cached.url(), name="cached", clients=1, deadline=30) as ledger:
+        with Ledger(client=client, url=cached.url(), name="cached", clients=1) as ledger:
             client.python(LOAD, cached.url(), "0", str(BATCHES), str(BATCH_ROWS), timeout=600)
             # It starts beside full caches. Without its feedback, vacuum would cancel its scan on any disk
             cached.patch_spec({"readers": 1, "parameters": {"hot_standby_feedback": "on"}})
