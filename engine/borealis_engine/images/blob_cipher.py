@@ -17,6 +17,7 @@ import os
 import threading
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import lru_cache, partial
 from typing import Final
 
 from cryptography.exceptions import InvalidTag
@@ -28,6 +29,7 @@ from borealis_engine.proto.manifest import Encryption, KeyName, Manifest, Manife
 from borealis_engine.proto.pages import NONCE_BYTES
 
 SALT_BYTES: Final = 24
+CACHED_KEYS: Final = 4096  # of one image
 # Stored images depend on these two texts, and on those of the places below
 _BLOBS: Final = "image blobs"
 _MANIFEST: Final = "image manifest"
@@ -75,29 +77,35 @@ class BlobDecryptor:
     """Opens what the blobs of one image hold. Threads may share it."""
 
     def __init__(self, manifest: Manifest, keys: KeyRing | None) -> None:
-        """Check the tag of an encrypted manifest, and derive each of its keys once. Raise ImageUndecryptable."""
+        """Check the tag of an encrypted manifest, and that `keys` has all its data keys. Raise ImageUndecryptable."""
         assert manifest.encryption is not None
-        self.names = manifest.encryption.keys
+        self.names = dict(manifest.encryption.keys)  # by blob; see `learn`
         if keys is None:
             raise ImageUndecryptable(NEEDS_KEY)
         try:
             if keys.open(_MANIFEST, manifest.encryption.tag) != _digest(manifest, self.names):
                 raise SealBroken("its manifest has changed since it was sealed")
-            self._keys = {name: _derive_key(keys, name) for name in set(self.names.values())}
+            for key_id in manifest.encryption.key_ids:
+                _derive_key(keys, KeyName(key_id=key_id, salt=bytes(SALT_BYTES)))
         except (KeyMissing, SealBroken) as error:
             raise ImageUndecryptable(f"the image cannot be decrypted: {error}") from error
-        self._ciphers = {name: AESGCM(key) for name, key in self._keys.items()}
+        derive = self._derive = lru_cache(CACHED_KEYS)(partial(_derive_key, keys))
+        self._find_cipher = lru_cache(CACHED_KEYS)(lambda name: AESGCM(derive(name)))
+
+    def learn(self, names: Mapping[str, KeyName]) -> None:
+        """Add the keys of further blobs. The names must come from an authenticated part of the image."""
+        self.names.update(names)
 
     def find_key(self, blob: str) -> bytes:
         """Return the key of a blob, for the native library. Raise ImageUndecryptable if the manifest names none."""
         if blob not in self.names:
             raise ImageUndecryptable(f"the image's manifest names no key for blob {blob[:12]}")
-        return self._keys[self.names[blob]]
+        return self._derive(self.names[blob])
 
     def open(self, blob: str, place: str, data: bytes | memoryview) -> bytes:
         """Return what was sealed for this place. Raise ImageUndecryptable if `data` is anything else."""
         try:
-            cipher = self._ciphers[self.names[blob]]
+            cipher = self._find_cipher(self.names[blob])
             return cipher.decrypt(data[:NONCE_BYTES], memoryview(data)[NONCE_BYTES:], place.encode())
         except (InvalidTag, KeyError, ValueError) as error:
             raise ImageUndecryptable(

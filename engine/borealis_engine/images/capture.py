@@ -17,7 +17,7 @@ from typing import Final
 
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.errors import CaptureFailed
-from borealis_engine.images.blob_cipher import BlobEncryptor, seal_manifest
+from borealis_engine.images.blob_cipher import BlobEncryptor
 from borealis_engine.images.blob_usage import BlobUsage, find_used, find_whole
 from borealis_engine.images.blob_writer import BlobWriter
 from borealis_engine.images.changes import ChangedPages, find_changes, find_different, settle
@@ -26,10 +26,11 @@ from borealis_engine.images.file_listing import FileTimes, ImageFiles, find_file
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Read, Stretch, read_tree, visit_pages
 from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
+from borealis_engine.images.manifest_writer import ManifestWriter
 from borealis_engine.images.spool import SendBlob, Spool
 from borealis_engine.images.tree_writer import TreeWriter
 from borealis_engine.images.write_notes import WriteNotes, WrittenPages
-from borealis_engine.proto.manifest import ImagePoint, Manifest, render_manifest
+from borealis_engine.proto.manifest import ImagePoint, Manifest
 from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE
 from borealis_engine.proto.tree import FileTree, LargeFile
 
@@ -75,19 +76,19 @@ class Capture:
             raise CaptureFailed("a copy of an encrypted volume must be encrypted: set spec.storageEncrypted")
         base = base if keys is None or (base and base.decryptor) else None
         self._keys = keys
-        self._key_names = dict(base.decryptor.names) if base and base.decryptor else {}  # by blob, of the last image
         self._data, self._spool, self._notes, self._lazy = data, Spool(spool), notes, lazy
         self._rules = rules
         source, inodes = lazy.find_source() or (None, {})
         self._foreign = None if base else source  # an image whose blobs may not be named
         self._inodes = inodes if source is base else {}  # of the last image's files, by path
         self._tree = base or FileTree()  # of the last image
-        self._loan = self._tree.loan
+        self.manifests = ManifestWriter(self._tree.image, self._spool, keys)
         if extracted is None:
             extracted = find_files(data, rules, lazy).files if base else {}
         same = {path: times for path, times in extracted.items() if path in self._tree.files}
         self._times = settle(same)  # of the files as the last image has them
         self._usage = BlobUsage(self._tree.blobs)
+        self._named = set(self._tree.blobs)  # by the last manifest
         self._count_used(self._tree.files)
         self._dropped = frozenset[str]()  # see `keep_only`
         self._frozen: ImageFiles | None = None  # see `freeze`
@@ -99,7 +100,13 @@ class Capture:
         return self._spool.streamed
 
     def capture(
-        self, point: ImagePoint, *, largest_blob: int, tidy: bool = True, send: SendBlob | None = None
+        self,
+        point: ImagePoint,
+        *,
+        largest_blob: int,
+        tidy: bool = True,
+        send: SendBlob | None = None,
+        image_format: int = 1,
     ) -> Captured:
         """Make the next image. This blocks for as long as it copies, so call it in a thread.
 
@@ -134,10 +141,18 @@ class Capture:
         self._inodes = {path: each.inode for path, each in seen.files.items()}
         if self._notes:
             self._notes.clear()
-        manifest = self._make_manifest(replace(point, size=sum(times.size for times in seen.files.values())), writer)
-        return Captured(
-            manifest=render_manifest(manifest), blobs=dict(self._spool.files), sizes=dict(self._spool.sizes)
+        removed = self._named.union(writer.blobs) - self._usage.sizes.keys()
+        self._named = set(self._usage.sizes)
+        self._spool.remove(removed)
+        manifest = self.manifests.write(
+            replace(point, size=sum(times.size for times in seen.files.values())),
+            tree.buckets,
+            added=writer.blobs,
+            key=writer.encryptor.name if writer.encryptor else None,
+            removed=removed,
+            image_format=image_format,
         )
+        return Captured(manifest=manifest, blobs=dict(self._spool.files), sizes=dict(self._spool.sizes))
 
     def freeze(self) -> None:
         """List the files once for all further images, after the server has been shut down. This blocks.
@@ -186,16 +201,6 @@ class Capture:
             if self._frozen is not None and path in self._frozen.files:
                 self._frozen.files[path] = FileTimes.of(os.stat(self._data / path))
 
-    def _make_manifest(self, point: ImagePoint, writer: BlobWriter) -> Manifest:
-        """Return the manifest of the tree that was just adopted. `writer` has written its new blobs."""
-        blobs = self._usage.sizes
-        manifest = Manifest(point=point, tree=self._tree.buckets, blobs=blobs, loan=self._loan.within(blobs))
-        if self._keys is None or writer.encryptor is None:
-            return manifest
-        names = self._key_names | dict.fromkeys(writer.blobs, writer.encryptor.name)
-        self._key_names = {blob: names[blob] for blob in blobs}
-        return seal_manifest(manifest, self._key_names, self._keys)
-
     def _list_files(self) -> ImageFiles:
         frozen = self._frozen
         return replace(frozen, files=dict(frozen.files)) if frozen else find_files(self._data, self._rules, self._lazy)
@@ -218,7 +223,6 @@ class Capture:
             self._usage.put(gone, ())
         self._tree = tree
         self._count_used(written)
-        self._spool.remove(self._spool.sizes.keys() - self._usage.sizes.keys())
 
     def _count_used(self, paths: Iterable[str]) -> None:
         """Count again how much of each blob these files and the buckets use."""

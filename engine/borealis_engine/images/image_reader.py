@@ -9,7 +9,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.images.blob_cipher import BlobDecryptor, bucket_place, list_place
-from borealis_engine.proto.manifest import Manifest, Piece
+from borealis_engine.proto.manifest import BaseImage, Manifest, Piece
 from borealis_engine.proto.pages import EXTENT, PAGE, Layer, list_pages, unpack_pages
 from borealis_engine.proto.pieces import PieceRun, join_pieces
 from borealis_engine.proto.tree import Bucket, FileTree, LargeFile, count_pages, find_live, parse_bucket
@@ -36,6 +36,10 @@ class Placement:
 async def read_tree(manifest: Manifest, read: Read, keys: KeyRing | None = None) -> FileTree:
     """Read the file tree of an image. Raise ManifestMalformed if it is malformed, or `keys` do not decrypt it."""
     decryptor = await asyncio.to_thread(BlobDecryptor, manifest, keys) if manifest.encryption else None
+    loop = asyncio.get_running_loop()
+
+    def read_from_thread(piece: Piece) -> bytes:
+        return asyncio.run_coroutine_threadsafe(read_pieces([piece], read), loop).result()[piece]
 
     def unseal(place: str, piece: Piece, texts: Mapping[Piece, bytes]) -> bytes:
         return decryptor.open(piece.blob, place, texts[piece]) if decryptor else texts[piece]
@@ -53,7 +57,7 @@ async def read_tree(manifest: Manifest, read: Read, keys: KeyRing | None = None)
             lists={path: unseal(list_place(path), piece, lists) for path, piece in large.items()},
             buckets=manifest.tree,
             blobs=manifest.blobs,
-            loan=manifest.loan,
+            image=BaseImage(manifest=manifest, read=read_from_thread),
             decryptor=decryptor,
         )
 

@@ -8,7 +8,7 @@ The manifest of an encrypted image is readable too. Checksums and names are thos
 """
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -18,7 +18,7 @@ from borealis_engine.contract.formats import REQUIRED, Extensible, add_unknown, 
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.proto.engine_tag import UNTAGGED, parse_stored, render_stored
 
-FORMAT: Final = 1
+FORMAT: Final = 2  # the newest one
 MAGIC: Final = b"borealis-manifest\n"
 MAX_TEXT: Final = 256 << 20  # bytes of the text that a manifest may unpack to
 _ENCRYPTION: Final = "encryption"
@@ -100,6 +100,7 @@ class Encryption(Extensible):
 class Manifest(Extensible):
     """One image. `tree` has the pieces that list its files; `blobs` has the size in bytes of each blob, by name."""
 
+    format: int = 1
     point: ImagePoint
     tree: tuple[Piece, ...]
     blobs: Mapping[str, int]
@@ -108,10 +109,18 @@ class Manifest(Extensible):
     log: bytes = b""  # of a Snapshot's own image: all log up to its end. It has positions, and no data
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BaseImage:
+    """An image from which further ones are made. `read` returns the verified bytes of a piece, and blocks."""
+
+    manifest: Manifest
+    read: Callable[[Piece], bytes]
+
+
 def render_manifest(manifest: Manifest) -> bytes:
     """Return the bytes of a manifest. The same manifest always gives the same bytes."""
     raw: dict[str, Any] = {
-        "format": FORMAT,
+        "format": manifest.format,
         "point": render_stored(manifest.point),
         "tree": [[piece.blob, piece.offset, piece.size, piece.crc] for piece in manifest.tree],
         "blobs": dict(sorted(manifest.blobs.items())),
@@ -134,13 +143,14 @@ def parse_manifest(data: bytes) -> Manifest:
         raise ManifestMalformed(f"not a manifest: it begins with {data[: len(MAGIC)]!r}")
     try:
         raw: dict[str, Any] = json.loads(unpack(data[len(MAGIC) :], MAX_TEXT))
-        if raw["format"] != FORMAT:
+        if raw["format"] not in range(1, FORMAT + 1):
             raise ManifestMalformed(f"format {raw['format']!r} is unknown to this release, which knows {FORMAT}")
         if raw.get(REQUIRED) == [_ENCRYPTION]:
             del raw[REQUIRED]
         unknown = keep_unknown(raw, ("format", "point", "tree", "blobs", "loan", "log", _ENCRYPTION))
         lent, *borrowed = map(str, raw.get("loan", [""]))
         return Manifest(
+            format=raw["format"],
             point=parse_stored(ImagePoint, raw["point"]),
             tree=tuple(Piece(blob=blob, offset=offset, size=size, crc=crc) for blob, offset, size, crc in raw["tree"]),
             blobs={str(blob): int(size) for blob, size in raw["blobs"].items()},

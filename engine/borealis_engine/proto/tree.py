@@ -22,7 +22,7 @@ import zstandard
 from crc32c import crc32c
 
 from borealis_engine.contract.formats import find_unknown
-from borealis_engine.proto.manifest import MAX_TEXT, NO_LOAN, KeyName, Loan, ManifestMalformed, Piece, pack, unpack
+from borealis_engine.proto.manifest import MAX_TEXT, BaseImage, KeyName, ManifestMalformed, Piece, pack, unpack
 from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE, ChunkCipher, Layer, keep_plain
 
 BUCKET_FILES: Final = 32  # what a new number of buckets aims at
@@ -73,7 +73,7 @@ class FileTree:
     lists: Mapping[str, bytes] = field(default_factory=dict)  # of large files: the plain content of the piece `extents`
     buckets: tuple[Piece, ...] = ()  # `tree` of the manifest
     blobs: Mapping[str, int] = field(default_factory=dict)  # those of the manifest
-    loan: Loan = NO_LOAN  # that of the manifest
+    image: BaseImage | None = field(default=None, compare=False)  # None unless the tree was read from an image
     decryptor: Decryptor | None = field(default=None, compare=False)  # None if the image is plain
 
     def chunk_cipher(self, path: str, extent: int, layer: Layer) -> ChunkCipher:

@@ -8,13 +8,14 @@ from typing import Final
 from borealis_engine.client.errors import ImageNotMade
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.disk_space import DiskSpace
-from borealis_engine.images.blob_cipher import BlobEncryptor, seal_manifest
+from borealis_engine.images.blob_cipher import BlobEncryptor
 from borealis_engine.images.blob_writer import BlobWriter
 from borealis_engine.images.capture import Captured
 from borealis_engine.images.file_rules import FileRules
+from borealis_engine.images.manifest_writer import ManifestWriter
 from borealis_engine.images.spool import SendBlob, Spool
 from borealis_engine.images.tree_editor import TreeEditor
-from borealis_engine.proto.manifest import ImagePoint, Manifest, render_manifest
+from borealis_engine.proto.manifest import ImagePoint
 from borealis_engine.proto.pages import EXTENT, PAGE, Layer, keep_plain, pack_pages
 from borealis_engine.proto.tree import Extent, FileTree, count_extents
 from borealis_engine.regions.errors import LinkBroken
@@ -37,6 +38,7 @@ class ReceivedImage:
         *,
         largest_blob: int,
         send: SendBlob,
+        image_format: int = 1,
     ) -> None:
         """`spool` is a directory for blobs, and `send` is that of `BlobWriter`. With `keys` the image is encrypted."""
         self.places = listing.list_extents()
@@ -44,8 +46,9 @@ class ReceivedImage:
         self.size = 0  # their bytes
         selected = listing.select(rules)
         self._sizes = {path: size for path, size in listing.files.items() if path in selected}
-        self._keys = keys
+        self._format = image_format
         self._spool = Spool(spool)
+        self._manifests = ManifestWriter(None, self._spool, keys)
         encryptor = None if keys is None else BlobEncryptor(keys)
         self._blobs = BlobWriter(self._spool, self._spool.limit_blob(largest_blob), encryptor, send)
         self._editor = TreeEditor(FileTree(), selected.intersection(listing.directories), (), self._blobs)
@@ -76,15 +79,20 @@ class ReceivedImage:
         """Return the complete image. This may be repeated."""
         assert self.is_complete
         self._tree = self._tree or self._editor.finish()
-        sizes = self._blobs.blobs
-        manifest = Manifest(point=replace(point, size=sum(self._sizes.values())), tree=self._tree.buckets, blobs=sizes)
-        if self._keys is not None and self._blobs.encryptor is not None:
-            manifest = seal_manifest(manifest, dict.fromkeys(sizes, self._blobs.encryptor.name), self._keys)
-        return Captured(manifest=render_manifest(manifest), blobs=dict(self._spool.files), sizes=sizes)
+        manifest = self._manifests.write(
+            replace(point, size=sum(self._sizes.values())),
+            self._tree.buckets,
+            added=self._blobs.blobs,
+            key=self._blobs.encryptor.name if self._blobs.encryptor else None,
+            removed=(),
+            image_format=self._format,
+        )
+        return Captured(manifest=manifest, blobs=dict(self._spool.files), sizes=dict(self._spool.sizes))
 
     def close(self) -> None:
         """Delete the blobs that are here."""
         self._blobs.abandon()
+        self._spool.remove(self._spool.sizes)
 
     def _write_extent(self, path: str, number: int, content: bytes) -> None:
         encryptor = self._blobs.encryptor

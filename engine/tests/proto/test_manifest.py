@@ -41,6 +41,6 @@ def test_a_small_text_that_unpacks_to_a_huge_one_is_refused_unread() -> None:
 
 def test_another_format_is_refused_by_its_number() -> None:
     text = zstandard.ZstdDecompressor().decompress(render_manifest(MANIFEST)[len(MAGIC) :])
-    other = MAGIC + zstandard.ZstdCompressor().compress(text.replace(b'"format":1', b'"format":2'))
-    with pytest.raises(ManifestMalformed, match="format 2"):
+    other = MAGIC + zstandard.ZstdCompressor().compress(text.replace(b'"format":1', b'"format":3'))
+    with pytest.raises(ManifestMalformed, match="format 3"):
         parse_manifest(other)
