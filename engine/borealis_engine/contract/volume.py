@@ -158,6 +158,7 @@ class VolumeConfig:
     consumed_from: Lsn = Lsn(0)  # the volume keeps its log from here on for them, without an image; 0: it keeps none
     backup_owner: str = ""  # uid of the DBCluster that last adopted restored disks: their log needs another backup
     spill_limit: int = SPILL_LIMIT  # bytes of spilled pages of one instance, above which its files cannot grow
+    level: int = 0  # the `versions.Level` that all pods have: nobody writes a format that needs a higher one
     # Fields of a later release (contract.formats) as JSON text, by the place of their object. So a member or a pin
     # keeps them for as long as it exists, although the operator builds its value anew.
     unknown: str = field(default="", repr=False)

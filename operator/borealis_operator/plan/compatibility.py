@@ -23,6 +23,12 @@ def find_older(pods: Iterable[Pod], level: int) -> list[str]:
     return sorted(pod.name for pod in pods if pod.agent.status and pod.agent.status.protocol < level)
 
 
+def find_common_level(pods: Iterable[Pod], *, before: int) -> int:
+    """Return the level that all pods and this operator have. A pod that has never answered counts as `before`."""
+    levels = (pod.agent.status.protocol if pod.agent.status else before for pod in pods if not pod.over)
+    return int(min(PROTOCOL, min(levels, default=before)))
+
+
 def find_incompatible(facts: Facts) -> Mapping[str, tuple[int, ...]]:
     """Return the pods that cannot talk with the others, by name, with their versions of the log protocol.
 

@@ -12,6 +12,7 @@ from borealis_operator.api.errors import StateBroken
 from borealis_operator.api.fields import Manifest, section
 from borealis_operator.api.names import ANNOTATION_VOLUME, VOLUME_KEY, volume_name
 from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Patch, Replace
+from borealis_operator.plan.compatibility import find_common_level
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.regions.place import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
@@ -108,6 +109,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
     return VolumeSettings(
         replay_target_s=spec.storage.replay_target_s,
         spill_limit=choose_spill_limit(facts, config),
+        level=find_common_level(facts.pods, before=config.level),
         pins=(
             *wanted_pins(facts.snapshots, config),
             *window_pins(facts, config, space),

@@ -39,6 +39,16 @@ async def test_pods_of_the_last_and_of_the_next_release_are_compatible(running: 
     assert running.named("Pod") == pods
 
 
+async def test_the_volume_has_the_level_of_its_oldest_pod(running: Stage) -> None:
+    assert volume_of(running).level == max(Level)
+    report_release(running, Level.MAJOR_UPGRADE, (6, 7), only=VICTIM)
+    await running.settle()
+    assert volume_of(running).level == Level.MAJOR_UPGRADE
+    report_release(running, max(Level) + 1, (6, 7, 8))
+    await running.settle()
+    assert volume_of(running).level == max(Level)
+
+
 async def test_pods_that_cannot_talk_are_named_and_nothing_is_replaced_until_they_are_gone(running: Stage) -> None:
     pods = running.named("Pod")
     report_release(running, Level.FIRST)
@@ -65,7 +75,7 @@ async def test_pods_that_cannot_talk_are_named_and_nothing_is_replaced_until_the
 
 
 async def test_a_pod_that_is_too_new_asks_for_a_later_operator(running: Stage) -> None:
-    report_release(running, max(Level) + 2, (8, 9), only=VICTIM)
+    report_release(running, max(Level) + 2, (9, 10), only=VICTIM)
     await running.settle()
     assert compatible(running) == ("False", "OperatorOutdated")
     assert (
