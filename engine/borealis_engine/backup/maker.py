@@ -123,12 +123,13 @@ class BackupMaker:
         self._finishing.set()
         self._on_change()
 
-    async def run(self, replay: Attachment) -> None:
+    async def run(self, replay: Attachment, second_server: asyncio.Lock) -> None:
         """Make the backup until cancelled. After a failure, begin again with what is in the store.
 
         A verification begins only while the materializer is ready: it has then taken what it needs of the disk.
         """
-        self._proof.attachment, verify = replay, partial(self._verify, lambda: replay.state.fit)
+        self._proof.attachment = replay
+        verify = partial(self._verify, lambda: replay.state.fit, second_server)
         tasks = (
             start_task(self._keep_trying(Part.VERIFICATION, verify, LOOK_S), "the schedule of verifications"),
             start_task(self._keep_trying(Part.FENCE, self._fence, WATCH_S), "the fixing of the log's end"),
@@ -281,11 +282,12 @@ class BackupMaker:
                     self._report(replace(self._status, size=size))
                     await asyncio.sleep(max(COUNT_S, count * REST_S))
 
-    async def _verify(self, is_ready: Callable[[], bool]) -> None:
+    async def _verify(self, is_ready: Callable[[], bool], second_server: asyncio.Lock) -> None:
         """Verify the backup whenever that is due, and there is something to restore."""
         while self._place.verify_schedule and not self._finishing.is_set():
             if self._status.latest and self._status.size and is_ready():
-                await self._verifier.verify_if_due(self._status.size)
+                async with second_server:
+                    await self._verifier.verify_if_due(self._status.size)
             self._recover(Part.VERIFICATION)
             await asyncio.sleep(WATCH_S)
 

@@ -18,6 +18,7 @@ from borealis_engine.contract.upgrade import DataVersion, DepartureStatus, Drain
 NO_ROOM: Final = "no room for log: nothing but the reserve is left"  # in the message of a node that refuses plain log
 
 IMAGING: Final = "the making of images"  # a key of a materializer's `faults`
+SNAPSHOT_IMAGING: Final = "the making of a Snapshot's page image"  # likewise
 WRITING: Final = "writing"  # a key of an instance's `faults`: it refuses each promotion, or would not survive one
 
 
@@ -172,7 +173,7 @@ class BacktrackRequest(JsonValue):
 
     uid: str  # the answer repeats it; after a failure, another one makes a new attempt
     name: str  # a volume carries out each name once
-    point: str  # an LSN, or a time (RFC 3339)
+    point: str  # an LSN, a time (RFC 3339), or a Snapshot's own image
     epoch: int  # of the first writer that was asked, or of the last one that there was
     leniency: Leniency = Leniency.NONE
 
@@ -288,6 +289,7 @@ class InstanceStatus(JsonValue):
     differing: tuple[str, ...] = ()  # some of the tables whose rows were not the writer's when they were last compared
     compared_at: float = 0.0  # when it last compared a table with the writer's, in seconds since 1970; 0: never
     backup: BackupStatus | None = None  # of a materializer that makes one
+    snapshot_images: Mapping[str, str] = field(default_factory=dict)  # by the name of `VolumeConfig.snapshot_due`
     gateway: GatewayStatus | None = None  # of a gateway
     held: str = ""  # why this writer lets no commit pass: all secondaries lag; empty if it does
     logs: LogStatus | None = None  # of an instance that has an audit log, or exports its server log
@@ -340,7 +342,8 @@ class StorageStatus(JsonValue):
     pages_missing: int = 0  # blobs that belong on this node and are not here yet
     pages_leaving: int = 0  # blobs that are here and belong on other nodes now
     bytes_borrowed: int = 0  # of blobs that would belong on this node, and are read from the volume's origin
-    pages_revision: int = 0  # of the configuration by which these three were counted; 0: they are not known yet
+    loans_missing: tuple[str, ...] = ()  # lent images that it does not know to be complete
+    pages_revision: int = 0  # of the configuration by which these four were counted; 0: they are not known yet
     certificates: tuple[str, ...] = ()  # `digest_certificates` of each Secret in force; empty: it cannot reload them
     faults: Mapping[str, str] = field(default_factory=dict)  # background work that has ended, hangs or keeps failing
     protocol: int = 0  # `names.PROTOCOL` of its release

@@ -94,10 +94,11 @@ class Joining:
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class LentImage:
-    """An image that storage nodes keep for a clone, without the log since."""
+    """An image that storage nodes keep for a clone or a Snapshot, without the log since."""
 
-    clone: str  # uid of the DBCluster
+    clone: str  # uid of the DBCluster or the Snapshot
     image: str
+    lsn: Lsn = Lsn(0)  # of a Snapshot of the present log. It outlasts the uid when Kubernetes objects are restored
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -159,6 +160,7 @@ class VolumeConfig:
     backup_owner: str = ""  # uid of the DBCluster that last adopted restored disks: their log needs another backup
     spill_limit: int = SPILL_LIMIT  # bytes of spilled pages of one instance, above which its files cannot grow
     level: int = 0  # the `versions.Level` that all pods have: nobody writes a format that needs a higher one
+    snapshot_due: Pin | None = None  # the Snapshot of which the materializer is to make an image
     # Fields of a later release (contract.formats) as JSON text, by the place of their object. So a member or a pin
     # keeps them for as long as it exists, although the operator builds its value anew.
     unknown: str = field(default="", repr=False)
@@ -244,7 +246,7 @@ class VolumeConfig:
 
     @property
     def lent(self) -> frozenset[str]:
-        """The names of the images that clones need."""
+        """The names of the images that clones and Snapshots need."""
         return frozenset(loan.image for loan in self.loans)
 
     @property
@@ -348,6 +350,8 @@ def _list_objects(raw: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any], se
             yield f"earlierPins/{pin['name']}", pin, {*_list_keys(Pin).values()}
     for loan in raw.get("loans", ()):
         yield f"loans/{loan['clone']}/{loan['image']}", loan, {*_list_keys(LentImage).values()}
+    if due := raw.get("snapshotDue"):
+        yield f"snapshotDue/{due['name']}", due, {*_list_keys(Pin).values()}
     if "originBackup" in raw:
         yield "originBackup", raw["originBackup"], {*_list_keys(OriginBackup).values()}
 
@@ -378,7 +382,8 @@ def _make_converter() -> cattrs.Converter:
     for value in (WrappedRing, GlobalConfig):
         parse(value, lambda raw, kind: parse_value(kind, raw))
         render(value, render_value)
-    for kind, always in ((Member, "address"), (VolumeConfig, "pins")):  # `always` is written even with its default
+    # `always` is written even with its default
+    for kind, always in ((Member, "address"), (LentImage, ""), (VolumeConfig, "pins")):
         keys: dict[str, Any] = {"unknown": override(omit=True)}
         keys |= {name: override(rename=key, omit_if_default=name != always) for name, key in _list_keys(kind).items()}
         parse(kind, make_dict_structure_fn(kind, made, **keys))

@@ -13,7 +13,7 @@ class Point:
 
     lsn: Lsn | None = None
     time: datetime | None = None  # the database has all commits up to this time, and no later one
-    image: str = ""  # name of an image that has its own log: a Snapshot that has outlived a rebuild
+    image: str = ""  # name of a Snapshot's own image, which has its own log
 
     @classmethod
     def parse(cls, text: str) -> "Point":

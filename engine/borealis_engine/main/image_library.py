@@ -21,6 +21,7 @@ from borealis_engine.contract.engines import ENGINES
 from borealis_engine.contract.volume import Generation, MemberId, VolumeConfig, parse
 from borealis_engine.core.attachable import by_age
 from borealis_engine.core.config_gossip import config_of
+from borealis_engine.core.journal import NOBODY
 from borealis_engine.core.messages import ImageList, ListImages
 from borealis_engine.core.quorum import elects, sixes
 from borealis_engine.core.retention import ATTACH_S
@@ -65,6 +66,7 @@ class ImageLibrary:
     def find(self, prefix: str) -> str:
         """Return the full name of an image; the newest one without a `prefix`."""
         found = [name for name in self.manifests if name.startswith(prefix)]
+        found.sort(key=self._is_of_snapshot)
         if not self.manifests:
             raise ImagesUnavailable(NO_IMAGE)
         if not found or (prefix and len(found) > 1):
@@ -87,7 +89,10 @@ class ImageLibrary:
     def reasons(self, name: str) -> str:
         """Return in words what needs an image, by the rules of `core.retention`."""
         six = sixes(self.members.config)
-        counted = [image for image in self.manifests if elects(six, self.holders(image))]
+        if self._is_of_snapshot(name) and name in self.members.config.lent:
+            return "the Snapshot with this status.image"
+        in_log = (image for image in self.manifests if not self._is_of_snapshot(image))
+        counted = [image for image in in_log if elects(six, self.holders(image))]
         if name not in counted:
             return "its maker, which publishes it" if name == next(iter(self.manifests)) else "nothing: it goes soon"
         found = ["the newest one"] if counted[:1] == [name] else []
@@ -97,6 +102,9 @@ class ImageLibrary:
         if any(i.manifest == name and i.unused < ATTACH_S for each in self.lists.values() for i in each.images):
             found.append("whoever reads it now")
         return ", ".join(found) or "nothing: it goes soon"
+
+    def _is_of_snapshot(self, name: str) -> bool:
+        return self.manifests[name].point.epoch == NOBODY
 
     def can_decrypt(self, name: str) -> bool:
         """Return whether an image is plain, or this pod may ask for its key."""

@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any, Final
 
 from borealis_engine.agent.attachment import InstanceIdentity
+from borealis_engine.agent.travel.own_image import make_own_image
 from borealis_engine.agent.travel.restoration import FAILURES
 from borealis_engine.client.errors import FeedBroken, LeadershipEnded
 from borealis_engine.contract.regions import GatewayStatus, PeerRegion, RelayState
@@ -23,7 +24,6 @@ from borealis_engine.control.server import Changes
 from borealis_engine.core.lineage import Copy, Parted, is_same_origin, plan_relay
 from borealis_engine.regions.contact import Contact
 from borealis_engine.regions.errors import LinkBroken, LogDropped
-from borealis_engine.regions.keeping import keep_position
 from borealis_engine.regions.link import FIELD, PeerLinks, SourceLog
 from borealis_engine.regions.own_volume import OwnVolume
 from borealis_engine.regions.peers import PeerWatch
@@ -216,9 +216,10 @@ class Relay:
 
     async def _keep_snapshots(self, parted: Parted) -> None:
         """Make the images that the operator asks for before it rebuilds the volume. It ends only when cancelled."""
+        own = self._own
 
         def find_due() -> list[tuple[str, int]]:
-            return [each for each in sorted(self._own.config.keep.items()) if each not in self._kept]
+            return [each for each in sorted(own.config.keep.items()) if each not in self._kept]
 
         while True:
             await self._until(lambda: bool(find_due()))
@@ -228,7 +229,16 @@ class Relay:
                 self._tell(f"{parted.reason}; keeping Snapshot {name}: {step}")
 
             try:
-                self._kept[name, lsn] = await keep_position(self._own, self._engine, self._setup, Lsn(lsn), tell)
+                self._kept[name, lsn] = await make_own_image(
+                    own.members,
+                    own.images,
+                    self._engine,
+                    self._setup,
+                    Lsn(lsn),
+                    zone=own.zone,
+                    tell=tell,
+                    above=own.durable,
+                )
                 self._become(self.state, parted.reason)
             except FAILURES as error:
                 self._become(self.state, f"Snapshot {name} cannot be kept, so the volume stays: {error}")

@@ -232,6 +232,7 @@ class StorageNode:
             spilled_bytes=store.spill.bytes_used if store else 0,
             spill_headroom=self.shell.spill.headroom if self.shell.spill else 0,
             pages_missing=len(pages.missing) if pages else 0,
+            loans_missing=pages.loans_missing if pages else (),
             pages_leaving=len(pages.leaving) if pages else 0,
             bytes_borrowed=pages.borrowed if pages else 0,
             certificates=(self.shell.endpoint.tls.digest,),

@@ -354,3 +354,39 @@ def test_a_survey_holds_in_a_later_generation_only_with_the_same_nodes(site: Sit
     assert view.holds_for(later)
     assert not view.holds_for(replace(later, joining=Joining(member=new, replaces=SIX[5].id)))
     assert not view.holds_for(replace(later, members=(*SIX[:5], new)))
+
+
+def publish_own_image(site: Site, number: int) -> str:
+    """Publish the image of a Snapshot, and return its name."""
+    manifest = parse_manifest(site.image(number).manifest)
+    data = render_manifest(replace(manifest, point=replace(manifest.point, epoch=Epoch(0))))
+    name = hashlib.sha256(data).hexdigest()
+    site.upload(data, name)
+    site.inventory.publish(name, complete=True)
+    return name
+
+
+@pytest.mark.parametrize("is_lent", [False, True])
+def test_an_old_snapshots_image_waits_for_its_loan_and_goes_with_it(tmp_path: Path, is_lent: bool) -> None:
+    site = Site(tmp_path)
+    newest = site.image(9)
+    site.inventory.publish(newest.name, complete=True)
+    site.inventory.retain([newest.name])
+    own = publish_own_image(site, 2)
+    site.restart().retain([newest.name])
+    site.now += GRACE_S / 2
+    assert own in site.clean()
+    if is_lent:
+        site.config = replace(site.config, loans=(LentImage(clone="a", image=own), LentImage(clone="b", image="lost")))
+        assert site.inventory.survey().loans_missing == ("lost",)
+    site.now += GRACE_S
+    assert (own in site.clean()) == is_lent
+    site.config = replace(site.config, loans=())
+    assert own not in site.clean()
+
+
+def test_a_snapshots_image_replaces_neither_log_nor_images(tmp_path: Path) -> None:
+    site = Site(tmp_path)
+    site.inventory.retain([publish_own_image(site, 9)])  # as a page node does
+    site.inventory.publish(site.image(8).name, complete=True)
+    assert site.inventory.log_start == 8 * SEGMENT

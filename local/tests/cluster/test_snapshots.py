@@ -1,4 +1,4 @@
-"""Snapshots of one cluster: they hold its log, go into the store of its backup, and outlive it there."""
+"""Snapshots of one cluster: they get page images, go into the store of its backup, and outlive it there."""
 
 import time
 from collections.abc import Iterator
@@ -87,7 +87,7 @@ def test_an_idle_cluster_makes_no_images(local: LocalCluster) -> None:
     assert not newest_image(StatusReader.of(local.client(), "quickstart"))
 
 
-def test_a_snapshot_holds_the_log_until_it_is_deleted(local: LocalCluster) -> None:
+def test_a_snapshot_costs_its_pages_until_it_is_deleted(local: LocalCluster) -> None:
     statuses = StatusReader.of(local.client(), "quickstart")
     local.patch({"storage": {"replayTarget": "1s"}})
     fill(local, 80)
@@ -97,16 +97,17 @@ def test_a_snapshot_holds_the_log_until_it_is_deleted(local: LocalCluster) -> No
     position = parse_lsn(snapshots(local)["before"]["lsn"])
     fill(local, 40)
     local.until(lambda: newest_image(statuses) > position, "no later image is made")
-    local.until(lambda: any(s.retained == "Snapshot/before" for s in statuses.instances()), "nothing holds the log")
-    # An image that was under way when the Snapshot was taken moves its logStart forward.
-    kept = max(status.log_start for status in statuses.storage())
-    local.until(lambda: kept <= parse_lsn(snapshots(local)["before"]["logStart"]) <= position, "its log is dropped")
+    local.until(lambda: "image" in snapshots(local)["before"] and not pins(local), "it gets no image of its own")
+    local.until(lambda: all(s.log_start > position for s in statuses.storage()), "the log is still held")
+    manifest = snapshots(local)["before"]["image"]
+    assert list(local.state.rglob(f"*{manifest}*"))
     create(local, "restored", source={"snapshot": "before"})
     assert local.ask("select count(*) from filling", "restored") == [80_000]
     assert local.ask("select count(*) from filling") == [120_000]
     local.borealis("local", "delete", "dbcluster", "restored")
     local.borealis("local", "delete", "snapshot", "before")
-    local.until(lambda: all(s.log_start > position for s in statuses.storage()), "the log is still held")
+    fill(local, 40)
+    local.until(lambda: not list(local.state.rglob(f"*{manifest}*")), "its image stays", every=2.0)
     local.ask("drop table filling")
 
 

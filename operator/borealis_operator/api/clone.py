@@ -21,6 +21,7 @@ class Clone:
     images: tuple[str, ...]  # that it borrows there
     reading: bool = True  # False: it has no pods, because it has not begun or is stopped
     begun: bool = True  # it has had a writer
+    snapshot: str = ""  # `spec.source.snapshot`
 
 
 def read_clones(clusters: Iterable[Raw]) -> tuple[Clone, ...]:
@@ -32,6 +33,7 @@ def read_clones(clusters: Iterable[Raw]) -> tuple[Clone, ...]:
             source=str(status.get("cluster") or _find_wanted(raw)),
             images=tuple(map(str, status.get("images") or ())),
             reading=_may_have_pods(section(raw, "status")),
+            snapshot=str(section(raw, "spec", "source").get("snapshot", "")),
             begun=bool(section(raw, "status").get("epoch")),
         )
         for raw in clusters

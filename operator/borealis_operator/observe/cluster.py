@@ -10,7 +10,7 @@ from typing import Final
 from borealis_engine.contract.logins import IdentityKind
 from borealis_engine.contract.volume import VolumeConfig
 
-from borealis_operator.api.adoption import ANNOTATION_VOLUME_ID
+from borealis_operator.api.adoption import ANNOTATION_VOLUME_ID, Stage
 from borealis_operator.api.backtrack import parse_backtrack
 from borealis_operator.api.catalogue import Catalogue
 from borealis_operator.api.clone import read_clones
@@ -114,6 +114,7 @@ async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Fa
     pods = await _observe_pods(agents, cluster, objects)
     volume = read_volume(objects.get(("ConfigMap", volume_name(cluster.name))))
     own_snapshots = read_snapshots(snapshots, cluster.name, cluster.volume_id)
+    is_restored = cluster.adoption is not None and cluster.adoption.stage is Stage.COMPARING
     lends = cluster.deleting or (volume and volume.config.loans)
     clones = await find_clones(kube, cluster.key.namespace, clusters) if lends else read_clones(clusters)
     return Facts(
@@ -124,7 +125,7 @@ async def _observe_live(kube: Kube, agents: Agents, cluster: Cluster, faults: Fa
         proxies=tuple(pod for pod in pods if pod.component == PROXY),
         instances=instances,
         volume=volume,
-        remembered={} if volume else await _ask_configurations(agents, pods),
+        remembered={} if volume and not is_restored else await _ask_configurations(agents, pods),
         stripped=stripped,
         objects=objects,
         user_secrets=user_secrets,

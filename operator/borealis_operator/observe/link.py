@@ -294,6 +294,7 @@ def essence(status: PodStatus | None) -> tuple[object, ...]:
             status.cache
             and (status.cache.refusal, status.cache.is_near_limit, status.cache.shortage, status.cache.claim),
             backup,
+            status.snapshot_images,
             regions,
             version,
             status.serverless and (status.serverless.state, status.serverless.blocker, status.serverless.capacity),

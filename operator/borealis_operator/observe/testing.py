@@ -85,6 +85,7 @@ class FakeWorld:
     disks: dict[str, str] = field(default_factory=dict)  # claim uid to the member that its disk was formatted as
     configs: dict[str, VolumeConfig] = field(default_factory=dict)  # by pod uid
     master_password: str = ""  # in the database; a test copies it to a secondary, as the log would
+    images_snapshots: bool = True  # the materializer answers `snapshot_due`
     no_access: str = ""  # why no database specification can be made true
     refused_extensions: dict[str, str] = field(default_factory=dict)  # by place, as statuses name it
     refused_names: dict[str, str] = field(default_factory=dict)  # of declared databases and roles, with the reasons
@@ -326,7 +327,9 @@ def _step(world: FakeWorld) -> None:
             continue
         if status.role is Role.MATERIALIZER and not (status.replay_error or status.replay_stalled):
             written = (each.durable_lsn for each in world.statuses.values())
-            world.statuses[uid] = replace(status, replay_lsn=max(world.lsn, *written))
+            due = world.configs[uid].snapshot_due if world.images_snapshots and uid in world.configs else None
+            made = {due.name: f"image-at-{due.lsn:x}"} if due else {}
+            world.statuses[uid] = replace(status, replay_lsn=max(world.lsn, *written), snapshot_images=made)
         elif status.role is Role.PROMOTING and status.epoch == epoch:
             world.statuses[uid] = replace(
                 status, role=Role.WRITER, ready=True, durable_lsn=world.lsn, promoted=PROMOTION

@@ -249,7 +249,8 @@ class Facts:
     needed_snapshots: frozenset[str] = frozenset()  # names of those that the backup keeps even if they are deleted
     source_volume: OriginVolume | None = None  # that this cluster reads as a clone
     stripped: tuple[Stripped, ...] = ()
-    remembered: Mapping[str, VolumeConfig] = field(default_factory=dict)  # by member, while there is no `volume`
+    # By member, while there is no `volume` or while restored disks are compared
+    remembered: Mapping[str, VolumeConfig] = field(default_factory=dict)
     faults: tuple[ConfigInvalid, ...] = ()  # fields that are wrong
     classes: Mapping[str, Resources] = field(default_factory=lambda: DEFAULT_CLASSES)
     images: Mapping[str, str] = field(default_factory=dict)  # the installation's, as in `Catalogue`

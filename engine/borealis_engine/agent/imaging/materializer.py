@@ -19,6 +19,7 @@ from borealis_engine.agent.attachment import OBSERVE_S, OTHER_VERSION_S, Attachm
 from borealis_engine.agent.imaging.image_comparison import IN_PARTS, ComparisonPolicy
 from borealis_engine.agent.imaging.imaging import Imaging
 from borealis_engine.agent.imaging.own_rebase import OwnRebase
+from borealis_engine.agent.imaging.snapshot_imaging import SnapshotImaging
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.supervisor import Supervisor
 from borealis_engine.client.errors import Cause
@@ -55,8 +56,11 @@ class Backup(Protocol):
     def status(self) -> BackupStatus:
         """Return how far the backup reaches."""
 
-    async def run(self, replay: Attachment) -> None:
-        """Make the backup until cancelled. `replay` is the materializer's, and proves what can be restored."""
+    async def run(self, replay: Attachment, second_server: asyncio.Lock) -> None:
+        """Make the backup until cancelled. `replay` is the materializer's, and proves what can be restored.
+
+        A verification holds `second_server`.
+        """
 
     def finish(self) -> None:
         """End the volume's log for good, and copy all of it."""
@@ -87,6 +91,16 @@ class Materializer:
         self.attachment = Attachment(engine, setup, identity, members, on_change, settings, purpose=Purpose.IMAGES)
         self._state, self._setup, self._members, self._on_change = self.attachment.state, setup, members, on_change
         self._policy, self.backup = policy, backup
+        self._second_server = asyncio.Lock()  # the pod has memory and sockets for one server beside the replica
+        self._snapshots = SnapshotImaging(
+            engine,
+            setup,
+            members,
+            self.attachment.images,
+            zone=identity.zone,
+            second_server=self._second_server,
+            on_change=on_change,
+        )
         self._rate = rate or ReplayRate()  # outlives each replica: the machine stays the same
         self._scratch: Path | None = None  # holds the notes of what the server writes, and new blobs
         self._imaging: Imaging | None = None  # None until the directory is extracted
@@ -100,6 +114,9 @@ class Materializer:
         backup, imaging = self.backup.status if self.backup else None, self._imaging
         trouble = self._failure if self._failures >= REPEATED else imaging.trouble if imaging else ""
         status = replace(self.attachment.status, disk_needed=self._disk_needed, backup=backup)
+        status = replace(
+            status, snapshot_images=self._snapshots.made, faults={**status.faults, **self._snapshots.faults}
+        )
         if trouble:
             status = replace(status, faults={**status.faults, IMAGING: f"fails: {trouble}"})
         if imaging is None:
@@ -118,15 +135,16 @@ class Materializer:
 
     async def run(self, stopping: asyncio.Event) -> bool:
         """Make images, and the backup if there is to be one."""
-        if self.backup is None:
-            return await Supervisor(self).run(stopping)
-        backing_up = start_task(self.backup.run(self.attachment), "the backup")
+        tasks = [start_task(self._snapshots.run(lambda: self._state.fit), "the watch for Snapshots")]
         try:
+            if self.backup is None:
+                return await Supervisor(self).run(stopping)
+            tasks.append(start_task(self.backup.run(self.attachment, self._second_server), "the backup"))
             if not await Supervisor(self).run(stopping) and self.backup.status.finishing:
                 await stopping.wait()  # a new process would have to begin again, and no more images are needed
             return stopping.is_set()
         finally:
-            await stop_tasks(backing_up)
+            await stop_tasks(*tasks)
 
     async def serve(self) -> None:
         """Attach, follow the log, and make images."""

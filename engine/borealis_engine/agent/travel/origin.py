@@ -141,7 +141,9 @@ class VolumeOrigin:
     async def choose_image(self, log: LogUntil) -> StartingImage:
         """Return the newest image from before the point, which the volume keeps until `aclose`."""
         if self.point.image:
-            return await self._read_kept()
+            own = await self._read_kept()
+            self._choice.hold_pages(own)  # the Snapshot may be deleted meanwhile
+            return own
         try:
             image = await self._choice.choose(log.history, set(), partial(self._is_late, log.end))
         except AttachFailed as error:

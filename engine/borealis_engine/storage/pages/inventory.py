@@ -2,8 +2,8 @@
 
 A blob is *named* while a known image lists it. Invariants: a blob that is named and belongs here is never dropped. A
 blob that is not named yet stays for GRACE_S after its uploader last spoke of it. An image stays for as long as an
-instance attaches to it or it is lent to a clone, whatever the leader says. Times are those of one monotonic clock, so
-no step of the system's clock deletes anything.
+instance attaches to it or it is lent, whatever the leader says. A Snapshot's own image waits for its loan for GRACE_S.
+Times are those of one monotonic clock, so no step of the system's clock deletes anything.
 """
 
 import threading
@@ -40,6 +40,7 @@ class PageView:
     leaving: frozenset[str] = frozenset()  # are here and belong on other nodes now
     unnamed: frozenset[str] = frozenset()  # are here, and no known image lists them
     borrowed: int = 0  # bytes of those that belong here, and are read from the origin instead
+    loans_missing: tuple[str, ...] = ()  # lent images that are not known here to be complete
     nodes: tuple[MemberId, ...] = field(default=(), compare=False)  # of that configuration
 
     def holds_for(self, config: VolumeConfig) -> bool:
@@ -73,6 +74,8 @@ class PageInventory:
         # start counts for what was here before: its maker may live.
         unfinished = self.survey().unnamed | {name for name, image in blobs.images.items() if not image.complete}
         self._heard = dict.fromkeys(unfinished, clock())
+        # When each of the Snapshots' own images was last published, until it is lent or GRACE_S have passed
+        self._unlent = {name: clock() for name, image in blobs.images.items() if not _lies_in_log(image)}
         self.followed: Retain | None = None  # the last message of a leader
 
     # --- images ----------------------------------------------------------------------------------------------------
@@ -84,6 +87,8 @@ class PageInventory:
         """
         with self._lock:
             image = self.blobs.publish(manifest, complete=complete)
+            if not _lies_in_log(image):
+                self._unlent[manifest] = self._clock()
             if manifest in self._outdated():
                 self.blobs.forget(manifest)
                 raise ImageOutdated(f"image {manifest} is older than those that the volume keeps")
@@ -133,6 +138,9 @@ class PageInventory:
             recent = {name: at for name, at in self._heard.items() if now - at < self.grace_s}
             given_up = {name for name, image in images.items() if not image.complete and name not in recent}
             used = {name for times in (self._used, self._read) for name, at in times.items() if now - at < ATTACH_S}
+            lent = self._config().lent
+            waiting = self._unlent.items()
+            self._unlent = {name: at for name, at in waiting if now - at < self.grace_s and name not in lent}
             forgotten = (self._outdated() | given_up) - self._retained - used
             for image in forgotten:
                 self.blobs.forget(image)
@@ -156,7 +164,8 @@ class PageInventory:
     @property
     def log_start(self) -> Lsn | None:
         """Return where the log of the newest complete image begins, or None if there is none."""
-        starts = [image.point.log_start for image in self.blobs.images.values() if image.complete]
+        images = self.blobs.images.values()
+        starts = [image.point.log_start for image in images if image.complete and _lies_in_log(image)]
         return max(starts, default=None)
 
     def describe_images(self) -> tuple[ImageStatus, ...]:
@@ -242,12 +251,13 @@ class PageInventory:
             missing=frozenset((mine & needed) - here - borrowed.keys() | unreadable),
             awaited=frozenset(mine - needed - here - borrowed.keys()),
             borrowed=sum(borrowed[blob] for blob in (mine & borrowed.keys()) - here),
+            loans_missing=tuple(sorted(config.lent - {name for name, image in images.items() if image.complete})),
             leaving=frozenset((named - mine) & here),
             unnamed=unnamed,
         )
 
     def _outdated(self) -> set[str]:
-        return find_outdated(self.blobs.images, self._retained).difference(self._config().lent)
+        return find_outdated(self.blobs.images, self._retained).difference(self._config().lent, self._unlent)
 
     def _is_named(self, blob: str) -> bool:
         """Return whether a known image lists the blob, or may list it: a manifest that cannot be read may list any."""
@@ -275,7 +285,8 @@ class PageInventory:
 
 def find_newest(images: Mapping[str, KnownImage], retained: Collection[str]) -> Lsn:
     """Return where replay begins from the newest retained image that is known here to be complete, or 0."""
-    redos = (images[name].point.redo for name in retained if name in images and images[name].complete)
+    known = (images[name] for name in retained if name in images)
+    redos = (image.point.redo for image in known if image.complete and _lies_in_log(image))
     return max(redos, default=NOWHERE)
 
 
@@ -288,6 +299,10 @@ def find_outdated(images: Mapping[str, KnownImage], retained: Collection[str]) -
     own = {points[name].system_identifier for name in retained if name in points}
     foreign = {name for name, point in points.items() if own and point.system_identifier not in own}
     return foreign | {name for name, point in points.items() if point.redo < newest and name not in retained}
+
+
+def _lies_in_log(image: KnownImage) -> bool:
+    return image.point.epoch != NOBODY
 
 
 def _list_nodes(config: VolumeConfig) -> tuple[MemberId, ...]:

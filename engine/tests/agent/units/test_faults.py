@@ -61,7 +61,7 @@ async def test_the_ends_of_the_backup_and_of_a_companion_are_named(tmp_path: Pat
         maker.attachment.accompany(panic())
         await asyncio.Event().wait()
 
-    maker, stopping = make(tmp_path, live, Mock(status=BackupStatus(), run=lambda _: panic())), asyncio.Event()
+    maker, stopping = make(tmp_path, live, Mock(status=BackupStatus(), run=lambda *_: panic())), asyncio.Event()
     running = asyncio.create_task(maker.run(stopping))
     await eventually(lambda: len(maker.status.faults) == 2, seconds=20)
     assert set(maker.status.faults.values()) == {"has ended with BaseException: a panic"}

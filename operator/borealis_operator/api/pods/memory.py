@@ -19,7 +19,7 @@ class MemoryNeeds:
 
     request: str  # of a pod for which the spec names no memory; it has no limit
     least: str = "0"  # the lowest limit
-    least_verifying: str = "0"  # the same for a materializer that verifies the backup, with a second server
+    least_verifying: str = "0"  # the same for a materializer with a second server, as for a verification
 
 
 NEEDS: Final[Mapping[EngineProfile, MemoryNeeds]] = {

@@ -23,6 +23,7 @@ from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.idle import end_pods
 from borealis_operator.plan.snapshots.taking import FAILED, SnapshotStatus, render_snapshot_phase
 from borealis_operator.plan.storage.configuration import FORMATTED, known_versions
+from borealis_operator.plan.storage.snapshot_images import snapshot_loans
 from borealis_operator.render.objects import render_volume, rfc3339
 
 LATER: Final = "it was taken after the restored disks were copied, and no backup has it; delete the Snapshot"
@@ -92,6 +93,7 @@ def _end_comparison(
     held = [] if is_level else [m.name for m in config.members if m.name not in ranked[: config.write_quorum]]
     yield _write_config(facts, volume, adoption)
     yield from _disown_later_snapshots(facts, config, epoch=epoch, end=end)
+    yield from _pin_snapshots_again(facts, config, start=min(it.log_start for it in reports.values()))
     promised = max(it.promised for it in reports.values())
     fields = {"stage": Stage.ELECTING.value, "held": held or None, "promised": promised, "lsn": format_lsn(end)}
     # A recorded epoch that the disks never saw would make each new writer look fenced
@@ -106,13 +108,21 @@ def _end_comparison(
 def _write_config(facts: Facts, volume: Volume, adoption: Adoption) -> Replace:
     """Pass all revisions that are known: the disks may have another configuration under the ConfigMap's number."""
     revision = max((volume.config.revision, *(each for _, each in known_versions(facts.pods).values()))) + 1
-    config = replace(volume.config, backup_owner=adoption.backup_owner, revision=revision)
+    loans = tuple(sorted({*volume.config.loans, *snapshot_loans(facts, volume.config)}))
+    config = replace(volume.config, backup_owner=adoption.backup_owner, loans=loans, revision=revision)
     return Replace(manifest=render_volume(facts.cluster, config, resource_version=volume.resource_version))
 
 
 def _write_stage(facts: Facts, fields: Mapping[str, object], **status: object) -> Patch:
     body = {"status": {ADOPTION: {**fields, "time": rfc3339(facts.now)}, **status}}
     return Patch(kind="DBCluster", name=facts.cluster.name, body=body, status=True)
+
+
+def _pin_snapshots_again(facts: Facts, config: VolumeConfig, *, start: int) -> Iterator[Patch]:
+    """The image of a Snapshot may be later than disks that have its log from `start` on. It is confirmed again."""
+    for each in facts.snapshots:
+        if each.image and each.rebuilds == config.rebuilds and start <= (pinned_position(each) or 0):
+            yield Patch(kind="Snapshot", name=each.name, body={"status": {"image": None}}, status=True)
 
 
 def _disown_later_snapshots(facts: Facts, config: VolumeConfig, *, epoch: int, end: int) -> Iterator[Patch]:

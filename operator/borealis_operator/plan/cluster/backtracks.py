@@ -36,6 +36,7 @@ from borealis_operator.plan.lifecycle.stranded import find_stranded_instance
 from borealis_operator.plan.major_upgrade.request import explain_missing_image, find_assignment
 from borealis_operator.plan.snapshots.taking import AVAILABLE
 from borealis_operator.plan.storage.pins import pin_name
+from borealis_operator.plan.storage.snapshot_images import locate_backtrack
 from borealis_operator.plan.storage.window import LEFT_VERSION, find_earliest
 from borealis_operator.render.objects import render_left_snapshot, rfc3339
 
@@ -168,6 +169,9 @@ def _find_upgrade(facts: Facts) -> str:
 
 def _find_snapshot(name: str, facts: Facts) -> str:
     pins = {pin.name: pin.lsn for pin in (facts.volume.config.pins if facts.volume else None) or ()}
+    rebuilds = facts.volume.config.rebuilds if facts.volume else 0
+    if imaged := [each for each in facts.snapshots if each.name == name and each.image and each.rebuilds == rebuilds]:
+        return str(imaged[0].status.get("lsn"))
     available = any(s.name == name and s.status.get("status") == AVAILABLE for s in facts.snapshots)
     if not available or pin_name(name) not in pins:
         remedy = "name one, or restore it into a new cluster by spec.source.snapshot"
@@ -186,7 +190,7 @@ def _apply(backtrack: Backtrack, facts: Facts) -> Iterator[Action]:
         return
     answer = writer.instance_status.backtrack
     if answer is None or answer.uid != backtrack.uid:
-        yield _ask(backtrack, writer)
+        yield _ask(backtrack, writer, facts)
     elif answer.stage is BacktrackStage.FAILED:
         yield from (
             _follow_upgrader(backtrack, facts)
@@ -222,7 +226,7 @@ def _apply_without_writer(backtrack: Backtrack, facts: Facts) -> Iterator[Action
     told = (pod.instance_status.backtrack for pod in facts.instance_pods if pod.instance_status)
     answer = next((it for it in told if it and it.uid == backtrack.uid and not (it.major and backtrack.major)), None)
     if answer is None and (stranded := find_stranded_instance(facts)) is not None:
-        yield _ask(backtrack, stranded)
+        yield _ask(backtrack, stranded, facts)
     elif answer is not None and answer.stage is BacktrackStage.FAILED:
         yield from _note_failure(backtrack, answer, facts)
     elif answer is not None and answer.stage is BacktrackStage.DONE and find_stranded_instance(facts) is not None:
@@ -231,11 +235,11 @@ def _apply_without_writer(backtrack: Backtrack, facts: Facts) -> Iterator[Action
         yield from _write(backtrack, APPLYING, (answer and answer.message) or "the instances restart", now=facts.now)
 
 
-def _ask(backtrack: Backtrack, pod: Pod) -> AskBacktrack:
+def _ask(backtrack: Backtrack, pod: Pod, facts: Facts) -> AskBacktrack:
     request = BacktrackRequest(
         uid=backtrack.uid,
         name=backtrack.identity,
-        point=str(backtrack.status.get("point")),
+        point=locate_backtrack(facts, backtrack),
         epoch=int(backtrack.status.get("epoch") or 0),
         leniency=Leniency(backtrack.target.get("recover", Leniency.NONE)),
     )

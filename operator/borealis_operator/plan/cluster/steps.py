@@ -59,6 +59,7 @@ from borealis_operator.plan.snapshots.stored import stored_snapshot_steps
 from borealis_operator.plan.snapshots.taking import log_start_steps
 from borealis_operator.plan.storage.configuration_plan import copy_steps
 from borealis_operator.plan.storage.report import storage_events
+from borealis_operator.plan.storage.snapshot_images import own_image_steps
 from borealis_operator.plan.storage.steps import storage_steps
 
 
@@ -164,6 +165,7 @@ REPORT: Final = (  # planned once the work has been executed; its refusal goes i
         due=due.list_snapshots,
     ),
     Step("the log that Snapshots need", Need.STORAGE, lambda p: log_start_steps(p.facts), due=never),
+    Step("the images of Snapshots", Need.STORAGE, lambda p: own_image_steps(p.facts), due=never),
     Step("the parameters", Need.SERVERS, lambda p: push_settings(p.facts, p.instances.settings), due=never),
     Step("the limits of emptyDirs", Need.NOTHING, lambda p: size_limit_steps(p.facts)),
     Step("roles and databases", Need.WRITER, lambda p: database_steps(p.access), due=due.list_database_work),

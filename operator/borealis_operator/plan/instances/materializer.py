@@ -84,7 +84,7 @@ def _judge(a: InstancesAssessment, pod: Pod, *, final: bool) -> str:
     if find_wrong_fields(facts) or (waits and not facts.cluster.deleting):
         return ""
     live = facts.live("Pod", pod.name) or {}
-    request = request_beside_instances(facts)
+    request = _request_materializer(facts)
     # A deletion may need the new image to store a Snapshot, and the storage nodes are no longer upgraded
     if not (request if facts.cluster.deleting else defer_image(a, pod, request)).is_met_by(live):
         return "the engine's image, spec.instance or the settings of the backup have changed"
@@ -123,7 +123,7 @@ def _render(facts: Facts, config: VolumeConfig, *, lost: list[Pod]) -> dict[str,
         facts.cluster,
         materializer_name(facts.cluster.name, pod_suffix(facts.entropy, "")),
         config,
-        request=request_beside_instances(facts),
+        request=_request_materializer(facts),
         position=place_beside_instances(facts, config, lost=lost),
         scratch=_choose_scratch(facts, lost),
     )
@@ -142,12 +142,21 @@ def place_beside_instances(facts: Facts, config: VolumeConfig, *, lost: list[Pod
     return PodPosition(zone=zone, pinned=not is_stand_in(zone), avoid=avoid, architecture=choose_architecture(facts))
 
 
-def request_beside_instances(facts: Facts) -> PodRequest:
+def _request_materializer(facts: Facts) -> PodRequest:
+    """Return the request. Memory for the images of Snapshots stays until the last one goes, which saves restarts."""
+    if facts.volume is None:
+        return request_beside_instances(facts)
+    config = facts.volume.config
+    imaged = {each.uid for each in facts.snapshots}.intersection(loan.clone for loan in config.loans)
+    return request_beside_instances(facts, second_server=bool(config.snapshot_due or imaged))
+
+
+def request_beside_instances(facts: Facts, *, second_server: bool = False) -> PodRequest:
     """Return what the spec asks of the pod. It has an instance's limits, and as much memory within bounds."""
     spec = facts.cluster.spec
     asked = Resources() if spec.serverless else facts.classes.get(spec.instance_class, spec.resources)
     needs = NEEDS[spec.engine]
-    least = needs.least_verifying if spec.backup and spec.backup.verify_schedule else needs.least
+    least = needs.least_verifying if second_server or (spec.backup and spec.backup.verify_schedule) else needs.least
     resources = replace(
         asked,
         cpu=min(CPU, asked.cpu_limit or CPU, key=parse_quantity),

@@ -42,6 +42,7 @@ from borealis_operator.plan.major_upgrade.request import (
 )
 from borealis_operator.plan.restarts import describe_hold
 from borealis_operator.plan.running import find_ailment
+from borealis_operator.plan.storage.snapshot_images import find_awaited_snapshot
 
 VERSION_CURRENT: Final = "EngineVersionCurrent"  # a condition that exists only while it is False
 ATTEMPTS: Final = 3  # cut-overs for one request: each costs clients an outage
@@ -124,6 +125,8 @@ def _await_turn(facts: Facts, agenda: Agenda, state: UpgradeState, status: Upgra
         return replace(state, message=status.message or "the writer completes its transactions")
     if hold := _describe_hold(facts):
         return replace(state, step=UpgradeStep.SCHEDULED, message=hold)
+    if state.step is not UpgradeStep.WAITING and (snapshot := find_awaited_snapshot(facts)):
+        return replace(state, message=f"the cut-over waits until Snapshot {snapshot} has a page image of its own")
     if state.step is UpgradeStep.WAITING and agenda.find_running(Operation.MAJOR_UPGRADE):
         return replace(state, step=UpgradeStep.SWITCHING, message="the cut-over begins", attempts=state.attempts + 1)
     wait = agenda.waits.get(Operation.MAJOR_UPGRADE) if state.step is UpgradeStep.WAITING else None

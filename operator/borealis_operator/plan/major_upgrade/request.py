@@ -32,6 +32,7 @@ from borealis_operator.plan.major_upgrade.drain import (
     lacks_drain_rehearsal,
 )
 from borealis_operator.plan.restarts import choose_writer_level
+from borealis_operator.plan.storage.snapshot_images import locate_backtrack
 from borealis_operator.render.secrets import render_extensions
 from borealis_operator.render.upgrader import render_task
 
@@ -143,7 +144,7 @@ def _choose_task(facts: Facts) -> Assignment | None:
         return None
     for backtrack in facts.open_backtracks[:1]:
         if backtrack.phase == APPLYING and backtrack.major not in ("", running):
-            task = UpgraderTask(name=backtrack.identity, point=str(backtrack.status.get("point")))
+            task = UpgraderTask(name=backtrack.identity, point=locate_backtrack(facts, backtrack))
             return Assignment(field="", major=backtrack.major, task=task)
     for field in (UPGRADE,) if is_switching(facts) else (CHECK, UPGRADE):
         if (state := find_state(facts, field)) and state.step in WITH_UPGRADER:

@@ -16,10 +16,11 @@ from borealis_engine.contract.volume import VolumeConfig
 from borealis_operator.api.fields import timestamp
 from borealis_operator.api.pods.containers import read_variable
 from borealis_operator.api.snapshot import Snapshot, pinned_position
-from borealis_operator.plan.actions import Action, Announce, Create, Delete, Patch
+from borealis_operator.plan.actions import Action, Announce, Create, Delete
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.lifecycle.agenda import Removed
 from borealis_operator.plan.lifecycle.only_copy import find_only_copy
+from borealis_operator.plan.storage.snapshot_images import write_own_image
 from borealis_operator.render.objects import render_diverged_snapshot
 
 STORING_S: Final = 120.0  # seconds after a Snapshot was taken for which a rebuild waits for the backup to keep it
@@ -91,15 +92,7 @@ def _keep_snapshots(facts: Facts, known: GlobalConfig, seen: GatewayStatus) -> R
         return None
     taken = {each.name: lsn for each in resting if each.restorable and (lsn := pinned_position(each)) is not None}
     steps = tuple(
-        Patch(
-            kind="Snapshot",
-            name=each.name,
-            status=True,
-            body={
-                "metadata": {"resourceVersion": each.version},
-                "status": {"image": seen.kept[each.name], "logStart": None, "logBytes": None},
-            },
-        )
+        write_own_image(each, seen.kept[each.name])
         for each in resting
         if each.name in seen.kept
         and known.keep == taken

@@ -48,6 +48,7 @@ class VolumeSettings:
     backup_pins: tuple[Pin, ...] | None = None
     earlier_pins: tuple[tuple[Pin, ...], ...] = ()
     loans: tuple[LentImage, ...] = ()
+    snapshot_due: Pin | None = None
     origins: tuple[OriginVolume, ...] = ()
     origin_backup: OriginBackup | None = None
     copy_on_write: bool = False
@@ -111,7 +112,9 @@ def _essence(config: VolumeConfig) -> VolumeConfig:
     joining = config.joining and replace(config.joining, member=replace(config.joining.member, address="", weight=1))
     bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), page_copies=PAGE_COPIES)
     bare = replace(bare, loans=(), origins=(), origin_backup=None, copy_on_write=False, key_ring=None, regions=None)
-    bare = replace(bare, binlog_retention=0.0, consumed_from=NOWHERE, spill_limit=SPILL_LIMIT, level=0)
+    bare = replace(
+        bare, binlog_retention=0.0, consumed_from=NOWHERE, snapshot_due=None, spill_limit=SPILL_LIMIT, level=0
+    )
     return replace(bare, pins=None, backup_pins=None, earlier_pins=(), replay_target=REPLAY_TARGET_S, unknown="")
 
 
@@ -127,6 +130,7 @@ def advance_config(config: VolumeConfig, pods: Sequence[Pod], settings: VolumeSe
     """
     book = replace(_with_addresses(config, pods), replay_target=settings.replay_target_s, pins=settings.pins)
     book = replace(book, loans=settings.loans, origins=settings.origins, copy_on_write=settings.copy_on_write)
+    book = replace(book, snapshot_due=settings.snapshot_due)
     book = replace(book, backup_pins=settings.backup_pins, earlier_pins=settings.earlier_pins)
     book = replace(book, origin_backup=settings.origin_backup, spill_limit=settings.spill_limit, level=settings.level)
     book = replace(book, binlog_retention=settings.binlog_retention_s, consumed_from=settings.consumed_from)

@@ -25,6 +25,7 @@ from borealis_operator.plan.storage.membership import plan_change
 from borealis_operator.plan.storage.page_nodes import advance_page_nodes, weigh_claim
 from borealis_operator.plan.storage.pins import wanted_backup_pins, wanted_pins
 from borealis_operator.plan.storage.replacement import MembershipDecision
+from borealis_operator.plan.storage.snapshot_images import choose_snapshot_due, find_snapshots_in_use
 from borealis_operator.plan.storage.space import Space
 from borealis_operator.plan.storage.spill import choose_spill_limit
 from borealis_operator.plan.storage.window import undo_pins, version_pins, window_pins
@@ -111,7 +112,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
         spill_limit=choose_spill_limit(facts, config),
         level=find_common_level(facts.pods, before=config.level),
         pins=(
-            *wanted_pins(facts.snapshots, config),
+            *wanted_pins(facts.snapshots, config, in_use=find_snapshots_in_use(facts)),
             *window_pins(facts, config, space),
             *undo_pins(facts),
             *version_pins(facts, config, space),
@@ -122,6 +123,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
         backup_pins=held[-1] if held else None,
         earlier_pins=held[:-1],
         loans=wanted_loans(facts, config),
+        snapshot_due=choose_snapshot_due(facts, config),
         origins=origins,
         origin_backup=backup,
         copy_on_write=bool((origins or backup) and spec.source and spec.source.copy_on_write),

@@ -15,6 +15,7 @@ from borealis_operator.api.clone import COPYING, INDEPENDENT, RESTORING, SHARING
 from borealis_operator.api.fields import section
 from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.snapshot_images import snapshot_loans
 
 
 def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
@@ -22,9 +23,9 @@ def wanted_loans(facts: Facts, config: VolumeConfig) -> tuple[LentImage, ...]:
 
     A storage node of an older release would drop them.
     """
-    needy = {*(clone.uid for clone in facts.clones), *(each.uid for each in facts.snapshots)}
+    needy = {clone.uid for clone in facts.clones}
     loans = {loan for loan in config.loans if loan.clone in needy}
-    loans |= {LentImage(clone=each.uid, image=each.image) for each in facts.snapshots if each.image}
+    loans |= snapshot_loans(facts, config)
     # Only the written status protects a clone from a deletion in the foreground (decision 053).
     protected = [clone for clone in facts.own_clones if clone.name in facts.cluster.status.clones]
     if not find_older(facts.storage_pods, Level.TIME_TRAVEL):
@@ -48,7 +49,7 @@ def wanted_origins(facts: Facts, config: VolumeConfig) -> tuple[OriginVolume, ..
     if source is None or (config.origins and config.origins[0].config.cluster_uid != source.config.cluster_uid):
         return config.origins
     own = tuple(loan for loan in source.config.loans if loan.clone == config.cluster_uid)
-    bare = replace(source.config, pins=(), backup_pins=None, earlier_pins=(), origins=(), loans=own)
+    bare = replace(source.config, pins=(), backup_pins=None, earlier_pins=(), origins=(), loans=own, snapshot_due=None)
     regions = bare.regions and GlobalConfig(
         region=bare.regions.region, rebuilds=bare.rebuilds
     )  # all that a guest needs

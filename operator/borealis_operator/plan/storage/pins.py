@@ -5,7 +5,7 @@ missing and drops those whose Snapshot is gone. A pass reads the configuration b
 it read has a Snapshot in the list, unless that Snapshot was deleted.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
 from borealis_engine.contract.volume import Pin, VolumeConfig
@@ -20,10 +20,15 @@ def pin_name(snapshot: str) -> str:
     return f"{PREFIX}{snapshot}"
 
 
-def wanted_pins(snapshots: Sequence[Snapshot], config: VolumeConfig | None) -> tuple[Pin, ...]:
-    """Return the pins that there should be, by name; `config` is the present configuration."""
-    holding = (snapshot for snapshot in snapshots if not (snapshot.released or snapshot.image))
-    return _find_pins(holding, (config.pins if config else None) or (), lambda snapshot: pin_name(snapshot.name))
+def wanted_pins(snapshots: Sequence[Snapshot], config: VolumeConfig, *, in_use: Collection[str]) -> tuple[Pin, ...]:
+    """Return the pins that there should be, by name; `config` is the present configuration.
+
+    A Snapshot with an image of its own gets no pin, but keeps the one that it has while its name is `in_use`.
+    """
+    present = config.pins or ()
+    needed = {pin.name for pin in present}.intersection(map(pin_name, in_use))
+    holding = (each for each in snapshots if not each.released and (not each.image or pin_name(each.name) in needed))
+    return _find_pins(holding, present, lambda snapshot: pin_name(snapshot.name))
 
 
 def backup_pin_name(snapshot: Snapshot) -> str:

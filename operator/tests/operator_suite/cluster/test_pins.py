@@ -169,6 +169,7 @@ async def test_an_available_snapshot_keeps_what_it_needs(
     running: Stage, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     chance, log, unaware = random.Random(seed), Log(stage=running), Unaware(stage=running)
+    running.world.images_snapshots = False
     monkeypatch.setattr(FakeWorld, "push_volume", unaware.push_volume)
     for _ in range(200):
         event = chance.random()
@@ -217,6 +218,7 @@ async def test_a_position_that_the_log_has_passed_is_given_up_for_a_newer_one(ru
 
 
 async def test_an_image_that_was_under_way_shortens_the_log_of_a_snapshot(running: Stage) -> None:
+    running.world.images_snapshots = False
     log = Log(stage=running)
     for _ in range(3):
         log.commit()

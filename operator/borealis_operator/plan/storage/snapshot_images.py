@@ -1,0 +1,149 @@
+"""Replace the pin of a Snapshot by a page image of its own, so that it retains no log (decision 137).
+
+The configuration asks the materializer for one image at a time, and then lends that image to the Snapshot. Once the
+storage nodes confirm the loan, `status.image` names the image, and that ends the pin.
+
+Invariant: a Snapshot has its pin until every storage node has the image with its blobs, and knows that it is lent.
+"""
+
+from collections.abc import Iterator
+
+from borealis_engine.contract.names import IMAGE_POINT
+from borealis_engine.contract.status import SNAPSHOT_IMAGING, StorageStatus
+from borealis_engine.contract.versions import Level
+from borealis_engine.contract.volume import LentImage, Lsn, Pin, VolumeConfig
+
+from borealis_operator.api.backtrack import Backtrack
+from borealis_operator.api.engine import is_later
+from borealis_operator.api.snapshot import Snapshot, pinned_position
+from borealis_operator.plan.actions import Patch
+from borealis_operator.plan.compatibility import find_common_level, find_older
+from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.pins import backup_pin_name, pin_name
+
+
+def choose_snapshot_due(facts: Facts, config: VolumeConfig) -> Pin | None:
+    """Return the request for the materializer; None if no image is due. It outlasts pods that fall silent."""
+    if find_common_level(facts.pods, before=config.level) < Level.SAFEGUARDS:
+        return None
+    waiting = _list_waiting(facts, config)
+    if config.snapshot_due in waiting:
+        return config.snapshot_due
+    if not all(pod.answers for pod in facts.storage_pods):
+        return None
+    oldest = min(waiting, key=lambda pin: pin.lsn, default=None)
+    return oldest if oldest and (_retains_log(facts, oldest) or _awaits_upgrade(facts)) else None
+
+
+def find_awaited_snapshot(facts: Facts) -> str:
+    """Return the name of the Snapshot whose image is being made; empty if there is none, or if that fails."""
+    due = choose_snapshot_due(facts, facts.volume.config) if facts.volume else None
+    makers = (status for pod in facts.materializer_pods if (status := pod.instance_status))
+    if due is None or not any(maker.ready and SNAPSHOT_IMAGING not in maker.faults for maker in makers):
+        return ""
+    return next(each.name for each in facts.snapshots if backup_pin_name(each) == due.name)
+
+
+def _list_waiting(facts: Facts, config: VolumeConfig) -> list[Pin]:
+    """Return a request for each Snapshot that has no image, and that the materializer's version can restore.
+
+    The pin of a Snapshot that is on its way into the backup keeps the log for the backup too.
+    """
+    spec = facts.cluster.spec
+    lent = {loan.clone for loan in snapshot_loans(facts, config)}
+    return [
+        Pin(name=backup_pin_name(each), lsn=lsn)
+        for each in facts.snapshots
+        if _rests_on_log(each)
+        and each.uid not in lent
+        and each.status.get("engineVersion", spec.engine_version) == spec.engine_version
+        and not (spec.backup and each.awaits_backup)
+        and (lsn := pinned_position(each)) is not None
+    ]
+
+
+def _rests_on_log(snapshot: Snapshot) -> bool:
+    return snapshot.restorable and not (snapshot.image or snapshot.released or snapshot.deleting)
+
+
+def _retains_log(facts: Facts, pin: Pin) -> bool:
+    """Return whether the volume has a later image. Until then, it needs the Snapshot's log anyway."""
+    statuses = (status for pod in facts.member_pods if (status := pod.storage_status))
+    return any(image.complete and image.end_lsn > pin.lsn for status in statuses for image in status.images)
+
+
+def _awaits_upgrade(facts: Facts) -> bool:
+    return is_later(facts.cluster.spec.asked_version, facts.cluster.spec.engine_version)
+
+
+def snapshot_loans(facts: Facts, config: VolumeConfig) -> set[LentImage]:
+    """Return the loans of the Snapshots' images. An unconfirmed loan ends if no storage node has its image.
+
+    Restored disks may know a loan that is later than the restored objects.
+    """
+    reports = _read_reports(facts, config)
+    lost = {image for image in config.lent if reports and all(image in each.loans_missing for each in reports)}
+    lent = {loan.clone: loan.image for loan in config.loans if loan.image not in lost}
+    on_disks = {loan.lsn: loan.image for each in facts.remembered.values() for loan in each.loans if loan.lsn}
+    loans = set[LentImage]()
+    for each in facts.snapshots:
+        position = pinned_position(each) if each.rebuilds == config.rebuilds else None
+        lsn = position or Lsn(0)
+        if image := each.image or lent.get(each.uid) or on_disks.get(lsn) or _find_made(facts, config, each):
+            loans.add(LentImage(clone=each.uid, image=image, lsn=lsn))
+    return loans
+
+
+def _find_made(facts: Facts, config: VolumeConfig, snapshot: Snapshot) -> str:
+    """Return the materializer's answer to the present request, if that is for this Snapshot; else an empty string."""
+    name = backup_pin_name(snapshot)
+    if config.snapshot_due is None or config.snapshot_due.name != name:
+        return ""
+    makers = (status for pod in facts.materializer_pods if (status := pod.instance_status))
+    return next((maker.snapshot_images[name] for maker in makers if name in maker.snapshot_images), "")
+
+
+def _read_reports(facts: Facts, config: VolumeConfig) -> list[StorageStatus]:
+    """Return the statuses of the nodes that keep pages; none unless all have compared their blobs with `config`."""
+    told = {pod.name: status for pod in facts.storage_pods if (status := pod.storage_status)}
+    heard = (told[node.name] for node in config.page_keepers if node.name in told)
+    current = [each for each in heard if each.pages_revision == config.revision and each.protocol >= Level.SAFEGUARDS]
+    return current if len(current) == len(config.page_keepers) else []
+
+
+def own_image_steps(facts: Facts) -> Iterator[Patch]:
+    """Write into each Snapshot the image whose loan the storage nodes have confirmed."""
+    if facts.volume is None or find_older(facts.pods, Level.SAFEGUARDS):
+        return
+    reports = _read_reports(facts, facts.volume.config)
+    if not reports or any(each.pages_missing for each in reports):
+        return
+    missing = {image for each in reports for image in each.loans_missing}
+    confirmed = {loan.clone: loan.image for loan in facts.volume.config.loans if loan.image not in missing}
+    for snapshot in facts.snapshots:
+        if snapshot.uid in confirmed and _rests_on_log(snapshot):
+            yield write_own_image(snapshot, confirmed[snapshot.uid])
+
+
+def write_own_image(snapshot: Snapshot, image: str) -> Patch:
+    """Return the write by which a Snapshot gives up its log."""
+    status = {"image": image, "logStart": None, "logBytes": None}
+    body = {"metadata": {"resourceVersion": snapshot.version}, "status": status}
+    return Patch(kind="Snapshot", name=snapshot.name, body=body, status=True, optional=True)
+
+
+def find_snapshots_in_use(facts: Facts) -> set[str]:
+    """Return the names of the Snapshots that are being restored. Such a restore may have begun with the log."""
+    cloned = {clone.snapshot for clone in facts.clones if not clone.begun}
+    return cloned | {str(each.target.get("snapshot", "")) for each in facts.open_backtracks}
+
+
+def locate_backtrack(facts: Facts, backtrack: Backtrack) -> str:
+    """Return the point of a Backtrack that has begun, for an agent: the image of its Snapshot, if that has no pin."""
+    point = str(backtrack.status.get("point"))
+    pins = {pin.name for pin in (facts.volume.config.pins if facts.volume else None) or ()}
+    for each in facts.snapshots:
+        is_target = each.name == backtrack.target.get("snapshot") and each.status.get("lsn") == point
+        if is_target and each.image and pin_name(each.name) not in pins:
+            return IMAGE_POINT + each.image
+    return point
