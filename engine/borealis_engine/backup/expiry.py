@@ -75,7 +75,7 @@ async def _remove(contents: Contents, old: Sequence[str], blobs: Mapping[str, fl
         below = min((image.log_start for name, image in contents.images.items() if name not in old), default=ENDLESS)
         await contents.delete_marks(below)  # first: a mark beyond the log's end is a sign of damage
         await contents.log.trim(below, lambda span: _is_held(span, held))
-        await contents.delete_histories()
+    await contents.delete_histories()
 
 
 async def _list_times(contents: Contents, folder: str) -> dict[str, float]:

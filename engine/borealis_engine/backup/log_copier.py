@@ -7,9 +7,10 @@ from contextlib import aclosing
 from typing import Final
 
 from borealis_engine.backup.store.contents import Contents, Mark
+from borealis_engine.client.errors import LogGone
 from borealis_engine.client.log.record_stream import RecordStream
-from borealis_engine.contract.volume import Lsn
-from borealis_engine.core.history import epoch_of, find_stranded_end
+from borealis_engine.contract.volume import Lsn, format_lsn
+from borealis_engine.core.history import epoch_of, find_cut, find_stranded_end
 from borealis_engine.core.messages import History
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.proto.backup import LogSpan, render_log
@@ -98,7 +99,9 @@ class LogCopier:
             self._stored_at = self._complete_at
 
     async def _copy(self, data: bytes) -> None:
-        """Write a part of the log, after the history of its epoch."""
+        """Write a part of the log, after the history of its epoch. Raise LogGone if that is no longer known."""
+        if self.end < find_cut(self._records.history):
+            raise LogGone(f"the volume's history no longer has the epoch at {format_lsn(self.end)}")
         if epoch_of(self._records.history) not in self._contents.epochs:
             await self._contents.put_history(self._records.history)
         self._copied_at = time.time()

@@ -2,11 +2,12 @@
 
 A byte of the log is addressed by (epoch, LSN). An epoch has one leader, which never writes two different bytes at one
 LSN. So two logs agree up to the common point of their histories, and no byte is ever compared.
+
+A history has gaps where old epochs were cut out (`history_cut`). What it says of the remaining ones is still exact.
 """
 
 from bisect import bisect_right
 from collections.abc import Iterator
-from itertools import pairwise
 from operator import attrgetter
 from typing import Final
 
@@ -45,14 +46,41 @@ def common_point(mine: History, flush: Lsn, theirs: History) -> Lsn | None:
 
     One log has the history `mine` and ends at `flush`. The other one has the history `theirs`, whose last epoch may
     have any length. None means that the logs begin with different images, or that one of them is empty.
+
+    Logs with a common entry agree below it, so the newest common entry decides. If the logs part within a gap, the
+    result is too low, and lies below the retention floor as the true one does.
     """
     if not mine or not theirs or mine[0] != theirs[0]:
         return None
-    last = 0
-    while last + 1 < min(len(mine), len(theirs)) and mine[last + 1] == theirs[last + 1]:
-        last += 1
-    ends = [history[last + 1].start for history in (mine, theirs) if last + 1 < len(history)]
-    return min([flush, *ends])
+    own = len(mine) - 1
+    other = len(theirs) - 1
+    while mine[own] != theirs[other]:
+        if not other or (own and mine[own].epoch >= theirs[other].epoch):
+            own -= 1
+        else:
+            other -= 1
+    return min(end for end in (flush, find_end(mine, own), find_end(theirs, other)) if end is not None)
+
+
+def find_end(history: History, index: int) -> Lsn | None:
+    """Return where the epoch at `index` ends, or None if it may have any length."""
+    if history[index].gap_from:
+        return history[index].gap_from
+    return history[index + 1].start if index + 1 < len(history) else None
+
+
+def after_last_gap(history: History) -> History:
+    """Return the newest entries, as far back as no epoch is missing between them."""
+    for index in range(len(history) - 1, 0, -1):
+        if history[index - 1].gap_from:
+            return history[index:]
+    return history
+
+
+def find_cut(history: History) -> Lsn:
+    """Return where the last gap ends, or 0 without one. The volume's retention floor lies above it."""
+    newest = after_last_gap(history)
+    return newest[0].start if len(newest) < len(history) else Lsn(0)
 
 
 def epoch_of(history: History) -> Epoch:
@@ -67,9 +95,10 @@ def timeline_of(history: History) -> Epoch:
 
 def includes(history: History, epoch: Epoch, end: Lsn) -> bool:
     """Return whether a log with this history has the point (epoch, end): `epoch` wrote up to there, or began there."""
-    for entry, following in pairwise((*history, None)):
-        if entry is not None and entry.epoch == epoch:
-            return entry.start <= end and (following is None or end <= following.start)
+    for index in reversed(range(len(history))):
+        if history[index].epoch == epoch:
+            limit = find_end(history, index)
+            return history[index].start <= end and (limit is None or end <= limit)
     return False
 
 

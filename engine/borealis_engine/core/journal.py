@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeAlias, assert_never
 
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.errors import SafetyViolated
-from borealis_engine.core.history import common_point, epoch_of, held
+from borealis_engine.core.history import common_point, epoch_of, find_cut, held
 from borealis_engine.core.messages import History
 
 NOBODY: Final = Epoch(0)
@@ -144,7 +144,10 @@ def apply(state: DurableState, record: Record) -> DurableState:
                 raise SafetyViolated(f"a floor of {floor} under log from {state.start} to {state.flush}")
             return state._replace(floor=floor)
         case Entered(history=history, end=end, anew=anew):
-            return _enter(state, history, end, anew=anew)
+            entered = _enter(state, history, end, anew=anew)
+            if entered.start < find_cut(history):
+                raise SafetyViolated(f"log from {entered.start} on under a history that is cut at {find_cut(history)}")
+            return entered
     assert_never(record)
 
 

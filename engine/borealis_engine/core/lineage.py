@@ -12,7 +12,7 @@ from typing import Final
 
 from borealis_engine.contract.regions import Tip
 from borealis_engine.contract.volume import Epoch, Lsn, VolumeConfig, format_lsn
-from borealis_engine.core.history import backtracks
+from borealis_engine.core.history import after_last_gap, backtracks
 from borealis_engine.core.messages import EpochStart, History
 
 _START: Final = attrgetter("start")
@@ -84,9 +84,11 @@ class Parted:
 
 
 def find_owner(history: History, end: Lsn) -> EpochStart | None:
-    """Return the entry of the last byte below `end`; None if the history begins later."""
+    """Return the entry of the last byte below `end`; None if the history begins later, or has a gap there."""
     index = bisect_left(history, end, key=_START)
-    return history[index - 1] if index else None
+    if not index or 0 < history[index - 1].gap_from < end:
+        return None
+    return history[index - 1]
 
 
 def find_tip(history: History, end: Lsn) -> Tip:
@@ -98,6 +100,15 @@ def find_tip(history: History, end: Lsn) -> Tip:
 def is_same_origin(one: EpochStart, other: EpochStart) -> bool:
     """Return whether two entries, of any volumes, hold bytes that one writer's leadership has written."""
     return Tip(timeline=one.timeline, salt=one.salt).matches(Tip(timeline=other.timeline, salt=other.salt))
+
+
+def export_history(history: History) -> History:
+    """Return the history as other regions get it: without the names of keys, and without gaps.
+
+    It looks like that of a volume which began at the cut, so gateways of all releases read it.
+    """
+    first, *later = (replace(entry, key_id="") for entry in after_last_gap(history))
+    return (replace(first, backtrack=None), *later)
 
 
 def find_next(source: History, lsn: Lsn) -> Copy:
@@ -114,7 +125,7 @@ def plan_relay(own: History, end: Lsn, source: History, *, imaged: Lsn) -> Copy 
     """
     tip = find_tip(source, end)
     if not tip.matches(find_tip(own, end)):
-        what = "another history" if tip.end else "begun anew with a later image, so nothing shows what it has"
+        what = "another history" if tip.end else "only a later history, so nothing shows what it had"
         return Parted(reason=f"the primary has {what} up to {format_lsn(end)}", diverged=True)
     reach = max(end, imaged)
     if any(entry.start >= reach for entry in backtracks(source)):

@@ -49,6 +49,8 @@ class EpochStart:
     `salt` tells the epoch from those of the same number in other volumes. An epoch with a `key_id` is encrypted, under
     a key that comes from that data key and the salt. In a plain volume the salt may be empty, which means unknown:
     storage nodes that speak only version 6 of the protocol drop it. So entries compare equal whatever their salts.
+
+    With `gap_from`, the epoch ends there, and the epochs from there to the next entry were cut out (decision 132).
     """
 
     epoch: Epoch
@@ -58,6 +60,7 @@ class EpochStart:
     timeline: Epoch = _NO_EPOCH  # of the SQL engine, in which the log goes on; by default `epoch`, as for a writer
     salt: str = field(default="", compare=False)  # SALT_BYTES random bytes, in hex
     key_id: str = ""  # in hex
+    gap_from: Lsn = field(default=_NO_LSN, compare=False)  # 0 if the next entry is that of the next epoch
 
     def __post_init__(self) -> None:
         if not self.timeline:

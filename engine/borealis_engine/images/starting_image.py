@@ -23,6 +23,7 @@ class InitialImage:
         self.system_identifier, self.major = description.system_identifier, description.major
         self.engine, self.alignment = description.engine, description.alignment
         self.log_start, self.end = description.log_start, description.log_end
+        self.redo = description.log_start
 
 
 class LaterImage:
@@ -49,6 +50,7 @@ class LaterImage:
         self.system_identifier, self.major = point.system_identifier, point.major
         self.engine, self.alignment = point.engine, point.alignment
         self.log_start, self.end = point.log_start, point.end
+        self.redo = point.redo
 
 
 StartingImage: TypeAlias = InitialImage | LaterImage

@@ -182,6 +182,8 @@ def as_json(report: Report) -> dict[str, object]:
 
 def _entry_json(entry: EpochStart) -> dict[str, object]:
     place = {"epoch": entry.epoch, "start": format_lsn(entry.start), "image": entry.image}
+    if entry.gap_from:
+        place["gapFrom"] = format_lsn(entry.gap_from)
     return {**place, "timeline": entry.timeline, "salt": entry.salt or None, "keyId": entry.key_id or None}
 
 
@@ -246,7 +248,8 @@ def as_text(report: Report) -> Iterator[str]:
         image = f", image {entry.image}" if entry.image else ""
         image += f", backtrack {entry.backtrack.name}" if entry.backtrack else ""
         image += f", timeline {entry.timeline}" if entry.timeline != entry.epoch else ""
-        reached = "" if entry in state.held else ", not reached by the log"
+        image += f", to {format_lsn(entry.gap_from)}; the next epochs were cut out" if entry.gap_from else ""
+        reached = "" if entry.start <= state.flush else ", not reached by the log"
         yield f"{title:11} epoch {entry.epoch} from {format_lsn(entry.start)}{image}{reached}"
     yield f"log         {_held(report)}{', older log was given up' if state.floor else ''}"
     if state.history and (key_id := state.history[-1].key_id):

@@ -33,9 +33,9 @@ _CATALOG_VERSION_AT: Final = 12
 
 
 def complete(
-    data: Path, *, history: History, durable: Lsn, configuration: PostgresConfiguration, binaries: Binaries
+    data: Path, *, history: History, start: Lsn, durable: Lsn, configuration: PostgresConfiguration, binaries: Binaries
 ) -> None:
-    """Make the files of an image in `data` a standby that follows the newest timeline at or below `durable`."""
+    """Make the files of an image in `data` a standby that replays from `start` to the newest timeline at `durable`."""
     data.chmod(0o700)
     (data / STANDBY_SIGNAL).touch()
     (data / "postgresql.auto.conf").touch()  # each process would log at each reload that it is missing
@@ -43,7 +43,7 @@ def complete(
     write_access(data, configuration.admission)
     refuse_base_backup(data, binaries.major)
     named = timelines.named_entries(history, durable)
-    write_histories(data, timelines.standby_files(named), account=None)
+    write_histories(data, timelines.standby_files(named, start), account=None)
 
 
 def configure(data: Path, configuration: PostgresConfiguration, *, account: Account | None) -> None:
@@ -85,6 +85,13 @@ def write_histories(data: Path, files: Iterable[tuple[str, bytes]], *, account: 
         if content or blank is None or not _linked(blank, target):
             put_file(target, content, account)
             blank = blank if content else target
+
+
+def delete_histories(data: Path, below: Epoch) -> None:
+    """Delete the history files of old timelines. PostgreSQL never does."""
+    for file in (data / WAL_DIRECTORY).glob("*.history"):
+        if int(file.stem, 16) < below:
+            file.unlink(missing_ok=True)
 
 
 def _linked(source: Path, target: Path) -> bool:

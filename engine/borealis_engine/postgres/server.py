@@ -96,6 +96,8 @@ class PostgresServer:
             sockets=str(setup.run), port=setup.place.port, major=binaries.major, may_be_slow=may_be_slow
         )
         self.feed = FeedServer(records, identifier=image.system_identifier, version=binaries.version)
+        self.feed.on_cut = partial(directory.delete_histories, data)
+        self._redo = image.redo
         first = PostgresConfiguration(place=setup.place).with_choices(configuration)
         self.file = ConfigurationFile(first, data, setup.account, self.sql_address)
         self.slots = Slots(self.sql_address, lambda: self.file.current)
@@ -173,6 +175,7 @@ class PostgresServer:
         directory.complete(
             self._data,
             history=records.history,
+            start=self._redo,
             durable=records.durable,
             configuration=self.file.current,
             binaries=self._binaries,

@@ -13,12 +13,13 @@ from typing import Any, Final, TypeAlias
 from borealis_engine.contract.versions import LOG_VERSIONS
 from borealis_engine.core import messages as m
 from borealis_engine.proto.errors import ProtocolError
-from borealis_engine.proto.history import drop_salts, needs_version_7, read_history, write_history
+from borealis_engine.proto.history import drop_salts, needs_version_7, needs_version_8, read_history, write_history
 from borealis_engine.proto.text import read_text, write_text
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 SALTED: Final = 7  # the version of the protocol that adds salts, timelines and keys to histories
 SPILLING: Final = 8  # the version that adds private blobs
+CUT: Final = 8  # the version that adds gaps to histories
 _COUNT: Final = struct.Struct(">I")
 _RANGE: Final = struct.Struct(">QI")  # offset and size
 _POSITION_HEAD: Final = struct.Struct(">QQQQ?")
@@ -101,6 +102,8 @@ def _read_names(body: memoryview, at: int) -> tuple[tuple[str, ...], int]:
 
 
 def _write_ranges(ranges: tuple[tuple[int, int], ...]) -> bytes:
+    if len(ranges) > m.MAX_RANGES:
+        raise ValueError(f"{len(ranges)} ranges exceed the limit of {m.MAX_RANGES}")
     return _COUNT.pack(len(ranges)) + b"".join(_RANGE.pack(*each) for each in ranges)
 
 
@@ -208,6 +211,8 @@ def fit_version(message: m.Message, agreed: int) -> tuple[m.Message, int]:
             message = replace(message, position=replace(position, history=history))
         case _:
             return message, since
+    if needs_version_8(history):
+        return message, CUT
     return message, SALTED if needs_version_7(history) else since
 
 

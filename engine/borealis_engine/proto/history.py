@@ -3,6 +3,7 @@
 Version 6 of the protocol, and the releases that speak no other, know neither salts, timelines nor keys. A history may
 lose its salts on the way through them. Invariant: a history that is encrypted, or that has a timeline of its own, has
 only forms that they refuse (`suits_version_6`). Without its salts, encrypted log could never be read again.
+Likewise, a history with gaps has only forms that the releases before version 8 refuse.
 """
 
 import struct
@@ -11,7 +12,7 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any, Final
 
-from borealis_engine.contract.formats import parse_value, render_value
+from borealis_engine.contract.formats import REQUIRED, parse_value, render_value
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.messages import BacktrackMark, EpochStart, History
 from borealis_engine.proto.errors import ProtocolError
@@ -23,19 +24,26 @@ _COUNT: Final = struct.Struct(">I")
 _ENTRY: Final = struct.Struct(">QQ")  # epoch and start
 _SALTED_ENTRY: Final = struct.Struct(">QQQ?16s?8s")  # then timeline; salt and id of the key, each after "there is one"
 _MARK: Final = struct.Struct(">Id")  # index of the entry, and time of its backtrack
+_GAP: Final = struct.Struct(">IQ")  # index of the entry, and its `gap_from`
 # Flags in the count of a history. A release that does not know one refuses the history rather than drop something.
 _MARKED: Final = 1 << 31  # marks of backtracks follow the entries
 _SALTED: Final = 1 << 30  # the entries have the form of version 7
+_CUT: Final = 1 << 29  # gaps follow the marks
 
 
 def suits_version_6(history: History) -> bool:
     """Return whether the history means the same to a release that knows neither salts, timelines nor keys."""
-    return not any(entry.key_id or entry.timeline != entry.epoch for entry in history)
+    return not any(entry.key_id or entry.timeline != entry.epoch or entry.gap_from for entry in history)
 
 
 def needs_version_7(history: History) -> bool:
     """Return whether `write_history` needs version 7 of the protocol for this history."""
     return any(entry.salt for entry in history) or not suits_version_6(history)
+
+
+def needs_version_8(history: History) -> bool:
+    """Return whether the history has gaps."""
+    return any(entry.gap_from for entry in history)
 
 
 def drop_salts(history: History) -> History:
@@ -54,23 +62,27 @@ def write_history(history: History) -> bytes:
         for index, entry in enumerate(history)
         if entry.backtrack is not None
     ]
-    count = _COUNT.pack(len(history) | (_MARKED if marks else 0) | (_SALTED if salted else 0))
+    gaps = [_GAP.pack(index, entry.gap_from) for index, entry in enumerate(history) if entry.gap_from]
+    count = _COUNT.pack(len(history) | (_MARKED if marks else 0) | (_SALTED if salted else 0) | (_CUT if gaps else 0))
     head = write_text(history[0].image if history else "") + count
-    return b"".join([head, *entries, *([_COUNT.pack(len(marks)), *marks] if marks else ())])
+    tables = [_COUNT.pack(len(rows)) + b"".join(rows) for rows in (marks, gaps) if rows]
+    return b"".join([head, *entries, *tables])
 
 
 def read_history(body: memoryview, at: int) -> tuple[History, int]:
     """Parse `write_history` at an offset. Return the history and the offset behind it."""
     image, at = read_text(body, at)
     (flagged,) = _COUNT.unpack_from(body, at)
-    count, salted, at = flagged & ~(_MARKED | _SALTED), bool(flagged & _SALTED), at + _COUNT.size
+    count, salted, at = flagged & ~(_MARKED | _SALTED | _CUT), bool(flagged & _SALTED), at + _COUNT.size
     if count > MAX_HISTORY:
         raise ProtocolError(f"a history of {count} leaderships")
     end = at + count * (_SALTED_ENTRY if salted else _ENTRY).size
     if end > len(body):
         raise ProtocolError("a history runs beyond its frame")
     history = _parse_entries(bytes(body[at:end]), image, salted=salted)
-    return _read_marks(history, body, end) if flagged & _MARKED else (history, end)
+    if flagged & _MARKED:
+        history, end = _read_marks(history, body, end)
+    return _read_gaps(history, body, end) if flagged & _CUT else (history, end)
 
 
 def render_stored_history(history: History, name: str, render: Callable[[History], object]) -> dict[str, Any]:
@@ -79,7 +91,7 @@ def render_stored_history(history: History, name: str, render: Callable[[History
     Earlier releases read the field `name`, which `render` fills. A history that does not suit them lacks that field.
     """
     if not suits_version_6(history):
-        return {"entries": [render_value(entry) for entry in history]}
+        return {"entries": [_render_entry(entry) for entry in history]}
     salts = [entry.salt for entry in history]
     return {name: render(history), **({"salts": salts} if any(salts) else {})}
 
@@ -92,6 +104,22 @@ def parse_stored_history(raw: Mapping[str, Any], name: str, parse: Callable[[Any
     if "salts" not in raw:
         return history
     return tuple(replace(entry, salt=salt) for entry, salt in zip(history, raw["salts"], strict=True))
+
+
+def _render_entry(entry: EpochStart) -> dict[str, Any]:
+    """Return the object of an entry. `render_value` would copy each field."""
+    raw: dict[str, Any] = {
+        "epoch": entry.epoch,
+        "start": entry.start,
+        "image": entry.image,
+        "backtrack": entry.backtrack and render_value(entry.backtrack),
+        "timeline": entry.timeline,
+        "salt": entry.salt,
+        "key_id": entry.key_id,
+    }
+    if entry.gap_from:
+        raw |= {"gap_from": entry.gap_from, REQUIRED: ["gap_from"]}
+    return raw
 
 
 def _write_salted(entry: EpochStart) -> bytes:
@@ -128,4 +156,17 @@ def _read_marks(history: History, body: memoryview, at: int) -> tuple[History, i
         if not 0 < index < len(entries):
             raise ProtocolError("a backtrack of no epoch")
         entries[index] = replace(entries[index], backtrack=BacktrackMark(name=name, at=time))
+    return tuple(entries), at
+
+
+def _read_gaps(history: History, body: memoryview, at: int) -> tuple[History, int]:
+    entries = list(history)
+    (count,) = _COUNT.unpack_from(body, at)
+    at += _COUNT.size
+    for _ in range(count):
+        index, start = _GAP.unpack_from(body, at)
+        at += _GAP.size
+        if index >= len(entries):
+            raise ProtocolError("a gap behind no epoch")
+        entries[index] = replace(entries[index], gap_from=start)
     return tuple(entries), at

@@ -8,7 +8,6 @@ import asyncio
 import time
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
-from dataclasses import replace
 from typing import Final
 
 from borealis_engine.client.errors import FeedBroken, LogGone
@@ -16,7 +15,7 @@ from borealis_engine.client.log.committed_end import find_committed_end
 from borealis_engine.client.log.log_format import LogFormat
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Lsn, format_lsn
-from borealis_engine.core.lineage import find_tip
+from borealis_engine.core.lineage import export_history, find_tip
 from borealis_engine.core.messages import History
 from borealis_engine.proto.history import write_history
 from borealis_engine.regions.frames import HEARTBEAT_S, FrameKind, GatewayFrame
@@ -55,7 +54,7 @@ class OutgoingLog:
             while not reading.done():
                 if told is not records.history and told != records.history:
                     told = records.history
-                    body = write_history(tuple(replace(entry, key_id="") for entry in told))
+                    body = write_history(export_history(told))
                     yield GatewayFrame(FrameKind.HISTORY, 0, records.durable, body)
                     continue  # it may have changed again meanwhile
                 told = records.history

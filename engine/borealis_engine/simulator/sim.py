@@ -48,7 +48,7 @@ def _many(seeds: range, regions: int | None, jobs: int) -> int:
         print(f"{failed.plan}: {failed.failure}", file=sys.stderr)  # noqa: T201
     if failures:
         _show(shrink(failures[0]))
-    shown = " ".join(f"{name}={getattr(totals, name)}" for name in (*SHOWN, *SHOWN_GLOBAL))
+    shown = " ".join(f"{name}={getattr(totals, name)}" for name in (*SHOWN, "cuts", *SHOWN_GLOBAL))
     print(  # noqa: T201
         f"sim: {len(plans)} schedules, {several} with several regions, in {spent:.0f} s: {shown} "
         f"fed_bytes={totals.fed_bytes} committed={totals.committed} failures={len(failures)}"

@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from borealis_engine.contract.regions import GlobalConfig
+from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import Generation, Member, MemberId, VolumeConfig
 from borealis_engine.simulator.actors.agent import SimulatedAgent
 from borealis_engine.simulator.actors.keeper import SimulatedKeeper
@@ -39,6 +40,7 @@ class Totals:
     fed_bytes: int = 0
     replaced: int = 0
     dropped: int = 0  # how often a disk has dropped log or an image
+    cuts: int = 0  # elections that have cut epochs out of the history
     committed: int = 0  # schedules that acknowledged anything before the faults ended
     steps: int = 0
     switchovers: int = 0  # mandates that were handed over before the faults ended
@@ -97,6 +99,7 @@ def count_totals(scene: Scene) -> Totals:
         fed_bytes=oracle.fed,
         replaced=oracle.replaced,
         dropped=oracle.retention.dropped,
+        cuts=oracle.history.cuts,
     )
 
 
@@ -106,7 +109,7 @@ def make_volume(
     """Return the actors of one volume, on a network of their own. In a region their names begin with its name."""
     network, at = Network(world), f"{regions.region}-" if regions else ""
     setting = Setting(
-        config=replace(_config(at, 1 if plan.development else 6), regions=regions),
+        config=replace(_config(at, 1 if plan.development else 6), regions=regions, level=max(Level)),
         lease=LEASE,
         world=world,
         network=network,

@@ -10,6 +10,7 @@ import pytest
 from borealis_engine.backup import log_copier
 from borealis_engine.backup.log_copier import LogCopier
 from borealis_engine.backup.store.contents import Contents
+from borealis_engine.client.errors import LogGone
 from borealis_engine.client.log.cutter import RecordPiece
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -163,3 +164,12 @@ async def test_a_clock_that_is_ahead_promises_nothing(copying: Copying, monkeypa
         for _ in range(2):  # by a part of the log, and by a mark
             assert real() - DEADLINE_S < await copying.find_completion() <= real()
             await copying.reaches_now()
+
+
+async def test_no_log_is_stored_whose_epoch_the_volume_has_cut_out_meanwhile(copying: Copying) -> None:
+    copying.commit(3 * SIZE)
+    copying.feed.history = (EpochStart(epoch=1, start=0, gap_from=SIZE), EpochStart(epoch=99, start=2 * SIZE))
+    copier = LogCopier(copying.contents, copying.feed, Lsn(SIZE), replayed=lambda: copying.replayed)
+    with pytest.raises(LogGone, match="no longer has the epoch"):
+        await asyncio.wait_for(copier.run(lambda _: None), DEADLINE_S)
+    assert copying.contents.end == SIZE

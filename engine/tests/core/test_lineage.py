@@ -83,7 +83,7 @@ def test_a_prefix_goes_on_with_the_bytes_of_its_source(case: str) -> None:
 PARTINGS: dict[str, tuple[History, int, History, int, str, bool]] = {  # as above, then reason and whether it diverged
     "one byte more of an entry": (OWN, 301, SOURCE, 0, "another history up to 0/12D", True),
     "a timeline of the same number": ((*OWN, entry(5, 300, "mine")), 350, SOURCE, 0, "another history", True),
-    "a source that begins later": (OWN, 260, (entry(1, 260, "a", 2), B), 0, "begun anew", True),
+    "a source that begins later": (OWN, 260, (entry(1, 260, "a", 2), B), 0, "only a later history", True),
     "a backtrack ahead": (AT_B, 350, (*SOURCE, BACK, LATER), 0, "backtracked", False),
     "a backtrack at its end": (AT_B, 400, (*SOURCE, BACK, LATER), 0, "backtracked", False),
     "a backtrack at the image's end": (AT_B, 350, (*SOURCE, BACK, LATER), 400, "backtracked", False),

@@ -78,6 +78,11 @@ CAUGHT_BY = {  # after a change that gives seeds another meaning, `make mutants`
     "a plan by a configuration without the latest pins": Plan(seed=0, script="unknown pin"),
     "a pin in force before members know it": Plan(seed=0, script="late pin"),
     "a feed that goes on over dropped log": Plan(seed=0, script="late readers"),
+    "a history cut above the floor": Plan(seed=0, script="member from before the cut"),
+    "a cut that forgets the last backtrack": Plan(seed=49),
+    "logs that part where one history has a gap": Plan(seed=0, script="member from before the cut"),
+    "log kept without its epochs": Plan(seed=0, script="log from before the cut"),
+    "a member from before the cut turned away": Plan(seed=0, script="member from before the cut"),
     "one key for all epochs of a volume": Plan(seed=2, script="longer log"),
     "a backtrack under the key of before": Plan(seed=2),
     "a key by the epoch's number": Plan(seed=2, script="clone"),
@@ -115,7 +120,7 @@ def test_some_schedules_keep_the_rules(first: int) -> None:
     outcomes = [attempt(Plan(seed=seed)) for seed in range(first, first + 15)]
     assert [o for o in outcomes if o.failure] == []
     totals = sum((o.totals for o in outcomes), Totals())
-    assert all(getattr(totals, name) > 0 for name in (*sim.SHOWN, "fed_bytes"))
+    assert all(getattr(totals, name) > 0 for name in (*sim.SHOWN, "cuts", "fed_bytes"))
     assert totals.committed > 12
 
 

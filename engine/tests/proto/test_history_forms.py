@@ -4,6 +4,7 @@ import json
 from dataclasses import astuple, replace
 
 import pytest
+from borealis_engine.contract.formats import FormatTooNew, find_unknown
 from borealis_engine.core import messages as m
 from borealis_engine.core.history import common_point
 from borealis_engine.core.journal import DurableState
@@ -20,6 +21,7 @@ BARE = (
 SALTED = (BARE[0], replace(BARE[1], salt="00" * 16), replace(BARE[2], salt="5a" * 16))
 ENCRYPTED = tuple(replace(entry, salt=f"{entry.epoch:032x}", key_id="00" * 8) for entry in BARE)
 RELAYED = (*BARE[:2], replace(BARE[2], timeline=2))
+CUT = (BARE[0], replace(BARE[1], gap_from=12), BARE[2])
 HISTORIES = {"bare": BARE, "salted": SALTED, "encrypted": ENCRYPTED, "relayed": RELAYED}
 STORES = {  # render, parse, and the field that earlier releases read
     "journal": (
@@ -84,3 +86,19 @@ def test_earlier_releases_find_only_the_histories_that_they_can_keep(store):
     found = {name: json.loads(render(history)).get(field) for name, history in HISTORIES.items()}
     assert found == {"bare": found["bare"], "salted": found["bare"], "encrypted": None, "relayed": None}
     assert not {"salt", "timeline", "key_id"} & set(map(str, found["bare"][1]))
+
+
+def test_gaps_need_version_8():
+    sent = send(CUT, agreed=7)
+    assert {frame[4] for frame in sent} == {8}
+    assert [astuple(each.message) for each in Decoder().receive_data(b"".join(sent))] == [*map(astuple, messages(CUT))]
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_a_stored_gap_is_kept_or_refused(store):
+    render, parse, field = STORES[store]
+    assert [*map(astuple, parse(render(CUT)))] == [*map(astuple, CUT)]
+    raw = json.loads(render(CUT))
+    assert field not in raw
+    with pytest.raises(FormatTooNew, match="gap_from"):
+        find_unknown(raw["entries"][1], known=raw["entries"][0])

@@ -17,7 +17,8 @@ from borealis_engine.backup.store.object_store import ObjectStore
 from borealis_engine.backup.store.stored_log import TAIL, StoredLog
 from borealis_engine.contract.formats import parse_value
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.core.history import STRANDED, backtracks, branch_start, epoch_of
+from borealis_engine.core.history import STRANDED, backtracks, branch_start, epoch_of, find_cut
+from borealis_engine.core.history_cut import cut_history, join_histories
 from borealis_engine.core.messages import History
 from borealis_engine.proto.backup import (
     BLOBS,
@@ -123,7 +124,6 @@ class Contents:
 
     async def read(self) -> None:
         """Read the listings, and the description of each image that is not known yet."""
-        old = frozenset(self.epochs)
         images, _ = await asyncio.gather(self._list(IMAGES), self.log.read())
         new = [name for name in images if name not in self.images]
         slots = asyncio.Semaphore(READS)
@@ -136,10 +136,7 @@ class Contents:
         images.sort(key=lambda name: (found[name].log_start, found[name].end))  # names are ordered by `log_start` alone
         self.images = {name: found[name] for name in images}
         self._find_earliest()
-        epochs = await self._list(HISTORIES)  # last: a history is written before its log
-        self.epochs = {_parse_epoch(self.folder + name) for name in epochs} | (self.epochs - old)
-        if max(self.epochs, default=0) > epoch_of(self._history):
-            self._history = max(await self.history(), self._history, key=epoch_of)
+        await self._read_histories()  # last: a history is written before its log
         self._last = max(self.log.stretches, default=NOTHING)
         self._find_earliest()
 
@@ -155,7 +152,12 @@ class Contents:
         return set(await self._list(BLOBS))
 
     async def put_history(self, history: History) -> None:
-        """Write the epochs of the log."""
+        """Write the volume's epochs, and the older ones whose log is in the store."""
+        if cut := find_cut(history):
+            await self._read_histories()  # another maker may have added epochs
+            stored = [(each.start, each.end) for each in self.log.stretches]
+            floor = min(cut, stored[-1][0]) if stored else Lsn(0)  # and log behind what is known here
+            history = cut_history(join_histories(self._history, history), floor, stored)
         await self.store.put(f"{self.folder}{history_name(epoch_of(history))}", render_history(history))
         self.epochs.add(epoch_of(history))
         self._history = max(history, self._history, key=epoch_of)
@@ -173,7 +175,7 @@ class Contents:
             self._find_earliest()
 
     async def delete_histories(self) -> None:
-        """Remove all histories but the newest one, which contains the others."""
+        """Remove all histories but the newest one, which has the epochs of all log in the store."""
         epochs = self.epochs - {max(self.epochs, default=0)}
         await self.store.delete([self.folder + history_name(epoch) for epoch in epochs])
         self.epochs -= epochs
@@ -234,6 +236,8 @@ class Contents:
         """Return the newest history of epochs."""
         if not self.epochs:
             raise ObjectMissing(f"{self.store.url} has nothing in {self.folder}{HISTORIES}/")
+        if max(self.epochs) == epoch_of(self._history):
+            return self._history
         return await _read_object(self.store, self.folder + history_name(max(self.epochs)), parse_history)
 
     async def require_volume(self, history: History) -> None:
@@ -293,6 +297,14 @@ class Contents:
             return 0.0
         except (TypeError, ValueError) as error:
             raise ObjectMalformed(f"{name} is damaged: {error}") from error
+
+    async def _read_histories(self) -> None:
+        """List the histories, and read the newest one unless it is known."""
+        old = frozenset(self.epochs)
+        names = await self._list(HISTORIES)
+        self.epochs = {_parse_epoch(self.folder + name) for name in names} | (self.epochs - old)
+        if max(self.epochs, default=0) > epoch_of(self._history):
+            self._history = max(await self.history(), self._history, key=epoch_of)
 
     async def _list(self, folder: str) -> list[str]:
         listed = await self.store.list(f"{self.folder}{folder}")

@@ -8,6 +8,7 @@ to an identity, so each object needs a new `owner`, also after a restart.
 from dataclasses import replace
 from typing import Final
 
+from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig
 from borealis_engine.core import effects as fx
 from borealis_engine.core import messages as m
@@ -15,6 +16,7 @@ from borealis_engine.core.cipher import EpochCipher, NoCipher
 from borealis_engine.core.config_gossip import ConfigGossip, config_of, is_newer, notice
 from borealis_engine.core.errors import Misuse
 from borealis_engine.core.history import extend
+from borealis_engine.core.history_cut import SPARED, Spared, cut_history
 from borealis_engine.core.journal import NOBODY, NOWHERE
 from borealis_engine.core.leading import leader_fastpath
 from borealis_engine.core.leading.campaign import EAGER_S, Campaign, CampaignStage
@@ -50,6 +52,7 @@ class Proposer(ProposerState):
         cipher: EpochCipher | None = None,
         eager: bool = False,
         office: Office = WRITER,
+        spared: Spared = SPARED,
     ) -> None:
         """Begin the campaign. `scan` finds the last record end in a piece of log; `window` bounds the memory, in bytes.
 
@@ -60,6 +63,7 @@ class Proposer(ProposerState):
         self.config, self._backtrack, self._salt, self._cipher = config, backtrack, salt, cipher or NoCipher()
         self._owner, self._lease, self._scan, self._limit = owner, lease, scan, window
         self._peers = {member.id: Peer(id=member.id) for member in config.everyone}
+        self._spared = spared
         self._effects = []
         emit = self._effects.append
         self._campaign = Campaign(
@@ -319,7 +323,10 @@ class Proposer(ProposerState):
         elif recovery.end is not None:
             self._recovery = None
             end: LogEnd = recovery.end
-            leader.open_log(self._extend(recovery.history, end.end), end.padding, None, now)
+            history = self._extend(recovery.history, end.end)
+            if self.config.level >= Level.SAFEGUARDS:
+                history = cut_history(history, leader.retention.floor, spared=self._spared)
+            leader.open_log(history, end.padding, None, now)
 
     def _extend(self, history: m.History, start: Lsn) -> m.History:
         """Return `history` with the entry of this leadership."""

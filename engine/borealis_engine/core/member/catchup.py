@@ -11,7 +11,7 @@ from typing import Final
 from borealis_engine.contract.volume import Lsn, MemberId
 from borealis_engine.core import effects as fx
 from borealis_engine.core import messages as m
-from borealis_engine.core.journal import NOWHERE, Entered, Logged
+from borealis_engine.core.journal import NOWHERE, Committed, Entered, Logged, Trimmed
 from borealis_engine.core.member.catchup_plan import Complete, WantImage, WantImageLog, WantLog, next_step
 from borealis_engine.core.member.pipeline import Pipeline
 from borealis_engine.core.member.watermark import Watermark
@@ -127,8 +127,11 @@ class CatchUp:
             match step:
                 case Entered():
                     self._enter(step)
-                case Logged():
+                case Logged() | Trimmed():
                     self._pipe.add(step)
+                case Committed():
+                    self._pipe.add(step)
+                    self._pipe.then(lambda: self._mark.recall(self._pipe.held))
                 case WantImage():
                     self._ask_image(begin)
                 case WantImageLog(start=start, upto=upto):

@@ -3,7 +3,7 @@
 `next_step` decides from plain values what is missing. The node does that and asks again. The order is: fetch image 0;
 truncate the log and enter the epoch, in one record; add the log that came with the image; pull older log from a donor;
 add padding; pull log of the epoch itself. If the log ends below the retention floor, it begins anew there instead:
-images replace what is missing, and lie on other nodes.
+images replace what is missing, and lie on other nodes. Log of epochs that the new history has cut out is dropped first.
 """
 
 from dataclasses import dataclass
@@ -11,8 +11,8 @@ from typing import TypeAlias
 
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.effects import ImageExtent
-from borealis_engine.core.history import common_point
-from borealis_engine.core.journal import NOWHERE, DurableState, Entered, Logged
+from borealis_engine.core.history import common_point, epoch_of, find_cut, held
+from borealis_engine.core.journal import NOWHERE, Committed, DurableState, Entered, Logged, Trimmed
 from borealis_engine.core.messages import BeginEpoch, Position
 
 
@@ -42,7 +42,7 @@ class Complete:
     """Nothing is missing: the node may answer."""
 
 
-Step: TypeAlias = Entered | Logged | WantImage | WantImageLog | WantLog | Complete
+Step: TypeAlias = Committed | Trimmed | Entered | Logged | WantImage | WantImageLog | WantLog | Complete
 
 
 def claim(state: DurableState, *, known: tuple[Epoch, Lsn], image_here: bool) -> Position:
@@ -65,6 +65,8 @@ def objection(begin: BeginEpoch, state: DurableState, durable: Lsn) -> str:
     """Return why a node that knows a D of `durable` must not enter the epoch of `begin`; empty if it may."""
     if len(begin.history) < 2 or begin.history[-1].epoch != begin.epoch:
         return "a history that does not end with its own leadership"
+    if (cut := find_cut(begin.history)) and begin.floor <= cut:
+        return "a history that is not cut below the retention floor"
     if durable and state.history[:1] != begin.history[:1]:
         return f"epoch {begin.epoch} has another image and would void log that was acknowledged here up to {durable}"
     return ""
@@ -82,8 +84,18 @@ def next_step(begin: BeginEpoch, state: DurableState, extent: ImageExtent | None
     if begin.floor > max(first, common or NOWHERE):
         return Entered(history=begin.history, end=begin.floor, anew=True)
     if state.history != begin.history:
+        if (cut := find_cut(begin.history)) and state.start <= cut:
+            return _follow_floor(begin, state)
         return Entered(history=begin.history, end=first if common is None else common)
     return _next_log(begin, state.flush, extent)
+
+
+def _follow_floor(begin: BeginEpoch, state: DurableState) -> Committed | Trimmed:
+    """Return the next step that drops the log below the floor. As for a log that begins anew, D is at least there."""
+    epoch = epoch_of(held(begin.history, Lsn(begin.floor - 1)))
+    if (state.committed_epoch, state.committed) < (epoch, begin.floor):
+        return Committed(epoch=epoch, lsn=begin.floor)
+    return Trimmed(floor=begin.floor)
 
 
 def _next_log(begin: BeginEpoch, flush: Lsn, extent: ImageExtent) -> Step:

@@ -60,6 +60,8 @@ class Lease:
 
     def remember_promise(self, state: DurableState) -> None:
         """Remember the promise in `state`, which a new one is about to replace."""
+        # An epoch that has begun is never void, so no promise before it comes back into force
+        self._before = [promise for promise in self._before if promise.epoch >= state.epoch]
         self._before.append(ReplacedPromise(state.promised, state.owner, state.resigned, self.heard_at))
 
     def resign(self, resign: Resign, state: DurableState, *, joining: bool) -> Resigned | Withdrawn | None:

@@ -79,14 +79,15 @@ def render_history(named: tuple[EpochStart, ...], timeline: Epoch) -> bytes:
     )
 
 
-def standby_files(named: tuple[EpochStart, ...]) -> Iterator[tuple[str, bytes]]:
-    """Yield (name, content) of the history files of a new standby, from timeline 2 to the newest.
+def standby_files(named: tuple[EpochStart, ...], start: Lsn) -> Iterator[tuple[str, bytes]]:
+    """Yield (name, content) of the history files of a new standby whose WAL begins at `start`.
 
-    PostgreSQL searches for the first number without a file and reads only the file before it (findNewestTimeLine,
-    readTimeLineHistory in access/timeline.c). So only that file has content.
+    PostgreSQL searches from its checkpoint's timeline on for the first number without a file, and reads only the file
+    before it (findNewestTimeLine, readTimeLineHistory in access/timeline.c). So only that file has content.
     """
     last = newest(named)
-    yield from burnt_files(Epoch(1), last)
+    first = next((entry for entry in reversed(named) if entry.start <= start), named[0]).timeline
+    yield from burnt_files(Epoch(max(1, first - 1)), last)
     if last > 1:
         yield f"{last:08X}.history", render_history(named, last)
 
@@ -95,7 +96,6 @@ def burnt_files(timeline: Epoch, below: Epoch) -> Iterator[tuple[str, bytes]]:
     """Yield (name, content) of the empty history files between `timeline` and `below`.
 
     PostgreSQL searches from its own timeline on for the first number without a file. With these files it finds `below`.
-    The files up to `timeline` exist already.
     """
     for number in range(timeline + 1, below):
         yield f"{number:08X}.history", b""

@@ -7,7 +7,7 @@ native library sends them (`client.log.feed_lender`).
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import aclosing, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final, SupportsIndex, cast
@@ -15,7 +15,8 @@ from typing import Final, SupportsIndex, cast
 from borealis_engine.client.errors import FeedBroken
 from borealis_engine.client.log.cutter import RecordPiece
 from borealis_engine.client.log.record_stream import RecordStream
-from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
+from borealis_engine.core.history import after_last_gap, find_cut
 from borealis_engine.postgres.formats import timelines
 from borealis_engine.postgres.formats.pgwire import Feedback, StandbyStatus, WireError
 from borealis_engine.postgres.formats.walsender import (
@@ -43,6 +44,8 @@ class FeedServer:
         self.applied = Lsn(0)  # end of what PostgreSQL has replayed
         self.xmin = 0  # the oldest transaction that PostgreSQL's queries need, or 0
         self.timeline = Epoch(0)  # timeline that the receiver streams, or streamed last; 0 before the first one
+        # Gets the oldest timeline of a history that was cut, in a thread, whenever the receiver learns of a new one
+        self.on_cut: Callable[[Epoch], None] = lambda timeline: None
         self._tasks = set[asyncio.Task[None]]()  # one for each connection
 
     @property
@@ -113,7 +116,7 @@ class _FeedConnection:
                         case Identify():
                             await self._identify()
                         case AskHistory(timeline=timeline):
-                            self._sender.history(timeline, timelines.render_history(self._records.begun, timeline))
+                            await self._send_history(timeline)
                         case Start():
                             self._start(event)
                         case CopyEnded():
@@ -164,8 +167,18 @@ class _FeedConnection:
             await records.refresh()
         self._sender.identify(self._feed.identifier, timelines.newest(records.begun), records.durable)
 
+    async def _send_history(self, timeline: Epoch) -> None:
+        named = self._records.begun
+        if timeline == timelines.newest(named) and find_cut(named):
+            await asyncio.to_thread(self._feed.on_cut, after_last_gap(named)[0].timeline)
+        self._sender.history(timeline, timelines.render_history(named, timeline))
+
     def _start(self, asked: Start) -> None:
         named = self._records.begun
+        if asked.lsn < find_cut(named):
+            self._records.gone = f"the volume has removed the WAL at {format_lsn(asked.lsn)}, which this instance needs"
+            self._sender.refuse(self._records.gone)
+            return
         timeline = asked.timeline or timelines.newest(named)
         try:
             following = timelines.following(named, timeline)

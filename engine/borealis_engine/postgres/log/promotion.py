@@ -152,7 +152,7 @@ class PostgresPromotion:
         """Make PostgreSQL choose `epoch` as the number of its timeline, and pass the point of no return.
 
         It takes the first number without a history file (findNewestTimeLine, access/timeline.c). So all numbers between
-        its present timeline and the epoch get empty history files. Those below exist already.
+        its present timeline and the epoch get empty history files.
         """
         settled = next(entry.timeline for entry in reversed(self._feed.records.history) if entry.epoch < epoch)
         files = timelines.burnt_files(settled, epoch)

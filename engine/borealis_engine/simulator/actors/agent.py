@@ -11,6 +11,7 @@ from borealis_engine.contract.volume import Lsn, MemberId, VolumeConfig
 from borealis_engine.core import effects as fx
 from borealis_engine.core import messages as m
 from borealis_engine.core.drain import Drain
+from borealis_engine.core.history_cut import Spared
 from borealis_engine.core.leading.proposer import Proposer
 from borealis_engine.core.lineage import WRITER
 from borealis_engine.core.retention import Retention
@@ -87,6 +88,7 @@ class SimulatedAgent:
                 salt=keys.draw_salt(),
                 cipher=keys,
                 office=self.office,
+                spared=Spared(epochs=1, backtracks=1),
             )
             self._effects = Drain(self.proposer.effects, partial(_each, partial(self._do, self.proposer)))
             self._match_config()

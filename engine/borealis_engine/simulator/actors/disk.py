@@ -134,6 +134,7 @@ class SimulatedDisk:
         for record in records:
             before = self.state
             self.state = apply(before, record)
+            self.oracle.history.floor = max(self.oracle.history.floor, self.state.floor)
             if isinstance(record, Logged):
                 self.log += record.data
             elif isinstance(record, Entered):
@@ -156,4 +157,4 @@ class SimulatedDisk:
         del self.log[: floor - before.start]
         self._earlier.clear()  # the files are gone, so what a disk forgets is above them
         self.holes = [(max(low, floor), high) for low, high in self.holes if high > floor]
-        self.oracle.retention.trimmed(self.name, self)
+        self.oracle.retention.trimmed(self.name, self, is_cut=before.start <= self.oracle.history.cut)

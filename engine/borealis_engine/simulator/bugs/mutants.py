@@ -44,6 +44,7 @@ from borealis_engine.core.messages import (
 from borealis_engine.core.tail import LogEnd
 from borealis_engine.simulator.actors.operator import SimulatedOperator
 from borealis_engine.simulator.actors.storage import SimulatedNode
+from borealis_engine.simulator.bugs.cut_mutants import CUTS
 from borealis_engine.simulator.bugs.damage_mutants import DAMAGE
 from borealis_engine.simulator.bugs.key_mutants import KEYS
 from borealis_engine.simulator.bugs.mutant import Mutant
@@ -390,6 +391,7 @@ MUTANTS: Final = (
     ),
     *DAMAGE,
     *DROPPED,
+    *CUTS,
     *KEYS,
     Mutant(name="effects carried out in the middle of older ones", patches=((Drain, "run", _overtake),)),
     Mutant(name="the generation of an append ignored", patches=((Node, "receive", _append_of_any_generation),)),

@@ -11,6 +11,7 @@ from borealis_engine.core.history import backtracks
 from borealis_engine.core.journal import DurableState
 from borealis_engine.core.messages import History
 from borealis_engine.simulator.model import wal
+from borealis_engine.simulator.model.history_oracle import HistoryOracle
 from borealis_engine.simulator.model.key_oracle import KeyOracle
 from borealis_engine.simulator.model.retention_oracle import RetentionOracle
 from borealis_engine.simulator.model.violation import require
@@ -58,6 +59,7 @@ class Oracle:
         self.replaced = 0  # number of members replaced so far
         self.truth = bytearray()
         self.retention = RetentionOracle(self.truth, lambda: self.disks)
+        self.history = HistoryOracle()
         self.image = ""
         self.elections = 0
         self.truncations = 0
@@ -140,6 +142,7 @@ class Oracle:
             "four durable promises elect",
             epoch,
         )
+        self.history.began(history)
         self._begun[epoch] = config.generation
         self._histories[epoch] = history
         if len(history) == 2:  # the log of epoch 1 reaches the nodes inside image 0
@@ -161,6 +164,7 @@ class Oracle:
 
     def content(self, history: History, start: int, upto: int) -> bytes:
         """Return what the leaders of the epochs in `history` wrote in [start, upto)."""
+        history = self.history.complete(history)
         out = b""
         for i, entry in enumerate(history):
             end = history[i + 1].start if i + 1 < len(history) else upto
@@ -182,7 +186,7 @@ class Oracle:
         require(history[0].image == self.image, "a volume has one image", history[0].image, self.image)
         if epoch == max(self._histories):
             require(end >= self.end, "a new leadership starts above all that was acknowledged", end, self.end)
-            found = backtracks(history)
+            found = backtracks(self.history.complete(history))
             require(found[: len(self._backtracks)] == self._backtracks, "a backtrack that has happened stays", found)
             self._backtracks = found
         begun = tuple(self._histories[entry.epoch][-1] for entry in history[1:])

@@ -46,11 +46,14 @@ class RetentionOracle:
         holders = self._holders()
         self._counted |= {name for name, count in holders.items() if count >= self._quorum}
 
-    def trimmed(self, name: str, disk: KeepingDisk) -> None:
-        """Judge a disk that has dropped log. It must hold an image in place of it, and know a D that reaches there."""
+    def trimmed(self, name: str, disk: KeepingDisk, *, is_cut: bool) -> None:
+        """Judge a disk that has dropped log. It must know a D that reaches there.
+
+        It must also hold an image in place of the log, unless an epoch of that log `is_cut` out of the history.
+        """
         state, images = disk.state, disk.images_known
         replaced = any(SimulatedImage.parse(image).log_start >= state.floor for image in images if images[image])
-        require(replaced, "a complete image here replaces the log that is dropped", name, state.floor)
+        require(replaced or is_cut, "a complete image here replaces the log that is dropped", name, state.floor)
         require(state.committed >= state.floor, "no log above D is dropped", name, state.committed, state.floor)
         self.check("log was dropped", name, state.floor)
 

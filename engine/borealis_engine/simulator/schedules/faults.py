@@ -17,6 +17,7 @@ from borealis_engine.simulator.schedules.scene import Scene
 from borealis_engine.simulator.schedules.scripts import SCRIPTS
 
 SHARE: Final = 0.75  # the share of seeds that have a given class of faults
+TURN_S: Final = 0.25  # seconds between two changes of the writer in a schedule that ages
 
 
 class Faults:
@@ -74,9 +75,23 @@ def _draw(scene: Scene, mishaps: Mishaps, plan: Plan) -> list[tuple[float, Fault
         drawn += _draw_replacements(mishaps, Random(plan.seed), grows=plan.development)
     if plan.images:
         drawn += draw_image_faults(scene, Random(f"images {plan.seed}"), FAULTS_S)
+    if plan.ages:  # the other faults come once there are epochs to cut
+        drawn = [((FAULTS_S + when) / 2, fault) for when, fault in drawn[::2]] + _draw_turns(scene, mishaps)
     if plan.development:  # no other copy could repair damage
         return drawn
     return drawn + Rot(scene, dice, membership=membership).draw(dice, FAULTS_S)
+
+
+def _draw_turns(scene: Scene, can: Mishaps) -> list[tuple[float, Fault]]:
+    """Draw regular changes of the writer, and let one maker keep up with them."""
+
+    def change_writer() -> None:
+        can.hand_over()
+        scene.world.after(TURN_S / 10, can.rival)
+
+    scene.makers[0].freezes = (0.0,)
+    scene.makers[0].pause = 0.1
+    return [(turn * TURN_S, change_writer) for turn in range(2, int(FAULTS_S / TURN_S))]
 
 
 def _draw_replacements(can: Mishaps, random: Random, *, grows: bool) -> list[tuple[float, Fault]]:

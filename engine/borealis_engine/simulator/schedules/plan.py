@@ -32,6 +32,11 @@ class Plan:
         return not self.script and self.regions == 1 and self.seed % 10 in (2, 4, 5, 9)
 
     @property
+    def ages(self) -> bool:
+        """Whether writers change all the time, so that the history is cut: in three of eight schedules with images."""
+        return self.images and self.seed % 20 in (4, 9, 14)
+
+    @property
     def encrypted(self) -> bool:
         """Whether the volume is encrypted: in three of ten schedules, scripted ones too."""
         return self.seed % 10 in (2, 7, 9)

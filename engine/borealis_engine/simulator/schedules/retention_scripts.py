@@ -43,6 +43,37 @@ def _old_member(scene: Scene) -> None:
     world.at(2.8, scene.network.blocked.difference_update, apart)
 
 
+def _take_turns(scene: Scene, a: SimulatedAgent, b: SimulatedAgent) -> None:
+    """Let A and B lead in turn, while the floor passes their first epochs."""
+    for at, old, new in ((0.9, a, b), (1.8, b, a), (2.3, a, b), (2.8, b, a), (3.3, a, b)):
+        scene.world.at(at, old.resign)
+        scene.world.at(at + 0.05, new.promote)
+
+
+def _member_from_before_the_cut(scene: Scene) -> None:
+    """The last member crashes with log that only it has. It returns when its epoch has left the history."""
+    world = scene.world
+    a, b = _begin(scene)
+    others = {(a.name, node.name) for node in scene.nodes[:5]}
+    world.at(0.3, scene.network.blocked.update, others)
+    world.at(0.85, scene.nodes[5].crash)
+    world.at(1.0, scene.network.blocked.difference_update, others)
+    _take_turns(scene, a, b)
+    world.at(3.6, scene.nodes[5].start)
+
+
+def _log_from_before_the_cut(scene: Scene) -> None:
+    """The last member learns of no image. So it still has all its log when the history is cut."""
+    node = scene.nodes[5]
+
+    def late(link: Link, message: m.Message) -> float:
+        return 10 if isinstance(message, m.ImageList) and link.client is node.fetching else 0
+
+    _take_turns(scene, *_begin(scene))
+    cut(scene, scene.makers[0], [node])
+    scene.network.late = late
+
+
 def _slow_catch_up(scene: Scene) -> None:
     """The last member pulls what it lacks so slowly that the others drop it meanwhile."""
     world, (a, _) = scene.world, _begin(scene)
@@ -149,6 +180,8 @@ def _damaged_old_log(scene: Scene) -> None:
 
 RETENTION: Final[dict[str, Callable[[Scene], None]]] = {
     "old member": _old_member,
+    "member from before the cut": _member_from_before_the_cut,
+    "log from before the cut": _log_from_before_the_cut,
     "slow catch-up": _slow_catch_up,
     "new member": _new_member,
     "unknown pin": _unknown_pin,

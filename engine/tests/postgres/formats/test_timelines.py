@@ -33,14 +33,14 @@ def test_a_timeline_ends_where_the_next_begins_even_if_that_one_may_not_be_named
 
 
 def test_the_newest_history_file_has_the_ancestors_and_all_before_it_are_empty() -> None:
-    files = dict(timelines.standby_files(HISTORY))
+    files = dict(timelines.standby_files(HISTORY, 0x100))
     assert sorted(files) == [f"{n:08X}.history" for n in range(2, 8)]
     assert not any(files[f"{n:08X}.history"] for n in range(2, 7))
     assert files["00000007.history"].splitlines() == [b"1\t0/200\tepoch 1 ended", b"2\t0/1000\tepoch 2 ended"]
     assert timelines.parse_switchpoint(files["00000007.history"].decode()) == (2, 0x1000)
     assert timelines.render_history(HISTORY, Epoch(2)) == b"1\t0/200\tepoch 1 ended\n"
     assert timelines.render_history(HISTORY, Epoch(5)) == b""
-    assert dict(timelines.standby_files(HISTORY[:1])) == {}
+    assert dict(timelines.standby_files(HISTORY[:1], 0x100)) == {}
 
 
 def test_a_promotion_adds_the_numbers_that_were_burnt_since_and_no_others() -> None:
@@ -74,8 +74,8 @@ def test_after_10000_epochs_a_piece_of_log_costs_what_it_cost_after_one_and_a_st
     assert timelines.newest(timelines.named_entries(history, Lsn(10_001 * 1000))) == 10_000
     assert history.looks <= 8
     assert history.looks, "the double counts"
-    files = list(timelines.standby_files(history))
-    assert len(files) == 9_999
+    files = list(timelines.standby_files(history, 9_998 * 1000))
+    assert [name for name, _ in files] == [f"{number:08X}.history" for number in (9_998, 9_999, 10_000)]
     assert [name for name, content in files if content] == [f"{10_000:08X}.history"]
     assert history.looks <= 2 * 10_000 + 8
 

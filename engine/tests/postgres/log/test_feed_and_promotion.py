@@ -13,6 +13,7 @@ import pytest
 from borealis_engine.agent.replay.following import Following
 from borealis_engine.agent.replica import Replica
 from borealis_engine.contract.volume import Epoch, Lsn
+from borealis_engine.core.messages import EpochStart
 from borealis_engine.host.account import Account
 from borealis_engine.host.errors import AttachFailed
 from borealis_engine.postgres import directory
@@ -115,6 +116,22 @@ async def test_first_writer_then_failover_over_burnt_epochs_and_a_reader_that_fo
     await crown(d, volume, 9)
     await run(d, "insert into t values (1)")
     await eventually(lambda: seen(c, 1006), seconds=120)
+
+
+async def test_a_reader_whose_timeline_was_cut_out_learns_that_it_cannot_follow(
+    attach: Attach, volume: MemoryVolume
+) -> None:
+    writer, reader = attach(1), attach(2)
+    for each in (writer, reader):
+        await each.start(lambda _: None)
+    await crown(writer, volume, 2)
+    await run(writer, "create table t as select 1 i")
+    await eventually(lambda: seen(reader, 1), seconds=120)
+    await writer.stop()
+    first, second = volume.history
+    volume.history = (replace(first, gap_from=second.start), EpochStart(epoch=Epoch(9), start=Lsn(volume.end - 200)))
+    volume.interrupt()
+    assert "has removed the WAL" in await eventually(lambda: reader.records.gone, seconds=30)
 
 
 async def test_a_starting_postgresql_is_asked_for_no_session_that_it_would_refuse(attach: Attach) -> None:

@@ -79,7 +79,7 @@ async def test_a_pod_that_is_too_new_asks_for_a_later_operator(running: Stage) -
     await running.settle()
     assert compatible(running) == ("False", "OperatorOutdated")
     assert (
-        f"8 and 9 of the log protocol, and this release 6 and 7: {VICTIM};"
+        f"9 and 10 of the log protocol, and this release 6 and 7 and 8: {VICTIM};"
         in told(running)["PodsCompatible"]["message"]
     )
 
