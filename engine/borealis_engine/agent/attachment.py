@@ -9,7 +9,7 @@ import asyncio
 import logging
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final, TypeAlias
@@ -402,12 +402,18 @@ class Attachment:
     async def _find_last_commit(self, following: Following, history: History, durable: Lsn) -> None:
         """Tell a new replica where the commits so far end. One node's D may be as old as the last heartbeat."""
         asked = NearestLogSource(self._members, zone=self._identity.zone)  # the feed must not shun nodes for this
+        finding = asyncio.create_task(find_committed_end(self._connections, asked, durable))
+        serving = asyncio.create_task(self.serving.wait())
         try:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(LAST_COMMIT_S):
-                    history, durable = await find_committed_end(self._connections, asked, durable)
+            await asyncio.wait({finding}, timeout=LAST_COMMIT_S)
+            following.aim_at(epoch_of(history), durable, is_certain=False)
+            if not finding.done():
+                await asyncio.wait({finding, serving}, return_when=asyncio.FIRST_COMPLETED)
+            if finding.done():
+                history, durable = finding.result()
+                following.aim_at(epoch_of(history), durable, is_certain=True)
         finally:
-            following.last_commit = epoch_of(history), durable
+            await stop_tasks(finding, serving)
 
     async def _initial_image(self, digest: str) -> Image:
         made = self._created()

@@ -116,6 +116,7 @@ class Instance:
         self._borrower = Borrower(members, images, setup.data, on_change)
         self._first = FirstAttempts(open_origin, engine, setup, members, self.attachment, zone=identity.zone)
         self._libraries = Libraries(engine, setup.run)
+        self._state.admit_clients = self._libraries.admit_clients
         self.auto_pause: AutoPause | None = None  # set before `run` in a serverless cluster
         self._role: InstanceRole = Reading()
         self._wanted = asyncio.Event()  # a promotion is requested; cleared when it ends, and with the incarnation

@@ -23,7 +23,7 @@ class Libraries:
 
     def create_lease(self) -> Mapping[str, str]:
         """Create the lease's table for a new server, and return the environment variables that name it."""
-        self._lease = SharedLease(self._folder) if is_available() else None
+        self._lease = SharedLease(self._folder, is_starting=True) if is_available() else None
         return self._lease.environment if self._lease else {}
 
     def check_loaded(self) -> None:
@@ -36,6 +36,11 @@ class Libraries:
         self.missing = tuple(library.name for library, is_loaded in loaded.items() if not is_loaded)
         if self.missing:
             log.warning("running without %s: see condition TasksRunning", ", ".join(self.missing))
+
+    def admit_clients(self) -> None:
+        """Let clients connect to the present server. It refuses them until this call."""
+        if self._lease is not None:
+            self._lease.admit_clients()
 
     def share_lease(self, leadership: Leadership) -> bool:
         """Let the server answer while the leadership's lease lasts. Return False if it has not loaded its library."""

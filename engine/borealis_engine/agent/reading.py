@@ -18,6 +18,7 @@ from borealis_engine.sql_engine.engine import SqlEngine
 
 log = logging.getLogger(__name__)
 CATCH_UP_S: Final = 0.03  # seconds between two looks at a new replica, which is ready once it has caught up
+UNDECIDED: Final = "waits for the election of a writer, which decides whether the end of the log has commits"
 
 
 def start_replica_tasks(
@@ -56,9 +57,11 @@ async def serve_as_reader(attachment: Attachment, replica: Replica, wanted: asyn
                 if reason != state.message:
                     log.warning("%s", reason)
                     state.become(state.role, reason)
-            elif not state.fit and (state.role is Role.READER or following.caught_up):
-                kept = state.message if state.role is Role.READER and not stalled else ""  # why it was not promoted
-                state.become(Role.READER, kept, ready=True)
+            elif not state.fit and (attachment.serving.is_set() or following.may_serve(time.monotonic())):
+                was_not_promoted = state.role is Role.READER and not stalled and state.message != UNDECIDED
+                state.become(Role.READER, state.message if was_not_promoted else "", ready=True)
+            elif following.caught_up and state.role is not Role.READER:
+                state.become(Role.READER, UNDECIDED)
             await attachment.pause(
                 wanted,
                 seconds=OBSERVE_S if following.caught_up else CATCH_UP_S,

@@ -25,6 +25,7 @@ class RoleState:
         self.served = False  # this incarnation was of use, so the next one begins without a delay
         self.draining = False  # SIGTERM has come; never reset
         self.paused = False  # the agent holds new connections until its server can serve them
+        self.admit_clients: Callable[[], None] = lambda: None  # called before the status says that the instance is fit
         self._on_change, self._on_ready = on_change, on_ready
         self._progress, self._told_at = ProgressText(0.0), 0.0  # of the present step, and when the status last had it
 
@@ -45,6 +46,7 @@ class RoleState:
         self.role, self.fit, self.message = role, ready, message
         if ready:
             self.served = True
+            self.admit_clients()
             self._on_ready()
         self._on_change()
 

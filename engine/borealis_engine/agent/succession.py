@@ -1,6 +1,6 @@
 """Makes a reader campaign by itself when the writer is gone and no operator asks: the shell of `core.leading.elector`.
 
-Invariant: only a ready reader with the writer's rows stands, and only while the operator's last word allows it. That
+Invariant: only a current reader with the writer's rows stands, and only while the operator's last word allows it. That
 word outlives the container, except in a global database: another region may have taken over meanwhile.
 """
 
@@ -13,6 +13,7 @@ from typing import Final
 from borealis_engine.agent.attachment import WRITER_MIB, Attachment
 from borealis_engine.agent.failures import EpochWatch, OwnFailures
 from borealis_engine.agent.kept_settings import keep_value, read_kept_value
+from borealis_engine.agent.reading import UNDECIDED
 from borealis_engine.client.connections import Connections
 from borealis_engine.client.log.committed_end import NOBODY, ask_pre_vote
 from borealis_engine.client.members import Members
@@ -115,7 +116,8 @@ class Succession:
     def _is_eligible(self) -> bool:
         state, replica, progress = self._attachment.state, self._attachment.replica, self._attachment.following.progress
         sound = replica is not None and not (replica.records.gone or progress.error or progress.differing)
-        return self.turn.allowed and state.role is Role.READER and state.ready and not state.paused and sound
+        is_current = state.ready or (state.message == UNDECIDED and not state.draining)
+        return self.turn.allowed and state.role is Role.READER and is_current and not state.paused and sound
 
     def _ask(self, wanted: Iterable[MemberId], question: PreVote = NOBODY) -> None:
         if not (due := set(wanted) - self._asking.keys()):

@@ -3,12 +3,13 @@
 
 #include <time.h>
 
-#define MAGIC "borealis-lease-1" /* the layout of the table: change it with shared_lease.py */
+#define MAGIC "borealis-lease-2" /* the layout of the table: change it with shared_lease.py */
 
 static struct {
   char magic[16];
   uint64_t users; /* processes that have loaded the library, not by fork */
   int64_t until;  /* nanoseconds of CLOCK_MONOTONIC; 0 for an instance that needs no lease */
+  uint64_t is_starting;
 } *lease;
 
 __attribute__((constructor)) static void map_lease(void) {
@@ -21,3 +22,5 @@ int lease_passed(void) {
   struct timespec now;
   return until && !clock_gettime(CLOCK_MONOTONIC, &now) && now.tv_sec * 1000000000LL + now.tv_nsec >= until;
 }
+
+int is_starting(void) { return lease && __atomic_load_n(&lease->is_starting, __ATOMIC_ACQUIRE); }

@@ -13,6 +13,7 @@ from borealis_engine.sql_engine.values import ReplayProgress
 
 SILENCE_S: Final = 5.0  # seconds without a message from any storage node, after which the lag is unknown
 REST_S: Final = 0.9  # seconds after which a server that has replayed all log is asked again, at the next look
+ELECTION_S: Final = 15.0  # seconds for which a new reader waits for an election to decide where the commits end
 UNKNOWN: Final = ReplayProgress(receive=Lsn(0), replay=Lsn(0), epoch=Epoch(0), connected=False)
 
 
@@ -26,6 +27,8 @@ class Following:
         self.proven = Lsn(0)  # every commit below it was replayed, or is in the image, and no difference was known then
         # (epoch, D) above all commits from before the replica's start; None while the storage nodes are asked for it
         self.last_commit: tuple[Epoch, Lsn] | None = Epoch(0), Lsn(0)
+        self._is_certain = True  # False: `last_commit` is one node's D, and log above it may have commits
+        self._caught_up_at: float | None = None
         self._begun: tuple[Epoch, Lsn] | None = None  # (epoch, D) at `begin`
         self._lag = Lag()
         self._watch: Watch | None = None
@@ -36,6 +39,18 @@ class Following:
     def caught_up(self) -> bool:
         """Return whether the replica has replayed `last_commit`, and the D that it knew at `begin`."""
         return self._watch is not None and self._watch.caught_up
+
+    def aim_at(self, epoch: Epoch, durable: Lsn, *, is_certain: bool) -> None:
+        """Set `last_commit`. The replica has caught up only once it has replayed that."""
+        self.last_commit = epoch, durable
+        self._is_certain = is_certain
+        self._watch = None
+
+    def may_serve(self, now: float) -> bool:
+        """Return whether a new replica has all commits, or all that can be known on a volume that elects no writer."""
+        if not self.caught_up or self._caught_up_at is None:
+            return False
+        return self._is_certain or now - self._caught_up_at >= ELECTION_S
 
     def begin(self, records: RecordStream) -> None:
         """Remember the present D as the position to reach."""
@@ -60,6 +75,8 @@ class Following:
             self._watch = Watch(durable, epoch)
         if self._watch is not None:
             self._watch.observe(sight(records, progress), now=now)
+        if self.caught_up and self._caught_up_at is None:
+            self._caught_up_at = now
         follows = self.caught_up and progress.connected and progress.epoch == timeline_of(records.begun)
         is_done = follows and not progress.error and progress.replay >= max(records.whole, records.durable)
         self._replayed = (_find_end(records), now) if is_done else None

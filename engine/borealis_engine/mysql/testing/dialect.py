@@ -24,7 +24,7 @@ class MysqlCancelledError(MySQLError):
 
 
 _BY_CODE: Final = {
-    **dict.fromkeys((0, 1053, 2003, 2006, 2013), MysqlConnectionError),
+    **dict.fromkeys((0, 1053, 2003, 2006, 2013, 3032), MysqlConnectionError),
     1290: MysqlReadOnlyError,
     1317: MysqlCancelledError,
 }

@@ -2,7 +2,7 @@
 
 A file includes only lower layers, of which the last two are those of the other library:
 
-    answers | slots | sequences | page_checksums > wal_cache > layout_proof | slot_table
+    answers | logins | slots | sequences | page_checksums > wal_cache > layout_proof | slot_table
     > internals > agent_request | lease > preload
 """
 
