@@ -1485,6 +1485,12 @@ spec:
                       type: string
                       maxLength: 20
                       x-kubernetes-validations: *size
+                    backPressure:
+                      description: >-
+                        Whether the writer slows down the sessions that write most while the materializer is far behind.
+                        Defaults to true. With false, a sustained load can make the volume retain much transaction log, and
+                        instances start slowly. A change takes effect without a restart.
+                      type: boolean
                     replayTarget:
                       description: >-
                         Target duration of replay when an instance starts, such as 5s or 1m. A shorter target makes page images

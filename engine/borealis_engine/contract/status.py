@@ -281,6 +281,8 @@ class InstanceStatus(JsonValue):
     fetch_error: str = ""  # a file or source whose pages cannot be had, and why; empty if there is none
     image_lsn: int = 0  # where the newest image begins that this writer or materializer knows to be complete
     disk_needed: int = 0  # bytes, if its disk does not hold what this materializer needs for one image
+    next_image: int = 0  # bytes that this materializer expects to upload for the next image, for one copy
+    throttled: bool | None = None  # sessions have lately paused for the materializer; None: no writer that can do so
     retained: str = ""  # what holds the log back, as the writer sees it, such as a Snapshot; empty if nothing does
     replay_error: str = ""  # why replay has stopped at a transaction, which is never skipped; empty if it has not
     stranded: bool = False  # `replay_error` lies in the log, so every other replica stops there too

@@ -161,6 +161,7 @@ class VolumeConfig:
     spill_limit: int = SPILL_LIMIT  # bytes of spilled pages of one instance, above which its files cannot grow
     level: int = 0  # the `versions.Level` that all pods have: nobody writes a format that needs a higher one
     snapshot_due: Pin | None = None  # the Snapshot of which the materializer is to make an image
+    back_pressure: bool = True  # the writer slows down while the materializer is far behind
     # Fields of a later release (contract.formats) as JSON text, by the place of their object. So a member or a pin
     # keeps them for as long as it exists, although the operator builds its value anew.
     unknown: str = field(default="", repr=False)

@@ -41,6 +41,10 @@ class WrittenPages:
         """Return whether a file has marks, and the table has not overflowed."""
         return not self.full and _key(inode, 0) >> 12 in self._inodes
 
+    def count(self) -> int:
+        """Return how many pages have marks, also those of deleted files and of the log."""
+        return sum(pages.bit_count() for key, pages in self._marks.items() if key & _WHOLE != _WHOLE)
+
     def differs(self, other: "WrittenPages", inodes: Iterable[int]) -> bool:
         """Return whether any of some files has other marks in `other`."""
         changed = {key >> 12 for key, _ in self._marks.items() ^ other._marks.items()}

@@ -2,11 +2,11 @@
 
 It wraps calls of libc, and knows no file name and no structure of any server. A file includes only lower layers:
 
-    calls|resident_pages|handover > missing_pages|disk_space|write_notes|lease|agent_request > shared_map
+    calls|resident_pages|handover > missing_pages|disk_space|write_notes|lease|pressure|agent_request > shared_map
     > missing_map|page_question > preload
 
 An SQL engine that has rules of its own preloads a second library in front of this one, which may use `lease`,
-`agent_request` and `preload`. PostgreSQL's is in `postgres/preload`.
+`pressure`, `agent_request` and `preload`. PostgreSQL's is in `postgres/preload`.
 """
 
 from pathlib import Path

@@ -117,6 +117,7 @@ class StorageSpec:
     max_nodes: int  # of each zone, those for pages alone included
     page_copies: int  # 3 or 6; counts when the volume is made
     spill_limit: str = ""  # of each instance, a Kubernetes quantity; empty: the default
+    back_pressure: bool = True  # the writer slows down while the materializer is far behind
     replay_target_s: float  # for so long an instance that starts may replay log
     replacement_delay_s: float  # for so long the operator waits for a storage node that may come back
     resources: Resources  # of each storage node
@@ -391,6 +392,7 @@ def _storage(spec: Raw) -> StorageSpec:
         ),
         page_copies=copies,
         spill_limit=quantity(storage, "spillLimit", SPILL_LIMIT_FIELD, zero=False),
+        back_pressure=flag(storage, "backPressure", "spec.storage.backPressure", default=True),
         replay_target_s=duration(storage, "replayTarget", "spec.storage.replayTarget", default=DEFAULT_REPLAY),
         replacement_delay_s=duration(
             storage, "replacementDelay", "spec.storage.replacementDelay", default=DEFAULT_DELAY

@@ -2,7 +2,7 @@
 
 A file includes only lower layers, of which the last two are those of the other library:
 
-    calls | logins > checksums | gate | refusals | stubs > rules > lease > preload
+    calls | logins > checksums | gate | refusals | stubs > charges | rules > lease | pressure > preload
 """
 
 from pathlib import Path

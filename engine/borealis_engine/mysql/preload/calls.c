@@ -22,6 +22,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "charges.h"
 #include "gate.h"
 #include "lease.h"
 #include "refusals.h"
@@ -47,6 +48,7 @@ static ssize_t require_room(int fd, ssize_t done) {
 #define SEND(name, parameters, arguments) \
   ssize_t name parameters { \
     NEXT(name); \
+    throttle_answer(fd); \
     return is_forbidden(fd) ? -1 : require_room(fd, next arguments); \
   }
 
@@ -56,10 +58,12 @@ SEND(writev, (int fd, const struct iovec *data, int count), (fd, data, count))
 
 ssize_t write(int fd, const void *data, size_t size) {
   NEXT(write);
+  throttle_answer(fd);
   if (is_forbidden(fd)) return -1;
   ssize_t done = is_known_log(fd) ? INSIST(next(fd, data, size)) : next(fd, data, size);
   if (done < 0 && errno == ENOSPC && is_refused_log(fd)) done = INSIST(next(fd, data, size));
   if (done > 0) announce_write(fd, (size_t)done);
+  if (done > 0) throttle_write(fd, (size_t)done);
   return require_room(fd, done);
 }
 

@@ -17,6 +17,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "charges.h"
 #include "rules.h"
 
 #define EARLY (1ULL << 63)     /* in the number of a request that is no sync */
@@ -47,6 +48,7 @@ static void await_volume(int fd, uint64_t number) {
   if (line < 0) line = connect_agent(rules->gate);
   if (line < 0 || fstat(fd, &info)) end_server(NO_AGENT);
   struct request request = {number, (uint64_t)info.st_size};
+  charge_binlog(number & ~EARLY, request.size);
   do done = send(line, &request, sizeof request, MSG_NOSIGNAL);
   while (done < 0 && errno == EINTR);
   if (done != sizeof request) end_server(NO_AGENT);

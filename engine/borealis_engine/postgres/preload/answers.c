@@ -10,6 +10,8 @@
       lease has passed, each `send` to a client fails, and PostgreSQL ends the session.
    4. Logical decoding reads WAL that is flushed locally, which a failover may discard. Such a read waits for the volume.
    5. A subscription confirms to its publisher what is flushed locally. Each of its messages waits for the volume.
+   6. While the materializer is far behind, a session pauses for the log that it has produced: before it answers, and in a
+      large statement also before it writes a page. Checkpoints never pause, because page images need them.
 
    This library stands in front of the one for missing pages, so no process waits here while it has claimed pages. */
 #include "preload.h"
@@ -21,9 +23,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "hint_bits.h"
 #include "internals.h"
 #include "layout_proof.h"
 #include "lease.h"
+#include "pressure.h"
 
 /* Bytes. It must exceed a segment (SEGMENT_MIB of initdb.py; 16 MiB at most): the volume gets log once it is flushed,
    and only the end of a segment forces that. */
@@ -78,6 +82,27 @@ ssize_t writev(int fd, const struct iovec *data, int count) {
   return next(fd, data, count);
 }
 
+/* --- rule 6 */
+
+static void charge_new_log(void) {
+  static uint64_t charged;
+  uint64_t produced = produced_log();
+  charge_log(produced - charged);
+  charged = produced;
+}
+
+static void throttle_statement(void) {
+  charge_new_log();
+  if (owes_pause(IN_STATEMENT) && may_pause_transaction()) pause_for_log(IN_STATEMENT, is_interrupted);
+}
+
+static void throttle_answer(int fd) {
+  enum pause where = transaction_end() ? IN_TRANSACTION : AFTER_TRANSACTION;
+  charge_new_log();
+  if (owes_pause(where) && fd == client_socket() && !may_hold_lock() && !is_critical() && serves_user())
+    pause_for_log(where, is_interrupted);
+}
+
 /* --- rule 2 */
 
 /* Whenever the log has grown by a stride, hand it to the volume, and wait for the stride before it. A short transaction
@@ -114,6 +139,8 @@ static void await_log(const void *data, size_t size) {
 #define WRITE_AT(name, offset_type) \
   ssize_t name(int fd, const void *data, size_t size, offset_type offset) { \
     NEXT(name); \
+    if (is_volume_short() && adds_only_hints(fd, data, size, offset)) return (ssize_t)size; \
+    throttle_statement(); \
     pace_transaction(); \
     await_log(data, size); \
     return next(fd, data, size, offset); \
@@ -124,6 +151,7 @@ WRITE_AT(pwrite64, off64_t)
 /* PostgreSQL 16 extends files by this call. */
 ssize_t pwritev(int fd, const struct iovec *data, int count, off_t offset) {
   NEXT(pwritev);
+  throttle_statement();
   pace_transaction();
   return next(fd, data, count, offset);
 }
@@ -162,6 +190,7 @@ READ_AT(pread64, off64_t)
 ssize_t send(int fd, const void *data, size_t size, int flags) {
   NEXT(send);
   witness_answer(data, size, fd);
+  throttle_answer(fd);
   if ((lease_passed() && fd == client_socket() && serves_user()) || (is_subscriber() && !await_durable(UINT64_MAX))) {
     errno = EPIPE;
     return -1;

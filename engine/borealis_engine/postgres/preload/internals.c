@@ -57,11 +57,17 @@ const char *GetBackendTypeDesc(int type) __attribute__((weak));
 extern volatile sig_atomic_t ShutdownRequestPending __attribute__((weak));
 extern pid_t PostmasterPid __attribute__((weak));
 void ProcessProcSignalBarrier(void) __attribute__((weak));
+extern struct { /* the beginning of WalUsage (executor/instrument.h) */
+  int64_t records, page_images;
+  uint64_t bytes;
+} pgWalUsage __attribute__((weak));
 
 int process_id(void) { return &MyProcPid ? MyProcPid : 0; }
 int client_socket(void) { return &MyProcPort && MyProcPort ? MyProcPort[SOCKET_AT] : -1; }
 uint64_t transaction_end(void) { return &XactLastRecEnd ? XactLastRecEnd : 0; }
 uint64_t log_buffer_size(void) { return &XLOGbuffers ? (uint64_t)XLOGbuffers * PAGE : 0; }
+uint64_t produced_log(void) { return &pgWalUsage ? pgWalUsage.bytes : 0; }
+int is_critical(void) { return &CritSectionCount && CritSectionCount; }
 uint64_t segment_size(void) { return &wal_segment_size ? (uint64_t)wal_segment_size : 0; }
 int is_process(const char *type) { return GetBackendTypeDesc && !strcmp(GetBackendTypeDesc(MyBackendType), type); }
 

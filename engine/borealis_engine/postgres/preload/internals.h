@@ -23,6 +23,8 @@ int is_interrupted(void);  /* whether its statement is cancelled, or its session
 int is_decoding(void);     /* whether it holds a slot, and is connected to a database, as the log writer is not */
 int is_subscriber(void);   /* whether it is a worker of a subscription */
 uint64_t flushed_lsn(void); /* the end of the WAL that a primary has flushed locally */
+uint64_t produced_log(void); /* bytes, by this process since its start */
+int is_critical(void);       /* whether it is in a critical section, as for each write of log */
 uint64_t segment_size(void);
 int is_process(const char *type); /* by `backend_type` of pg_stat_activity */
 int is_shutting_down(void);       /* whether an auxiliary process is to exit; only in PostgreSQL */

@@ -206,6 +206,12 @@ class PageInventory:
             self._heard |= dict.fromkeys(spoken_of, self._clock())
             return self.blobs.has(blob)
 
+    def release(self, names: Collection[str]) -> None:
+        """End the grace of blobs and of unfinished images, which their maker has given up."""
+        with self._lock:
+            for name in names:
+                self._heard.pop(name, None)
+
     def drop_unnamed(self, blob: str) -> bool:
         """Drop a blob unless an image names it, or its maker may still publish it. Return whether it was dropped."""
         with self._lock:

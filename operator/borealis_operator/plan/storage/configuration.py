@@ -41,6 +41,7 @@ class VolumeSettings:
 
     replay_target_s: float = REPLAY_TARGET_S
     spill_limit: int = SPILL_LIMIT
+    back_pressure: bool = True
     level: int = 0
     pins: tuple[Pin, ...] = ()
     binlog_retention_s: float = 0.0
@@ -113,7 +114,13 @@ def _essence(config: VolumeConfig) -> VolumeConfig:
     bare = replace(config, revision=0, members=members, joining=joining, page_nodes=(), page_copies=PAGE_COPIES)
     bare = replace(bare, loans=(), origins=(), origin_backup=None, copy_on_write=False, key_ring=None, regions=None)
     bare = replace(
-        bare, binlog_retention=0.0, consumed_from=NOWHERE, snapshot_due=None, spill_limit=SPILL_LIMIT, level=0
+        bare,
+        binlog_retention=0.0,
+        consumed_from=NOWHERE,
+        snapshot_due=None,
+        spill_limit=SPILL_LIMIT,
+        back_pressure=True,
+        level=0,
     )
     return replace(bare, pins=None, backup_pins=None, earlier_pins=(), replay_target=REPLAY_TARGET_S, unknown="")
 
@@ -132,6 +139,7 @@ def advance_config(config: VolumeConfig, pods: Sequence[Pod], settings: VolumeSe
     book = replace(book, loans=settings.loans, origins=settings.origins, copy_on_write=settings.copy_on_write)
     book = replace(book, snapshot_due=settings.snapshot_due)
     book = replace(book, backup_pins=settings.backup_pins, earlier_pins=settings.earlier_pins)
+    book = replace(book, back_pressure=settings.back_pressure)
     book = replace(book, origin_backup=settings.origin_backup, spill_limit=settings.spill_limit, level=settings.level)
     book = replace(book, binlog_retention=settings.binlog_retention_s, consumed_from=settings.consumed_from)
     if not config.sealed:

@@ -85,6 +85,7 @@ FULL: dict[str, Any] = {
         "maxNodesPerZone": 4,
         "pageCopies": 6,
         "spillLimit": "500Gi",
+        "backPressure": False,
         "replayTarget": "30s",
         "replacementDelay": "90s",
         "resources": {"cpu": "1", "cpuLimit": 2, "memory": "1Gi"},
