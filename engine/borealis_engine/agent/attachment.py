@@ -385,7 +385,11 @@ class Attachment:
             self._source,
             history=history,
             durable=durable,
-            configuration=replace(configuration, binlog_retention=lambda: self._members.config.binlog_retention),
+            configuration=replace(
+                configuration,
+                binlog_retention=lambda: self._members.config.binlog_retention,
+                volume=self._members.config.backup_uid,
+            ),
             on_progress=partial(state.tell_progress, f"reading image {image.name[:12]}"),
         )
         replica.records.knows_more = partial(knows_more, self._connections)

@@ -51,6 +51,11 @@ class Keepers:
         leadership.tasks.spawn(writer.keep_checkpoints(members, lambda: self._retention.newest))
 
     @property
+    def alignment(self) -> int:
+        """The bytes of a segment, which is the unit in which log is dropped."""
+        return self._replica.image.alignment
+
+    @property
     def image_lsn(self) -> int:
         """Where the newest complete image begins; 0 if there is none, or it is not known yet."""
         return self._retention.newest.redo if self._retention.newest else 0
