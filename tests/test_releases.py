@@ -139,7 +139,7 @@ async def test_a_volume_goes_from_an_earlier_release_to_this_one_and_back(
     before, now, tree = LEVELS[release], names.PROTOCOL, extract(release)
     old_backup, new_backup = make_store(folder / "old"), make_store(folder / "new")
     nodes = StorageNodes(folder, cluster="shop")
-    nodes.config = replace(nodes.config, replay_target=0.2)
+    nodes.config = replace(nodes.config, replay_target=0.2, level=before)  # as with spec.storage.compatibleWith
     first, second, third = (Agent(nodes, folder, number) for number in range(3))
     makers = [Agent(nodes, folder, number, program="materializer") for number in (3, 4)]
     storage = [member.name for member in nodes.config.members]
@@ -201,6 +201,7 @@ async def test_a_volume_goes_from_an_earlier_release_to_this_one_and_back(
 @pytest.mark.parametrize("release", [V0_3])
 async def test_pages_are_spilled_to_upgraded_storage_nodes_only_and_a_rollback_opens_their_disks(folder, old) -> None:
     nodes, blob = StorageNodes(folder), os.urandom(1 << 20)
+    nodes.config = replace(nodes.config, level=LEVELS[V0_3])
     storage = [member.name for member in nodes.config.members]
     old.update(storage)
     async with nodes, WriterDriver(nodes) as writer:

@@ -61,7 +61,10 @@ class Handover:
     def start(self, spec: dict[str, object], *, encrypted: bool = True) -> None:
         (store := self.local.scratch / "store").mkdir()
         self._choose(self.first)
-        start_cluster(self.local, {**SMALL, "backup": {"url": store.as_uri()}, **spec}, encrypted=encrypted)
+        spec = {**SMALL, "backup": {"url": store.as_uri()}, **spec}
+        if not self.is_upgrade:
+            spec["storage"] = {**spec["storage"], "compatibleWith": "0.3.0"}
+        start_cluster(self.local, spec, encrypted=encrypted)
 
     def change_release(self) -> None:
         local = self.local

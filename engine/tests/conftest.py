@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from borealis_engine.host.account import choose_account
+from borealis_engine.images import manifest_writer
 from borealis_engine.postgres.binaries import Binaries
 from borealis_engine.postgres.initdb import make_image
 from borealis_engine.postgres.testing import place
@@ -17,12 +18,21 @@ from borealis_engine.store.testing import FakeDisk
 from borealis_engine.testing import make_certificates
 from borealis_engine.testing.control_pod import ControlPod, control_pod
 from borealis_engine.testing.in_process import CLUSTER, InProcessNode
+from borealis_engine.testing.synthetic_images import SyntheticImages
 
 
 @pytest.fixture(scope="session")
 def image(binaries: Binaries) -> Iterator[Image]:
     with place() as folder:
         yield make_image(binaries, folder / "scratch", choose_account())
+
+
+@pytest.fixture
+def synthetic(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> SyntheticImages:
+    """Return a maker of page images whose manifests have shards from a few blobs on."""
+    for name, value in {"MOST_INLINE": 4, "SHARD_NAMES": 24, "DEAD_SHARE": 4}.items():
+        monkeypatch.setattr(manifest_writer, name, value)
+    return SyntheticImages(tmp_path_factory.mktemp("spool"))
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ from typing import IO, Final, TypeVar
 
 from crc32c import crc32c
 
+from borealis_engine.backup.blob_finder import BlobFinder
 from borealis_engine.backup.store.contents import Contents
 from borealis_engine.backup.store.errors import ObjectMissing, StoreFailed
 from borealis_engine.backup.store.loans import LOANS, read_loan
@@ -53,7 +54,7 @@ class BorrowedBackup:
     def __init__(self, origin: OriginBackup, secret: Path | None) -> None:
         self._origin, self._secret = origin, secret
         self._store: ObjectStore | None = None
-        self._loans = dict[str, BackupImage]()  # by the names of their objects
+        self._loans = dict[str, BlobFinder]()  # by the names of their objects
         self._damaged_at = dict[ObjectInfo, float]()  # when a download had a wrong digest; monotonic clock
         self._looking = asyncio.Lock()
 
@@ -66,7 +67,7 @@ class BorrowedBackup:
         if not self._loans:
             folder = f"{self._origin.cluster}/*/{LOANS}/{self._origin.borrower}"
             raise BlobUnavailable(f"{self._origin.url} has no {folder}: put it back, or restore spec.source again")
-        return any(blob in image.blobs for image in self._loans.values())
+        return bool(await self._find_places(blob))
 
     async def read(self, piece: Piece) -> bytes:
         """Return the bytes of a piece, whose checksum was right."""
@@ -98,8 +99,8 @@ class BorrowedBackup:
         """Write the loans again, so that they do not lapse."""
         async with self._looking, self._asking() as store:
             await self._find_loans(store)
-            for name, image in self._loans.items():
-                await store.put(name, render_image(image))
+            for name, loan in self._loans.items():
+                await store.put(name, render_image(loan.image))
 
     async def release(self) -> None:
         """End the loans."""
@@ -113,12 +114,26 @@ class BorrowedBackup:
         for uid in [origin.uid] if origin.uid else await store.list_folders(origin.cluster):
             listed = await store.list(f"{origin.cluster}/{uid}/{LOANS}/{origin.borrower}")
             loans |= {each.name: await read_loan(store, each.name) for each in listed if each.name not in self._loans}
-        self._loans |= loans
+        self._loans |= {name: BlobFinder(name.rpartition(f"{LOANS}/")[0], image) for name, image in loans.items()}
+
+    async def _find_places(self, blob: str) -> list[str]:
+        """Return the objects that have a blob. An unreadable index of one loan counts only if no other has the blob."""
+        places = set[str]()
+        errors = list[BlobUnavailable]()
+        for loan in list(self._loans.values()):
+            try:
+                async with self._asking() as store:
+                    if place := await loan.find(blob, store.get):
+                        places.add(place)
+            except BlobUnavailable as error:
+                errors.append(error)
+        if errors and not places:
+            raise errors[0]
+        return sorted(places)
 
     async def _ask_places(self, blob: str, ask: Callable[[str], Awaitable[T]]) -> T:
         """Ask each object that has a blob until one is good. The loan of a failed attempt may name a bad one."""
-        loans = ((name.rpartition(f"/{LOANS}/")[0], image) for name, image in self._loans.items())
-        *others, last = sorted({f"{folder}/{image.place(blob)}" for folder, image in loans if blob in image.blobs})
+        *others, last = await self._find_places(blob)
         for place in others:
             with suppress(BlobUnavailable):
                 return await ask(place)

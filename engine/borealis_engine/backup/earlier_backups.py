@@ -14,7 +14,8 @@ from dataclasses import replace
 from typing import Final
 
 from borealis_engine.backup.expiry import expire_ended, remove_backup
-from borealis_engine.backup.snapshot_copy import ReadBlob, copy_snapshot
+from borealis_engine.backup.image_copy import ReadBlob
+from borealis_engine.backup.snapshot_copy import copy_snapshot
 from borealis_engine.backup.store.contents import ABOUT, IMAGE_VARIANT, NAMESPACE, Contents
 from borealis_engine.backup.store.errors import StoreFailed
 from borealis_engine.backup.store.holds import CHECK_S, HoldKeeper, find_images, list_holds, release_holds
@@ -151,7 +152,7 @@ async def _is_whole(copy: Contents) -> bool:
         await copy.read()
     except ObjectMalformed:
         return False
-    reached = find_images(copy, {hold.pin.lsn for hold in await list_holds(copy)}, await copy.list_blobs())
+    reached = await find_images(copy, {hold.pin.lsn for hold in await list_holds(copy)})
     return bool(reached and copy.epochs) and await copy.exists()
 
 

@@ -14,9 +14,10 @@ from typing import Final
 from borealis_engine.backup.store.contents import ABOUT, MARKS, Contents
 from borealis_engine.backup.store.holds import find_images, list_holds
 from borealis_engine.backup.store.loans import find_lent
+from borealis_engine.backup.store.stored_blobs import UNREADABLE, list_indexes
 from borealis_engine.backup.store.stored_log import ENDLESS
 from borealis_engine.contract.volume import Lsn
-from borealis_engine.proto.backup import BLOBS, IMAGES, BackupImage, LogSpan
+from borealis_engine.proto.backup import IMAGES, BackupImage, LogSpan, ObjectMalformed
 
 DAY_S: Final = 86400.0
 ORPHANED_S: Final = 7 * DAY_S  # blobs that no image names stay for so long: one may be on its way
@@ -29,9 +30,10 @@ async def expire(contents: Contents, *, days: int) -> None:
     """
     async with contents.expiring:
         await contents.read()
-        images, blobs = await _list_times(contents, IMAGES), await _list_times(contents, BLOBS)
-        now = max((*images.values(), *blobs.values()), default=0.0)
-        await _remove(contents, _find_older(contents, images, now - days * DAY_S)[:-1], blobs, now=now)
+        images = await _list_times(contents, IMAGES)
+        unnamed, newest = await contents.blobs.find_unnamed(list(contents.images.values()))
+        now = max([newest, *images.values()])
+        await _remove(contents, _find_older(contents, images, now - days * DAY_S)[:-1], unnamed, now=now)
 
 
 async def expire_ended(contents: Contents, *, days: int, now: float) -> bool:
@@ -39,14 +41,15 @@ async def expire_ended(contents: Contents, *, days: int, now: float) -> bool:
 
     Its last image stays until its last commit has left the retention period.
     """
-    images, blobs = await _list_times(contents, IMAGES), await _list_times(contents, BLOBS)
+    images = await _list_times(contents, IMAGES)
+    unnamed, _ = await contents.blobs.find_unnamed(list(contents.images.values()))
     last = [
         await contents.store.describe(contents.folder + each.name) for each in await contents.log.list(contents.end - 1)
     ]
     times = [*images.values(), *(await _list_times(contents, MARKS)).values(), *(each.written_at for each in last)]
     cutoff = now - days * DAY_S
     old, is_over = _find_older(contents, images, cutoff), max(times, default=0.0) <= cutoff
-    await _remove(contents, old if is_over else old[:-1], blobs, now=now)
+    await _remove(contents, old if is_over else old[:-1], unnamed, now=now)
     return is_over and not (contents.images or await list_holds(contents) or await find_lent(contents, now=now))
 
 
@@ -61,21 +64,34 @@ def _find_older(contents: Contents, times: Mapping[str, float], cutoff: float) -
     return [name for name in contents.images if name in times and times[name] <= cutoff]
 
 
-async def _remove(contents: Contents, old: Sequence[str], blobs: Mapping[str, float], *, now: float) -> None:
+async def _remove(contents: Contents, old: Sequence[str], unnamed: Mapping[str, float], *, now: float) -> None:
     """Remove the `old` images with their blobs and log, but for what Snapshots and restored clusters need."""
-    held = await _find_held(contents, blobs.keys())
+    held = await _find_held(contents)
     spared = {image.object_name for image, _ in held}
     expired = [await contents.forget_image(name) for name in old if name not in spared]
-    needed = {place for image in contents.images.values() for place in image.places}
-    needed |= await find_lent(contents, now=now)  # only now that the descriptions are gone: see `store.loans`
-    needless = {place for image in expired for place in image.places}
-    needless |= {name for name, at in blobs.items() if at < now - ORPHANED_S}
-    await contents.store.delete([contents.folder + name for name in sorted(needless - needed)])
     if old:
         below = min((image.log_start for name, image in contents.images.items() if name not in old), default=ENDLESS)
         await contents.delete_marks(below)  # first: a mark beyond the log's end is a sign of damage
         await contents.log.trim(below, lambda span: _is_held(span, held))
     await contents.delete_histories()
+    await _remove_blobs(contents, expired, {place for place, at in unnamed.items() if at < now - ORPHANED_S}, now=now)
+
+
+async def _remove_blobs(contents: Contents, expired: Sequence[BackupImage], orphans: Set[str], *, now: float) -> None:
+    """Remove the blobs of `expired` images and the `orphans`, unless another image or a loan names them."""
+    lent = await find_lent(contents, now=now)  # only now that the descriptions are gone: see `store.loans`
+    kept = [*contents.images.values(), *lent]
+    indexes = list_indexes(kept)
+    contents.blobs.forget_indexes(kept=indexes)
+    places = await contents.blobs.list_places(expired, without=indexes)
+    try:
+        needless = await contents.blobs.exclude_named(places | orphans, kept)
+    except UNREADABLE as error:
+        raise ObjectMalformed(
+            f"no blob expires while an index of blobs cannot be read: {error}; put a good version of that object back,"
+            f" or delete the objects in {IMAGES}/ that name it"
+        ) from error
+    await contents.store.delete([contents.folder + place for place in sorted(needless)])
 
 
 async def _list_times(contents: Contents, folder: str) -> dict[str, float]:
@@ -84,13 +100,13 @@ async def _list_times(contents: Contents, folder: str) -> dict[str, float]:
     return {each.name.removeprefix(contents.folder): each.written_at for each in listed}
 
 
-async def _find_held(contents: Contents, blobs: Set[str]) -> list[tuple[BackupImage, Lsn]]:
+async def _find_held(contents: Contents) -> list[tuple[BackupImage, Lsn]]:
     """Return the image and the LSN of each Snapshot.
 
     A Snapshot that lacks an object keeps all images below its LSN: the bucket's owner may bring the object back.
     """
     lsns = {hold.pin.lsn for hold in await list_holds(contents)}
-    whole = find_images(contents, lsns, blobs)
+    whole = await find_images(contents, lsns)
     damaged = [(image, lsn) for lsn in lsns - whole.keys() for image in contents.images.values() if image.end <= lsn]
     return [*((image, lsn) for lsn, image in whole.items()), *damaged]
 

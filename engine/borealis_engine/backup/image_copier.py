@@ -7,13 +7,13 @@ import asyncio
 import logging
 import secrets
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final
 
 from borealis_engine.backup.expiry import expire
+from borealis_engine.backup.image_copy import ImageCopy
 from borealis_engine.backup.store.contents import Contents
-from borealis_engine.backup.store.object_store import ObjectInfo
 from borealis_engine.client.creation import open_image
 from borealis_engine.client.images import ImageClient, repeat
 from borealis_engine.client.log.log_source import NearestLogSource
@@ -23,7 +23,7 @@ from borealis_engine.core.messages import History
 from borealis_engine.images.image_choice import ImageChoice, newest_usable
 from borealis_engine.images.image_reader import each_in_parallel
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
-from borealis_engine.proto.backup import BLOBS, BackupImage
+from borealis_engine.proto.backup import BackupImage, name_place
 from borealis_engine.proto.image import Image
 from borealis_engine.transport.tasks import expect_within, start_task
 
@@ -62,6 +62,8 @@ class ImageCopier:
         self._chosen: StartingImage | None = None  # the image with which the backup begins
         self._tidied_at = float("-inf")  # monotonic clock
         self._has_failed = False  # the last copy of blobs has not ended
+        self._may_adopt = True  # an unfinished copy, also of another copier, may have left blobs
+        self._copied = 0  # bytes of the present image
 
     async def choose(self, history: History) -> StartingImage:
         """Choose the image with which the backup begins, and keep the volume from dropping it."""
@@ -124,12 +126,21 @@ class ImageCopier:
     async def _copy(self, image: StartingImage) -> None:
         """Copy the blobs of an image that are not there yet, and then its description."""
         began, contents = time.monotonic(), self._contents
-        folders = await self._find_blobs()
-        names = [image.name, *image.manifest.blobs] if isinstance(image, LaterImage) else [image.name]
-        size = await self._copy_blobs(image, [blob for blob in names if blob not in folders])
-        blobs = {blob: folders.get(blob, self._name) for blob in names}
+        manifest = image.manifest if isinstance(image, LaterImage) else None
+        last = next(reversed(contents.images.values()), None)
+        is_large = last is not None and bool(last.indexes)
+        young = await self._find_young() if self._may_adopt or not is_large else {}
+        self._may_adopt = True
+        self._copied = 0
+        copy = ImageCopy(contents, self._name, young, partial(self._copy_blobs, image, is_slow=self._has_failed))
+        if last is not None:
+            await copy.share_with(last, manifest.shards if manifest else ())
+        self._has_failed = True
+        indexes = await copy.copy_shards(manifest, partial(self._read_blob, image)) if manifest else ()
+        blobs = await copy.copy_blobs({image.name: 1, **(manifest.blobs if manifest else {})})
+        self._has_failed = False
         await self._describe(contents, image)
-        point = image.manifest.point if isinstance(image, LaterImage) else None
+        point = manifest.point if manifest else None
         await contents.put_image(
             BackupImage(
                 name=image.name,
@@ -140,51 +151,37 @@ class ImageCopier:
                 alignment=image.alignment,
                 made_at=point.made_at if point else time.time(),
                 blobs=blobs,
+                indexes=indexes,
             )
         )
+        self._may_adopt = False
         took = time.monotonic() - began
-        log.info("copied image %s into the backup: %d new bytes in %.1f s", image.name[:12], size, took)
+        log.info("copied image %s into the backup: %d new bytes in %.1f s", image.name[:12], self._copied, took)
 
-    async def _copy_blobs(self, image: StartingImage, blobs: Sequence[str]) -> int:
-        """Copy blobs of an image, and return their bytes. After a failure they go one by one: the link may be slow."""
-        store = self._contents.store
-        size = 0
+    async def _copy_blobs(self, image: StartingImage, sizes: Mapping[str, int], *, is_slow: bool) -> None:
+        """Copy blobs of an image. After a failure the link counts as slow, and they go one by one."""
 
         async def copy(blob: str) -> None:
-            nonlocal size
-            with expect_within(WORK):
-                data = image.image.blob if isinstance(image, InitialImage) else await self._images.read_blob(blob)
-            await store.put(f"{self._contents.folder}{BLOBS}/{self._name}/{blob}", data)
-            size += len(data)
+            data = await self._read_blob(image, blob)
+            await self._contents.blobs.put(name_place(blob, self._name), data)
+            self._copied += len(data)
             self._on_blob()
 
         streams = 1
-        if isinstance(image, LaterImage) and not (self._has_failed or store.is_narrow):
-            largest = max((image.manifest.blobs.get(blob, 1) for blob in blobs), default=1)
-            streams = max(1, min(STREAMS, IN_MEMORY // largest))
-        self._has_failed = True
-        await each_in_parallel(blobs, copy, streams)
-        self._has_failed = False
-        return size
+        if not (is_slow or self._contents.store.is_narrow):
+            streams = max(1, min(STREAMS, IN_MEMORY // max(sizes.values(), default=1)))
+        await each_in_parallel(sizes, copy, streams)
 
-    async def _find_blobs(self) -> dict[str, str]:
-        """Return the folders of blobs that need not be copied again.
+    async def _read_blob(self, image: StartingImage, blob: str) -> bytes:
+        with expect_within(WORK):
+            return image.image.blob if isinstance(image, InitialImage) else await self._images.read_blob(blob)
 
-        Those of the newest image stay for as long as it is the newest, unless somebody deletes them, such as a rule of
-        the bucket. Others are from a copier that has died lately.
-        """
-        contents = self._contents
-        listed = await contents.store.list(f"{contents.folder}{BLOBS}")
-        now = max((each.written_at for each in listed), default=0.0)
-        young = dict(_places(each for each in listed if now - each.written_at < ADOPTED_S))
-        last = next(reversed(contents.images.values()), None)
-        there = {each.name.removeprefix(contents.folder) for each in listed}
-        old = {blob: folder for blob, folder in last.blobs.items() if last.place(blob) in there} if last else {}
-        return {**young, **old}
-
-
-def _places(blobs: Iterable[ObjectInfo]) -> Iterator[tuple[str, str]]:
-    """Yield the name and the folder of each blob."""
-    for each in blobs:
-        folder, blob = each.name.split("/")[-2:]
-        yield blob, folder
+    async def _find_young(self) -> dict[str, str]:
+        """Return the folders of the blobs that were written lately, perhaps by a copier that has died."""
+        times = dict[str, float]()
+        now = 0.0
+        async for page in self._contents.blobs.scan():
+            now = max([now, *page.values()])
+            times |= {place: at for place, at in page.items() if now - at < ADOPTED_S}
+        young = (place.split("/")[-2:] for place, at in times.items() if now - at < ADOPTED_S)
+        return {blob: folder for folder, blob in young}

@@ -5,13 +5,15 @@ import hashlib
 import logging
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from crc32c import crc32c
 
+from borealis_engine.backup.blob_finder import BlobFinder
 from borealis_engine.backup.borrowed_backup import MEND, borrow
 from borealis_engine.backup.store.choice import (
     AmbiguousBackup,
@@ -43,6 +45,7 @@ from borealis_engine.proto.backup import BackupImage, LogSpan, ObjectMalformed, 
 from borealis_engine.proto.manifest import Piece, parse_manifest
 
 logger = logging.getLogger(__name__)
+T = TypeVar("T")
 AHEAD: Final = 8  # parts of the log that are read before they are needed
 PATIENCE_S: Final = 600.0  # for which a store may be away while an image is read
 AGAIN_S: Final = 2.0
@@ -198,10 +201,13 @@ class BackupOrigin:
         assert self.chosen is not None, "find_log comes first"
         contents, image = self.chosen[0], self.chosen[1].image
         store = contents.store
+        finder = BlobFinder(contents.folder, image)
 
         async def read(piece: Piece) -> bytes:
-            place = contents.folder + image.place(piece.blob)
-            data = await _read_patiently(store, place, piece)
+            place = await _ask_patiently(partial(finder.find, piece.blob, store.get))
+            if place is None:
+                raise BlobUnavailable(f"{store.url}: {image.object_name} does not name blob {piece.blob}; {MEND}")
+            data = await _ask_patiently(partial(store.get_range, place, piece.offset, piece.size))
             if crc32c(data) != piece.crc:
                 raise BlobUnavailable(f"{store.url}: {place} is damaged; {MEND}")
             return data
@@ -239,12 +245,14 @@ class BackupOrigin:
         """Do nothing: the store has no connection to close."""
 
 
-async def _read_patiently(store: ObjectStore, name: str, piece: Piece) -> bytes:
-    """Return a part of an object. A restoration takes hours, and does not begin anew because a store was away."""
+async def _ask_patiently(ask: Callable[[], Awaitable[T]]) -> T:
+    """Return the store's answer. A restoration takes hours, and does not begin anew because a store was away."""
     until = time.monotonic() + PATIENCE_S
     while True:
         try:
-            return await store.get_range(name, piece.offset, piece.size)
+            return await ask()
+        except ObjectMalformed as error:
+            raise BlobUnavailable(f"{error}; {MEND}") from error
         except StoreFailed as error:
             if isinstance(error, ObjectMissing) or time.monotonic() > until:
                 raise BlobUnavailable(str(error)) from error

@@ -5,19 +5,20 @@ This is for a Snapshot whose log a rebuild has removed from the volume before th
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from collections.abc import Mapping
+from typing import Final
 
 from borealis_engine.agent.travel.kept_log import KeptLog
+from borealis_engine.backup.image_copy import ImageCopy, ReadBlob
 from borealis_engine.backup.store.contents import Contents
 from borealis_engine.backup.store.holds import Hold
+from borealis_engine.backup.store.stored_blobs import BlobListing
 from borealis_engine.contract.volume import Pin
 from borealis_engine.encryption.ring import KeyRing
-from borealis_engine.proto.backup import BackupImage, LogSpan, render_log
+from borealis_engine.proto.backup import BackupImage, LogSpan, name_place, render_log
 from borealis_engine.proto.manifest import parse_manifest
 
 COPIER: Final = "snapshot"  # the folder of the blobs. All makers share it, so each continues where another has ended
-ReadBlob: TypeAlias = Callable[[str], Awaitable[bytes]]
 
 
 async def copy_snapshot(
@@ -26,6 +27,15 @@ async def copy_snapshot(
     """Copy what `contents` lacks of the image `name`. The hold comes first, so that no maker removes the rest."""
     manifest = await asyncio.to_thread(parse_manifest, await read_blob(name))
     point, history, store = manifest.point, KeptLog(manifest).history, contents.store
+    await store.put(contents.folder + Hold(pin=Pin(name=pin, lsn=point.end), version=version).name, b"")
+    listing = BlobListing(contents.blobs)
+
+    async def copy_absent(sizes: Mapping[str, int]) -> None:
+        for blob in sizes:
+            if not await listing.has(place := name_place(blob, COPIER)):
+                await contents.blobs.put(place, await read_blob(blob))
+
+    copy = ImageCopy(contents, COPIER, {}, copy_absent)
     image = BackupImage(
         name=name,
         initial=False,
@@ -34,13 +44,9 @@ async def copy_snapshot(
         epoch=history[0].epoch,
         alignment=point.alignment,
         made_at=point.made_at,
-        blobs=dict.fromkeys([name, *manifest.blobs], COPIER),
+        blobs=await copy.copy_blobs({name: 1, **manifest.blobs}),
+        indexes=await copy.copy_shards(manifest, read_blob),
     )
-    await store.put(contents.folder + Hold(pin=Pin(name=pin, lsn=point.end), version=version).name, b"")
-    there = await contents.list_blobs()
-    for blob in image.blobs:
-        if image.place(blob) not in there:
-            await store.put(contents.folder + image.place(blob), await read_blob(blob))
     span = LogSpan(start=history[0].start, end=point.end)
     await contents.put_history(history)
     await contents.put_log(span, render_log(span.start, manifest.log, complete_at=math.ceil(point.made_at), keys=keys))

@@ -8,6 +8,7 @@ import logging
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -22,7 +23,8 @@ from borealis_engine.contract.volume import LentImage
 from borealis_engine.core.messages import ListImages, Reason
 from borealis_engine.core.placement import places
 from borealis_engine.core.quorum import elects, sixes
-from borealis_engine.proto.manifest import ManifestMalformed, parse_manifest
+from borealis_engine.proto.manifest import ManifestMalformed, ShardUse, parse_manifest
+from borealis_engine.proto.shards import list_live
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.errors import NetError, RequestRefused
 
@@ -169,10 +171,18 @@ class Borrower:
 async def _find_borrowed(images: ImageClient) -> dict[str, int]:
     """Return the size of each blob that any image has borrowed."""
     lists, found = await images.list_images(), dict[str, int]()
+    shards = dict[str, ShardUse]()  # a blob is dead here if it is in all images
     for name in {image.manifest for each in lists.values() for image in each.images if image.complete}:
         with suppress(BlobAbsent):  # the image was dropped since the listing
             manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))
             found |= {blob: manifest.blobs[blob] for blob in manifest.loan.blobs}
+            for use in manifest.shards:
+                if use.is_borrowed:
+                    shards[use.name] = replace(use, dead=use.dead & shards.get(use.name, use).dead)
+    for use in shards.values():
+        with suppress(BlobAbsent):
+            entries = await asyncio.to_thread(list_live, use, await images.read_blob(use.name))
+            found |= {blob: entry.size for blob, entry in entries.items()}
     return found
 
 

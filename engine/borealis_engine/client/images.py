@@ -49,6 +49,7 @@ PATIENCE_S: Final = 10.0  # how long a blob is looked for before it counts as un
 HOLD_S: Final = 2.0  # between two messages that an image is in use; it stays for ATTACH_S of core.retention
 STORED_S: Final = 3.0  # for which no node is asked for a blob that only the backup had
 PAUSE_S: Final = 0.3  # between two rounds over all nodes
+MOST_ORDERS: Final = 1 << 16  # blobs for which the order of the nodes is remembered
 BACKUP: Final = "the backup"  # names the backup in errors, beside the nodes
 
 
@@ -203,11 +204,12 @@ class ImageClient:
         waits for as long as two zones cannot take the image. ImageVoid if the volume will never take it.
         `on_full` is called whenever a storage node has no room for it.
         """
-        return await Publication(self._connections, manifest, blobs, away=self._away, on_full=on_full).run()
+        publication = Publication(self._connections, manifest, blobs, read=self.read, away=self._away, on_full=on_full)
+        return await publication.run()
 
     async def upload(self, manifest: bytes, blobs: Mapping[str, Path]) -> None:
         """Do the slow part of `publish`. The image never counts, and its blobs stay for some minutes."""
-        await Publication(self._connections, manifest, blobs, away=self._away).upload()
+        await Publication(self._connections, manifest, blobs, read=self.read, away=self._away).upload()
 
     async def aclose(self) -> None:
         """Drop all connections."""
@@ -308,7 +310,7 @@ class ImageClient:
     def _sources(self, blob: str) -> list[Member]:
         """Return the nodes to ask for a blob, best first; those that failed lately come last."""
         config = self._connections.config
-        if self._orders[0] is not config:
+        if self._orders[0] is not config or len(self._orders[1]) > MOST_ORDERS:
             self._orders = config, {}
         orders = self._orders[1]
         if blob not in orders:

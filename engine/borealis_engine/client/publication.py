@@ -1,5 +1,5 @@
-"""How a new image becomes durable (decision 036): its blobs go to their places and its manifest to every storage node.
-Once nothing is missing, the members learn that the image is complete.
+"""How a new image becomes durable (decision 036): its blobs go to their places and its manifest, with the new shards,
+to every storage node. Once nothing is missing, the members learn that the image is complete.
 
 Every step may be repeated, and a publisher keeps nothing but the files of its blobs. So it may die at any moment, and
 two at once do no harm. Invariant: an image is called complete only once two zones have all its blobs, and the third one
@@ -19,14 +19,15 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Final, Self
 
+from borealis_engine.client.blob_names import ReadPiece, scan_names
 from borealis_engine.client.connections import Connections
-from borealis_engine.client.errors import BlobsLost, ImageVoid
+from borealis_engine.client.errors import BlobsLost, BlobUnavailable, ImageVoid
 from borealis_engine.client.page_requests import has_blob, publish, put_blob
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
 from borealis_engine.core.messages import Reason
 from borealis_engine.core.placement import places
 from borealis_engine.core.quorum import elects, sixes
-from borealis_engine.proto.manifest import parse_manifest
+from borealis_engine.proto.manifest import Piece, parse_manifest
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.transport.errors import NetError, RequestRefused
 
@@ -86,10 +87,11 @@ class Publication:
         manifest: bytes,
         blobs: Mapping[str, Path],
         *,
+        read: ReadPiece,
         away: set[MemberId],
         on_full: Callable[[], None] = lambda: None,
     ) -> None:
-        """`blobs` has the files of the new blobs that were not streamed.
+        """`blobs` has the files of the new blobs that were not streamed. `read` reads from the volume.
 
         `away` has the nodes that the last publication has not waited for. This one does not wait for them either, and
         stores in `away` which nodes are away now.
@@ -101,8 +103,10 @@ class Publication:
         parsed = parse_manifest(manifest)
         if connections.config.encrypted and parsed.encryption is None:
             raise ImageVoid(NO_PLAIN_IMAGE)
-        self._needed = parsed.blobs
-        self._borrowed = parsed.loan.blobs if connections.config.borrows else frozenset()
+        self._parsed = parsed
+        self._shards = {use.name for use in parsed.shards}
+        self._read = read
+        self._sizes: dict[str, int] = {}  # of the files that were opened
         self._deliveries: dict[MemberId, Delivery] = {}
         self._news = asyncio.Event()  # a delivery has changed
         self._complete = asyncio.Event()  # nodes may be told that the image is complete
@@ -184,9 +188,25 @@ class Publication:
         self._looked_at = now
         troubles = {each.member.name: each.trouble or f"lacks {each.missing} blobs" for each in self._late()}
         log.warning("image %s waits: %s", self.name[:12], troubles)
-        for blob in self._needed.keys() - self._files.keys() - self._borrowed:
-            if await self._is_lost(blob):
+        await self._require_kept(self._shards)
+        borrows = self._connections.config.borrows
+        try:
+            async for entries in scan_names(self._parsed, self._read_shard):
+                await self._require_kept(blob for blob, each in entries.items() if not (borrows and each.is_borrowed))
+        except BlobUnavailable as error:
+            log.warning("the blobs of image %s cannot be listed now: %s", self.name[:12], error)
+
+    async def _require_kept(self, blobs: Iterable[str]) -> None:
+        for blob in blobs:
+            if self._everywhere():  # the search may take hours
+                return
+            if blob not in self._files and await self._is_lost(blob):
                 raise BlobsLost(f"image {self.name[:12]} cannot be published: no storage node has blob {blob}")
+
+    async def _read_shard(self, piece: Piece) -> bytes:
+        if piece.blob in self._files:
+            return await asyncio.to_thread(self._files[piece.blob].read_bytes)
+        return await self._read(piece)
 
     async def _is_lost(self, blob: str) -> bool:
         """Return whether every storage node says that it does not hold a blob. One that is silent may hold it."""
@@ -206,7 +226,7 @@ class Publication:
         away = [each.member for each in self._late()]
         self._away.clear()
         self._away.update(member.id for member in away)
-        size = sum(self._needed[blob] for blob in self._files.keys() & self._needed.keys())
+        size = sum(self._sizes.values())
         without = f", without {', '.join(member.name for member in away)}" if away else ""
         took = time.monotonic() - self._began
         level = logging.INFO if away else logging.DEBUG  # the image's maker logs the normal case
@@ -217,6 +237,7 @@ class Publication:
     async def _deliver(self, delivery: Delivery) -> None:
         """Bring a node what it lacks, again and again, until it knows that the image is complete."""
         backoff = Backoff(RETRY_FIRST_S, RETRY_LAST_S, factor=2)
+        count = self._parsed.blob_count
         while not delivery.told:
             complete = self._complete.is_set()
             try:
@@ -227,7 +248,7 @@ class Publication:
                 delivery.told, delivery.trouble = complete, ""
             except NetError as error:
                 self._note_trouble(delivery, error)
-            if delivery.missing is not None and delivery.advance("image", len(self._needed) + 1 - delivery.missing):
+            if delivery.missing is not None and delivery.advance("image", count + 1 - delivery.missing):
                 backoff.reset()
             self._news.set()
             if delivery.missing == 0:
@@ -243,12 +264,13 @@ class Publication:
             self._on_full()
 
     async def _bring(self, delivery: Delivery) -> None:
-        """Upload the new blobs that belong on the node, and then the manifest."""
+        """Upload the new blobs that belong on the node, and then the manifest. It fetches older shards itself."""
         config, brought, spoken_at = self._connections.config, list[str](), time.monotonic()
         for blob, path in self._files.items():
-            if blob in self._needed and any(member.id == delivery.member.id for member in places(blob, config)):
+            if blob in self._shards or any(member.id == delivery.member.id for member in places(blob, config)):
                 with path.open("rb") as file:
-                    await self._put(delivery, blob, self._needed[blob], partial(read_file, file))
+                    self._sizes[blob] = os.fstat(file.fileno()).st_size
+                    await self._put(delivery, blob, self._sizes[blob], partial(read_file, file))
                 brought.append(blob)
             if time.monotonic() - spoken_at >= REMIND_S:
                 await remind(self._connections, delivery.member, brought)

@@ -26,6 +26,7 @@ class Level(IntEnum):
     SAFEGUARDS = 8  # has the features of 0.4.0
 
 
+RELEASE_LEVELS: Final = {"0.3.0": Level.MAJOR_UPGRADE}  # of the releases that `spec.storage.compatibleWith` may name
 _UNREPORTED: Final = {Level.FIRST: (3,), Level.TIME_TRAVEL: (6,)}  # log versions of the releases that report none
 
 

@@ -29,6 +29,7 @@ from borealis_engine.contract.backup import name_backup
 from borealis_engine.contract.encryption import WrappedRing
 from borealis_engine.contract.formats import REQUIRED, FormatTooNew, find_unknown, parse_value, render_value
 from borealis_engine.contract.regions import GlobalConfig
+from borealis_engine.contract.versions import Level
 
 Lsn = NewType("Lsn", int)  # byte position in the WAL
 Epoch = NewType("Epoch", int)  # number of a leadership; a writer's is its PostgreSQL timeline
@@ -194,6 +195,11 @@ class VolumeConfig:
     def encrypted(self) -> bool:
         """Whether agents encrypt the volume."""
         return bool(self.kms_key_id)
+
+    @property
+    def image_format(self) -> int:
+        """The format of new page images."""
+        return 2 if self.level >= Level.SAFEGUARDS else 1
 
     @property
     def is_secondary(self) -> bool:

@@ -7,7 +7,8 @@ or bucket is its nonce, its ciphertext and its tag.
 Invariants:
 - A nonce counts the messages of one key, and no key outlives its `BlobEncryptor`. So no pair of them is used twice.
 - A message is authenticated together with its place in the image, and a capture writes one message for each place.
-  The manifest's tag covers the key of each blob. So nothing can be moved, or replaced by an older version, unnoticed.
+  The manifest's tag covers the key of each blob, itself or through the SHA-256 of a shard. So nothing can be moved, or
+  replaced by an older version, unnoticed.
 """
 
 import hashlib
@@ -83,7 +84,8 @@ class BlobDecryptor:
         if keys is None:
             raise ImageUndecryptable(NEEDS_KEY)
         try:
-            if keys.open(_MANIFEST, manifest.encryption.tag) != _digest(manifest, self.names):
+            digest = _digest(manifest, self.names, manifest.encryption.shard_key_ids)
+            if keys.open(_MANIFEST, manifest.encryption.tag) != digest:
                 raise SealBroken("its manifest has changed since it was sealed")
             for key_id in manifest.encryption.key_ids:
                 _derive_key(keys, KeyName(key_id=key_id, salt=bytes(SALT_BYTES)))
@@ -118,21 +120,27 @@ class BlobDecryptor:
         return self.open(blob, _chunk_place(path, extent, number), data)
 
 
-def seal_manifest(manifest: Manifest, names: Mapping[str, KeyName], keys: KeyRing) -> Manifest:
-    """Return the manifest of an encrypted image. `names` has the key of each of its blobs."""
-    return replace(manifest, encryption=Encryption(keys=names, tag=keys.seal(_MANIFEST, _digest(manifest, names))))
+def seal_manifest(
+    manifest: Manifest, names: Mapping[str, KeyName], keys: KeyRing, shard_key_ids: frozenset[bytes] = frozenset()
+) -> Manifest:
+    """Return the manifest of an encrypted image. `names` has the key of each of its inline blobs."""
+    tag = keys.seal(_MANIFEST, _digest(manifest, names, shard_key_ids))
+    return replace(manifest, encryption=Encryption(keys=names, tag=tag, shard_key_ids=shard_key_ids))
 
 
 def _derive_key(keys: KeyRing, name: KeyName) -> bytes:
     return keys.derive(_BLOBS, name.salt, name.key_id)
 
 
-def _digest(manifest: Manifest, names: Mapping[str, KeyName]) -> bytes:
-    """Return the SHA-256 of what decides an image's content. The loan is left out: it is added after the capture."""
+def _digest(manifest: Manifest, names: Mapping[str, KeyName], shard_key_ids: frozenset[bytes]) -> bytes:
+    """Return the SHA-256 of what decides an image's content. The loan only says where blobs lie."""
     point = manifest.point
-    covered = [
+    covered: list[object] = [
         [point.system_identifier, point.epoch, point.redo, point.end],
         [[piece.blob, piece.offset, piece.size, piece.crc] for piece in manifest.tree],
         [[blob, names[blob].key_id.hex(), names[blob].salt.hex()] for blob in sorted(names)],
     ]
+    if manifest.format > 1:
+        shards = [[use.name, f"{use.dead:x}"] for use in manifest.shards]
+        covered += [manifest.format, shards, sorted(key_id.hex() for key_id in shard_key_ids)]
     return hashlib.sha256(json.dumps(covered, separators=(",", ":")).encode()).digest()

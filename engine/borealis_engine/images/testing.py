@@ -10,6 +10,7 @@ from typing import Final
 
 from crc32c import crc32c
 
+from borealis_engine.client.blob_names import read_names
 from borealis_engine.client.errors import BlobAbsent, BlobsLost, BlobUnavailable
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId
 from borealis_engine.core.messages import HeldImage, ImageList
@@ -96,9 +97,10 @@ class MemoryImages:
         await self.takes.wait()
         self.blobs |= {name: path.read_bytes() for name, path in blobs.items()}
         parsed, name = parse_manifest(manifest), hashlib.sha256(manifest).hexdigest()
-        if self.lost & parsed.blobs.keys():
+        named = await read_names(parsed, self.read)
+        if self.lost & named.keys():
             raise BlobsLost("blobs are lost")
-        if missing := parsed.blobs.keys() - self.blobs.keys():
+        if missing := named.keys() - self.blobs.keys():
             raise AssertionError(f"the image names blobs that nobody has uploaded: {missing}")
         self.blobs[name] = manifest
         point = parsed.point

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final, TypeAlias
 
+from borealis_engine.client.blob_names import read_names
 from borealis_engine.client.errors import VolumeError
 from borealis_engine.contract.tables import align, describe_size, describe_time
 from borealis_engine.contract.volume import format_lsn
@@ -88,7 +89,7 @@ async def _run(command: Command, given: argparse.Namespace) -> int:
 async def _list(library: ImageLibrary, given: argparse.Namespace) -> int:
     rows = []
     for name, manifest in library.manifests.items():
-        point, stored = manifest.point, sum(manifest.blobs.values())
+        point, stored = manifest.point, manifest.stored_size
         place = describe_time(point.made_at), format_lsn(point.redo)
         sizes = describe_size(point.size), describe_size(stored)
         rows.append((name[:SHORT], *place, *sizes, _complete_on(library, name), library.reasons(name)))
@@ -104,7 +105,7 @@ def _complete_on(library: ImageLibrary, name: str) -> str:
 async def _show(library: ImageLibrary, given: argparse.Namespace) -> int:
     name = library.find(given.image)
     manifest, copies = library.manifests[name], library.members.config.page_copies
-    point, stored = manifest.point, describe_size(sum(manifest.blobs.values()))
+    point, stored = manifest.point, describe_size(manifest.stored_size)
     files, largest = "", [f"largest relations and files are not shown: {WHERE_THE_KEY_IS}"]
     if library.can_decrypt(name):
         async with library.reading(name) as tree:
@@ -117,7 +118,7 @@ async def _show(library: ImageLibrary, given: argparse.Namespace) -> int:
         f"complete    on {_complete_on(library, name)} storage nodes",
         f"needed by   {library.reasons(name)}",
         f"database    {describe_size(point.size)}, {files}{describe_engine(point.engine, point.major)}",
-        f"stored      {stored}, blobs: {len(manifest.blobs)}, copies of each: {copies}",
+        f"stored      {stored}, blobs: {manifest.blob_count}, copies of each: {copies}",
         *([f"encrypted   with data keys: {', '.join(key_ids)}"] if key_ids else ()),
     )
     print_lines([*lines, *largest])
@@ -150,12 +151,13 @@ async def _verify(library: ImageLibrary, given: argparse.Namespace) -> int:
     name = library.find(given.image)
     manifest, good, wrong = library.manifests[name], 0, list[str]()
     async with library.holding(name):
-        for blob in (name, *manifest.blobs):
+        shards = [use.name for use in manifest.shards]
+        for blob in (name, *shards, *await read_names(manifest, library.images.read)):
             for node, fault in (await library.images.check_copies(blob)).items():
                 good += not fault
                 wrong += [f"{node}: blob {blob[:SHORT]}: {fault}"] if fault else []
-    size = describe_size(sum(manifest.blobs.values()))
-    read = f"image {name[:SHORT]}, blobs: {len(manifest.blobs) + 1}, {size}, good copies: {good}"
+    size = describe_size(manifest.stored_size)
+    read = f"image {name[:SHORT]}, blobs: {manifest.blob_count + 1}, {size}, good copies: {good}"
     remedy = "a node that runs fetches what it lacks from the others by itself: verify again in a minute"
     summary = f"damaged or missing copies: {len(wrong)}; {remedy}; {read}" if wrong else f"all good; {read}"
     print_lines([*wrong, summary])

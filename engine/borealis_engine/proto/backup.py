@@ -25,6 +25,7 @@ LOG, IMAGES, BLOBS, HISTORIES = "log", "images", "blobs", "history"  # folders
 MAGIC: Final = b"borealis-log\n"
 MAX_PART: Final = 64 << 20  # bytes of log that a part may unpack to
 SEALED: Final = "sealed"  # in the head of an encrypted part only, so that older releases read the others
+_INDEXES: Final = "indexes"
 WRONG_CHECKSUM: Final = "a part of the log is damaged: its checksum is wrong"
 
 
@@ -89,7 +90,8 @@ class BackupImage(Extensible):
     epoch: Epoch  # of the log at `end`
     alignment: int  # of the log, in bytes
     made_at: float  # seconds since 1970; all commits up to `end` are older
-    blobs: Mapping[str, str]  # the folder of each blob by its digest; the manifest is one of them
+    blobs: Mapping[str, str]  # the folder of each inline blob by its digest; the manifest is one of them
+    indexes: tuple[str, ...] = ()  # for each shard of the manifest, the object with its `proto.backup_index`
 
     @property
     def object_name(self) -> str:
@@ -97,22 +99,32 @@ class BackupImage(Extensible):
 
         Two makers may have copied its blobs into different folders. Each has a description of its own.
         """
-        places = crc32c(json.dumps(sorted(self.blobs.items())).encode())
+        places = crc32c(json.dumps([*sorted(self.blobs.items()), *self.indexes]).encode())
         return f"{IMAGES}/{self.log_start:016X}-{self.name[:16]}-{places:08X}"
 
     @property
     def places(self) -> set[str]:
-        """The names of the objects that have its blobs."""
-        return set(map(self.place, self.blobs))
+        """The names of the objects that have its inline blobs and its indexes."""
+        return {*map(self.place, self.blobs), *self.indexes}
 
     def place(self, blob: str) -> str:
-        """Return the name of the object that has a blob."""
-        return f"{BLOBS}/{self.blobs[blob]}/{blob}"
+        """Return the name of the object that has an inline blob."""
+        return name_place(blob, self.blobs[blob])
+
+
+def name_place(blob: str, folder: str) -> str:
+    """Return the name of the object that has a blob in the folder of a copier."""
+    return f"{BLOBS}/{folder}/{blob}"
 
 
 def render_image(image: BackupImage) -> bytes:
     """Return the bytes of the object that describes an image."""
-    return json.dumps({"format": FORMAT, **render_stored(image)}, separators=(",", ":")).encode()
+    raw = render_stored(image)
+    if image.indexes:  # a release that ignored them would expire their blobs
+        raw[REQUIRED] = sorted({_INDEXES, *raw.get(REQUIRED, ())})
+    else:
+        del raw[_INDEXES]
+    return json.dumps({"format": FORMAT, **raw}, separators=(",", ":")).encode()
 
 
 def parse_image(data: bytes) -> BackupImage:
@@ -121,6 +133,9 @@ def parse_image(data: bytes) -> BackupImage:
     try:
         # Images share most of their blobs, so their names are kept once
         raw["blobs"] = {sys.intern(blob): sys.intern(folder) for blob, folder in raw["blobs"].items()}
+        raw[_INDEXES] = list(map(sys.intern, raw.get(_INDEXES, ())))
+        if raw.get(REQUIRED) == [_INDEXES]:
+            del raw[REQUIRED]
         return parse_stored(BackupImage, raw)
     except (AttributeError, FormatTooNew, KeyError, TypeError) as error:
         raise ObjectMalformed(f"unreadable description of an image: {error}") from error

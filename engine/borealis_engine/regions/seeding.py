@@ -204,7 +204,13 @@ class Seeding:
         send = partial(download.stream.send, on_full=partial(self._tell, NO_SPACE))
         largest = largest_blob(members.config)
         download.image = ReceivedImage(
-            listing, self._engine.files, download.folder, members.keys, largest_blob=largest, send=send
+            listing,
+            self._engine.files,
+            download.folder,
+            members.keys,
+            largest_blob=largest,
+            send=send,
+            image_format=members.config.image_format,
         )
         return download.image
 

@@ -24,8 +24,8 @@ from borealis_engine.storage.background import PACE, Pace
 from borealis_engine.storage.clock import StallFreeClock, choose_idle_beat
 from borealis_engine.storage.metrics import StorageMetrics
 from borealis_engine.storage.offline_repair import OfflineRepair
-from borealis_engine.storage.pages.inventory import PageView
 from borealis_engine.storage.pages.keeper import PAGE_PACE, PageKeeper, PagePace
+from borealis_engine.storage.pages.survey import PageView
 from borealis_engine.storage.scrubber import Scrubber
 from borealis_engine.storage.shell import Shell
 from borealis_engine.store.disk import RealDisk

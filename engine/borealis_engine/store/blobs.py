@@ -7,12 +7,14 @@ from `publish` on, by a small note beside its manifest, which is a blob itself.
 Invariants:
 - What `publish` has returned for survives every crash: that the image is known, and that it is complete.
 - The manifest of a known image is never dropped. If it cannot be read, the image stands in `unreadable`, and nobody can
-  say which blobs it needs until the manifest was stored again.
+  say which blobs it needs until the manifest was stored again. The same holds for its shards, which are then in
+  `references.unread`.
 """
 
 import hashlib
 import itertools
 import json
+import logging
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -22,11 +24,13 @@ from typing import Final, Self
 
 from borealis_engine.contract.formats import Extensible, add_unknown
 from borealis_engine.proto.manifest import ImagePoint, Manifest, ManifestMalformed, parse_manifest
+from borealis_engine.proto.shards import Shard
 from borealis_engine.store.blob_references import BlobReferences
 from borealis_engine.store.disk import Buffer, Disk
-from borealis_engine.store.errors import BlobUnknown, DiskCorrupt, check_fields, disk_errors, reading
+from borealis_engine.store.errors import BlobUnknown, DiskCorrupt, StoreError, check_fields, disk_errors, reading
 from borealis_engine.store.notes import read_note, write_note
 
+log = logging.getLogger(__name__)
 FOLDER: Final = "blobs"  # blobs lie in folders below it; a file directly in it belongs to an unfinished upload
 PUBLISHED: Final = "published"  # one note for each known image
 UNFINISHED: Final = ".new"
@@ -51,7 +55,7 @@ class KnownImage(Extensible):
         """Return what a storage node keeps of a manifest."""
         return cls(
             point=manifest.point,
-            size=sum(manifest.blobs.values()),
+            size=manifest.stored_size,
             borrows=manifest.loan.image,
             complete=complete,
             stored_at=stored_at,
@@ -191,10 +195,10 @@ class Blobs:
     def drop(self, blob: str) -> None:
         """Remove a blob. Nothing happens if it is not here.
 
-        Raise ValueError for the manifest of a known image.
+        Raise ValueError for the manifest or a shard of a known image.
         """
-        with self._changing(), disk_errors(f"blob {blob}"):
-            if blob in self._images or blob in self.unreadable:
+        with self._changing(blob), disk_errors(f"blob {blob}"):
+            if blob in self._images or blob in self.unreadable or self.references.is_shard(blob):
                 raise ValueError(f"blob {blob} is the manifest of an image that is still known")
             if blob in self._sizes:
                 name, size = self._file(blob), self._sizes.pop(blob)
@@ -205,7 +209,7 @@ class Blobs:
     def adopt(self, blob: str, temporary: str, size: int) -> None:
         """Rename a durable file to its blob, and make the new name durable. `BlobUpload.finish` calls this."""
         folder, mark = folder_of(blob), f"{temporary}{NAMED}"
-        with self._changing():
+        with self._changing(blob):
             if folder not in self._folders:
                 self._disk.make_folder(folder)
                 self._folders.add(folder)
@@ -217,6 +221,7 @@ class Blobs:
             self._sizes[blob] = size
             if blob in self.unreadable:
                 self._learn(blob)
+            self._read_shard(blob)
 
     # --- images ----------------------------------------------------------------------------------------------------
 
@@ -231,12 +236,11 @@ class Blobs:
         A complete image stays complete. Raise BlobUnknown if the blob is not here or is no manifest, and DiskCorrupt if
         it is damaged.
         """
-        with self._changing():
+        with self._changing(manifest):
             known = self._images.get(manifest)
-            references = self.references
+            parsed = None
             if known is None:
                 parsed = self._manifest(manifest)
-                references = references.with_image(manifest, parsed)
                 known = KnownImage.of(parsed, complete=complete, stored_at=self._clock())
             elif known.complete or not complete:
                 return known
@@ -244,21 +248,24 @@ class Blobs:
             with disk_errors(f"image {manifest}"):
                 note = add_unknown({"complete": image.complete, "storedAt": image.stored_at}, image.unknown)
                 write_note(self._disk, f"{PUBLISHED}/{manifest}", json.dumps(note))
-            self.references = references
+            if parsed is None:
+                self.references.complete_image(manifest)
+            else:
+                self._add_references(manifest, parsed, complete=complete)
             self._images[manifest] = image
             self.unreadable.pop(manifest, None)
             return image
 
     def forget(self, manifest: str) -> None:
         """Forget an image durably. Its blobs stay, its manifest too. Nothing happens if it is not known."""
-        with self._changing(), disk_errors(f"image {manifest}"):
+        with self._changing(manifest), disk_errors(f"image {manifest}"):
             if manifest in self._images or manifest in self.unreadable:
                 with suppress(FileNotFoundError):
                     self._disk.remove(f"{PUBLISHED}/{manifest}")
                 self._disk.sync_directory(PUBLISHED)
                 self._images.pop(manifest, None)
                 self.unreadable.pop(manifest, None)
-                self.references = self.references.without_image(manifest)
+                self.references.remove_image(manifest)
 
     def _learn(self, image: str) -> None:
         """Read note and manifest of a known image. With a damaged note the image counts as not complete."""
@@ -272,9 +279,22 @@ class Blobs:
         except (BlobUnknown, DiskCorrupt) as error:
             self.unreadable[image] = str(error)
         else:
-            self.references = self.references.with_image(image, manifest)
+            self._add_references(image, manifest, complete=complete)
             self._images[image] = KnownImage.of(manifest, complete=complete, stored_at=stored_at, unknown=unknown)
             self.unreadable.pop(image, None)
+
+    def _add_references(self, image: str, manifest: Manifest, *, complete: bool) -> None:
+        self.references.add_image(image, manifest, complete=complete)
+        for use in manifest.shards:
+            self._read_shard(use.name)
+
+    def _read_shard(self, blob: str) -> None:
+        """Read a blob if it is an unread shard. If that fails it stays unread, so the node fetches it again."""
+        if (use := self.references.unread.get(blob)) is not None and self.has(blob):
+            try:
+                self.references.add_shard(blob, Shard(use, self.read(blob)))
+            except (StoreError, ManifestMalformed) as error:
+                log.warning("no blob is dropped until a shard of a manifest is repaired: %s", error)
 
     def _manifest(self, blob: str) -> Manifest:
         return parse_blob(blob, self.read(blob))
@@ -283,11 +303,12 @@ class Blobs:
         return file_of(blob, self.size(blob))
 
     @contextmanager
-    def _changing(self) -> Iterator[None]:
+    def _changing(self, blob: str) -> Iterator[None]:
         with self._lock:
             try:
                 yield
             finally:
+                self.references.note_change(blob)
                 self.changes += 1
 
     @contextmanager

@@ -5,12 +5,13 @@ A node may run meanwhile. So what is missing counts as damage only if a second l
 
 import hashlib
 import json
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Final
 
-from borealis_engine.proto.manifest import ImagePoint, Manifest
+from borealis_engine.proto.manifest import ImagePoint, Manifest, ManifestMalformed, ShardUse
+from borealis_engine.proto.shards import Shard, list_positions
 from borealis_engine.store.blobs import (
     FOLDER,
     PUBLISHED,
@@ -53,7 +54,7 @@ class PagesReport:
     """The blobs of a disk, manifests too, and the published images, the newest one first. Sizes are in bytes.
 
     No published image needs the `unnamed` blobs. Uploads under way and garbage are among them. They are None if a
-    manifest cannot be read.
+    manifest or a shard cannot be read.
     """
 
     blobs: int
@@ -79,12 +80,19 @@ def inspect_pages(disk: Disk, findings: list[Finding], *, digests: bool) -> Page
     for name in disk.list(FOLDER):
         if name.endswith(UNFINISHED):
             findings.append(normal(f"{FOLDER}/{name}", UPLOAD))
+    uses = {use.name: use for manifest in manifests.values() for use in manifest.shards}
+    shards = {name: shard for name, use in uses.items() if (shard := _shard(disk, use, sizes, findings)) is not None}
     if digests:
         for blob in sizes.keys() - manifests.keys():
             _verify(disk, blob, sizes[blob], findings)
-    named = set(manifests).union(*(manifest.blobs for manifest in manifests.values()))
-    unnamed = [size for blob, size in sizes.items() if blob not in named] if len(manifests) == len(names) else None
-    published = [_published(disk, name, manifest, sizes, findings) for name, manifest in manifests.items()]
+    unnamed = None
+    if len(manifests) == len(names) and len(shards) == len(uses):
+        unnamed = [sizes[blob] for blob in sizes.keys() - _list_named(manifests, shards)]
+    present = {name: shard.select(sizes) for name, shard in shards.items()}
+    published = [
+        _published(disk, name, manifest, _count_present(manifest, sizes, present), findings)
+        for name, manifest in manifests.items()
+    ]
     return PagesReport(
         blobs=len(sizes),
         size=sum(sizes.values()),
@@ -99,12 +107,7 @@ def _manifest(disk: Disk, name: str, sizes: dict[str, int], findings: list[Findi
     try:
         if name not in sizes:
             raise DiskCorrupt(f"blob {name} is missing")
-        with reading(f"blob {name}"):
-            file = disk.open(place)
-            try:
-                return parse_blob(name, file.read(sizes[name], 0))
-            finally:
-                file.close()
+        return parse_blob(name, _read(disk, name, sizes[name]))
     except (BlobUnknown, DiskCorrupt) as error:
         if name in disk.list(PUBLISHED):
             meaning = f"the manifest of a published image cannot be read: {error}"
@@ -112,9 +115,43 @@ def _manifest(disk: Disk, name: str, sizes: dict[str, int], findings: list[Findi
         return None
 
 
-def _published(
-    disk: Disk, name: str, manifest: Manifest, sizes: dict[str, int], findings: list[Finding]
-) -> PublishedReport:
+def _shard(disk: Disk, use: ShardUse, sizes: dict[str, int], findings: list[Finding]) -> Shard | None:
+    if use.name not in sizes:
+        findings.append(normal(folder_of(use.name), f"shard {use.name} of a manifest is not here yet; {FETCH_BLOB}"))
+        return None
+    try:
+        return Shard(use, _read(disk, use.name, sizes[use.name]))
+    except (DiskCorrupt, ManifestMalformed) as error:
+        place = file_of(use.name, sizes[use.name])
+        if place.rpartition("/")[2] in disk.list(folder_of(use.name)):
+            findings.append(damage(place, str(error), remedy=FETCH_BLOB))
+        return None
+
+
+def _read(disk: Disk, blob: str, size: int) -> bytes:
+    with reading(f"blob {blob}"), closing(disk.open(file_of(blob, size))) as file:
+        return file.read(size, 0)
+
+
+def _list_named(manifests: Mapping[str, Manifest], shards: Mapping[str, Shard]) -> set[str]:
+    named = {*manifests, *shards}
+    live = dict.fromkeys(shards, 0)
+    for manifest in manifests.values():
+        named.update(manifest.blobs)
+        for use in manifest.shards:
+            live[use.name] |= use.live
+    for name, mask in live.items():
+        named.update(map(shards[name].name_at, list_positions(mask)))
+    return named
+
+
+def _count_present(manifest: Manifest, sizes: Mapping[str, int], present: Mapping[str, int]) -> int:
+    """Return how many blobs of an image are on the disk. `present` has their mask for each readable shard."""
+    sharded = sum(1 + (present[use.name] & use.live).bit_count() for use in manifest.shards if use.name in present)
+    return sharded + sum(blob in sizes for blob in manifest.blobs)
+
+
+def _published(disk: Disk, name: str, manifest: Manifest, present: int, findings: list[Finding]) -> PublishedReport:
     note, complete = f"{PUBLISHED}/{name}", False
     try:
         complete = bool(json.loads(read_note(disk, note))["complete"])
@@ -125,9 +162,9 @@ def _published(
         name=name,
         point=manifest.point,
         complete=complete,
-        blobs=len(manifest.blobs),
-        size=sum(manifest.blobs.values()),
-        missing=sum(blob not in sizes for blob in manifest.blobs),
+        blobs=manifest.blob_count,
+        size=manifest.stored_size,
+        missing=manifest.blob_count - present,
     )
 
 

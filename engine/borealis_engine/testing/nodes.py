@@ -132,6 +132,7 @@ class StorageNodes(LoopbackCluster):
             revision=1,
             sealed=True,
             members=tuple(self._member(number) for number in range(count)),
+            level=int(names.PROTOCOL),
         )
         self._known = dict(enumerate(self.config.members))  # by number; a number beyond the first joins later
         self.processes: dict[int, Program] = {}

@@ -100,7 +100,7 @@ async def race(folder: Path, step: int) -> tuple[bool, bool]:
 
 
 async def test_a_loan_during_an_expiry_is_heeded_or_refused(tmp_path_factory: pytest.TempPathFactory) -> None:
-    found = {await race(tmp_path_factory.mktemp("race"), step) for step in range(3, 26)}
+    found = {await race(tmp_path_factory.mktemp("race"), step) for step in range(3, 34)}
     assert found == {(True, True), (False, True), (False, False)}, "never granted and gone; a refused loan stays"
 
 

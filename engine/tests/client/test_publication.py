@@ -58,4 +58,4 @@ def test_no_plain_image_is_sent_to_an_encrypted_volume():
     )
     plain = render_manifest(Manifest(point=point, tree=(), blobs={}))
     with pytest.raises(ImageVoid, match="takes no plain image"):
-        Publication(Mock(config=replace(CONFIG, kms_key_id="secret://key")), plain, {}, away=set())
+        Publication(Mock(config=replace(CONFIG, kms_key_id="secret://key")), plain, {}, read=Mock(), away=set())

@@ -15,6 +15,7 @@ from .test_blobs import manifest_of, store
 POINT = parse_manifest(manifest_of()).point
 BLOBS = "abcdef"
 IMAGES = "1234"
+COMPLETE = "12"
 blob_sets = st.frozensets(st.sampled_from(BLOBS))
 
 
@@ -24,18 +25,18 @@ def test_the_references_follow_the_images_that_come_and_go(steps):
     manifests = {}
     for image, own, borrowed in steps:
         if manifests.pop(image, None):
-            references = references.without_image(image)
+            references.remove_image(image)
         else:
             sizes = {blob: ord(blob) for blob in own | borrowed}
             manifests[image] = Manifest(point=POINT, tree=(), blobs=sizes, loan=Loan(blobs=borrowed))
-            references = references.with_image(image, manifests[image])
-        assert references.named == {blob for each in manifests.values() for blob in each.blobs}
-        assert references.named == references.find_listed(IMAGES)
-        assert references.borrowed == {blob: ord(blob) for each in manifests.values() for blob in each.loan.blobs}
-        for name, manifest in manifests.items():
-            assert references.find_listed([name]) == manifest.blobs.keys()
-            assert {blob for blob in BLOBS if references.is_listed(blob, name)} == manifest.blobs.keys()
-            assert references.find_borrowed(name) == manifest.loan.blobs
+            references.add_image(image, manifests[image], complete=image in COMPLETE)
+        assert set(references.list_named()) == {blob for each in manifests.values() for blob in each.blobs}
+        for blob in BLOBS:
+            listing = {name for name, each in manifests.items() if blob in each.blobs}
+            assert {name for name in IMAGES if references.count_listed({blob}, name)} == listing
+            is_borrowed = any(blob in each.loan.blobs for each in manifests.values())
+            wanted = (not listing.isdisjoint(COMPLETE), ord(blob) if is_borrowed else None)
+            assert references.find(blob) == (wanted if listing else None)
 
 
 def measure_memory(images):

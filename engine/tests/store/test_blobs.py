@@ -148,7 +148,7 @@ def test_an_image_is_known_once_published_and_stays_complete() -> None:
     assert blobs.publish(image, complete=False).complete
     for known in (blobs, Blobs(disk.crash(random.Random(0)))):
         assert {name: (each.complete, each.stored_at) for name, each in known.images.items()} == {image: (True, 77.0)}
-        assert (known.references.find_listed([image]), known.images[image].size) == ({name_of(data)}, len(data))
+        assert (set(known.references.list_named()), known.images[image].size) == ({name_of(data)}, len(data))
     with pytest.raises(ValueError, match="still known"):
         blobs.drop(image)
     blobs.forget(image)

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from borealis_engine.proto.manifest import parse_manifest
+from borealis_engine.proto.shards import list_live
 from borealis_engine.store.blobs import FOLDER, PUBLISHED, UNFINISHED
 
 VERIFY_S: Final = 120.0
@@ -37,7 +38,13 @@ def _read_disk(disk: Path) -> Mapping[Path, int]:
     files = {path.name.partition(".")[0]: path for path in (disk / FOLDER).glob("??/*")}  # NAME.SIZE
     notes = [note for note in (disk / PUBLISHED).iterdir() if not note.name.endswith(UNFINISHED)]
     images = {note.name for note in notes if json.loads(note.read_text().partition("\n")[0])["complete"]}
-    named = images.union(*(parse_manifest(files[image].read_bytes()).blobs for image in images & files.keys()))
+    named = set(images)
+    for image in images & files.keys():
+        manifest = parse_manifest(files[image].read_bytes())
+        named.update(manifest.blobs)
+        for use in manifest.shards:
+            if use.name in files:
+                named.update([use.name], list_live(use, files[use.name].read_bytes()))
     return {files[name]: int(files[name].name.partition(".")[2]) for name in files.keys() - named}
 
 

@@ -1,5 +1,6 @@
 """Parse a DBCluster: the spec of its user, and the status that the operator wrote before."""
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -10,6 +11,7 @@ from borealis_engine.contract.dbcluster.annotations import ANNOTATION_APPLY, ANN
 from borealis_engine.contract.dbcluster.parsing import parse_part
 from borealis_engine.contract.dbcluster.status import DBClusterStatus
 from borealis_engine.contract.engines import MYSQL, EngineProfile
+from borealis_engine.contract.versions import RELEASE_LEVELS
 from borealis_engine.contract.volume import MEMBERS, PAGE_COPIES
 
 from borealis_operator.api.adoption import Adoption, read_adoption
@@ -73,6 +75,7 @@ from borealis_operator.api.tls.spec import TlsSpec, parse_tls
 DEFAULT_READERS: Final = 1
 DEFAULT_SIZE: Final = "10Gi"
 DEFAULT_DELAY: Final = "5m"
+COMPATIBLE_FIELD: Final = "spec.storage.compatibleWith"
 SPILL_LIMIT_FIELD: Final = "spec.storage.spillLimit"
 DEFAULT_REPLAY: Final = "5s"
 NODES_PER_ZONE: Final = 2  # members of the volume
@@ -116,6 +119,7 @@ class StorageSpec:
     max_size: str  # up to which claims grow, a Kubernetes quantity; empty: without limit
     max_nodes: int  # of each zone, those for pages alone included
     page_copies: int  # 3 or 6; counts when the volume is made
+    compatible_with: str = ""  # an earlier release that must be able to read all that is written; empty: none
     spill_limit: str = ""  # of each instance, a Kubernetes quantity; empty: the default
     back_pressure: bool = True  # the writer slows down while the materializer is far behind
     replay_target_s: float  # for so long an instance that starts may replay log
@@ -391,6 +395,13 @@ def _storage(spec: Raw) -> StorageSpec:
             high=MAX_NODES_PER_ZONE,
         ),
         page_copies=copies,
+        compatible_with=text(
+            storage,
+            "compatibleWith",
+            COMPATIBLE_FIELD,
+            pattern="|".join(map(re.escape, RELEASE_LEVELS)),
+            remedy=f"use {' or '.join(RELEASE_LEVELS)}, or remove the field",
+        ),
         spill_limit=quantity(storage, "spillLimit", SPILL_LIMIT_FIELD, zero=False),
         back_pressure=flag(storage, "backPressure", "spec.storage.backPressure", default=True),
         replay_target_s=duration(storage, "replayTarget", "spec.storage.replayTarget", default=DEFAULT_REPLAY),

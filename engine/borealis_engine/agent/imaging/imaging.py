@@ -276,7 +276,10 @@ class Imaging:
 
     async def _capture_once(self, point: ImagePoint) -> Captured:
         send = partial(self._stream.send, on_full=self._note_full)
-        capture = partial(self._capture.capture, point, largest_blob=largest_blob(self._config()), send=send)
+        config = self._config()
+        capture = partial(
+            self._capture.capture, point, largest_blob=largest_blob(config), image_format=config.image_format, send=send
+        )
         self._stream.keep_only(self._capture.streamed)
         try:
             return await self._in_thread(capture)

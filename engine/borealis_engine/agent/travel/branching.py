@@ -143,6 +143,7 @@ class Branching:
             system_identifier=identifier,
             made_at=at,
             largest_blob=largest,
+            image_format=self._members.config.image_format,
             on_full=on_full,
             timeout_s=timeout_s,
         )

@@ -15,7 +15,6 @@ import secrets
 import time
 from collections.abc import Callable, Mapping
 from contextlib import aclosing
-from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -32,7 +31,7 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.placement import largest_blob
 from borealis_engine.images.initial_image import encrypt_image
 from borealis_engine.proto.image import Image, ImageDescription, assemble_image
-from borealis_engine.proto.manifest import Loan, parse_manifest, render_manifest
+from borealis_engine.proto.manifest import parse_manifest
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 
@@ -114,21 +113,21 @@ async def _publish(
     size, identifier = restored.image.alignment, secrets.randbits(63)
     start = Lsn((restored.lowest // size + 2 + secrets.randbelow(APART)) * size)
     on_full = partial(tell, TOO_SMALL)
+    await asyncio.to_thread(restored.capture.manifests.borrow, restored.image.name)
     captured, first_log = await restored.make_image(
         start,
         Epoch(1),
         system_identifier=identifier,
         made_at=time.time(),
         largest_blob=largest_blob(members.config),
+        image_format=members.config.image_format,
         on_full=on_full,
     )
     manifest = parse_manifest(captured.manifest)
-    borrowed = frozenset(manifest.blobs.keys() - captured.sizes.keys())
-    loan = Loan(image=restored.image.name, blobs=borrowed).within(borrowed)
-    await images.publish(render_manifest(replace(manifest, loan=loan)), captured.blobs, on_full=on_full)
-    if borrowed:
+    await images.publish(captured.manifest, captured.blobs, on_full=on_full)
+    if manifest.loan.image:
         tell("waiting until the source keeps its pages for this cluster")
-        await origin.await_loan(members, loan.image)
+        await origin.await_loan(members, manifest.loan.image)
     description = ImageDescription(
         system_identifier=identifier,
         engine=restored.image.engine,

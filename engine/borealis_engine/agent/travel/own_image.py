@@ -53,6 +53,7 @@ async def make_own_image(
             system_identifier=restored.image.system_identifier,
             made_at=time.time(),
             largest_blob=largest_blob(members.config),
+            image_format=members.config.image_format,
             on_full=on_full,
         )
         manifest = render_manifest(replace(parse_manifest(captured.manifest), log=log))

@@ -80,6 +80,7 @@ class Restored:
         system_identifier: int,
         made_at: float,
         largest_blob: int,
+        image_format: int = 1,
         on_full: Callable[[], None] = lambda: None,
         timeout_s: float | None = None,
     ) -> tuple[Captured, bytes]:
@@ -107,7 +108,9 @@ class Restored:
         if self.stream is not None:
             self.stream.keep_only(self.capture.streamed)  # not those of an attempt that has failed
             send = partial(self.stream.send, on_full=on_full, timeout_s=timeout_s)
-        capture = partial(self.capture.capture, point, largest_blob=largest_blob, tidy=False, send=send)
+        capture = partial(
+            self.capture.capture, point, largest_blob=largest_blob, image_format=image_format, tidy=False, send=send
+        )
         return await asyncio.to_thread(capture), moved.log
 
 

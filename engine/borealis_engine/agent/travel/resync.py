@@ -21,8 +21,9 @@ from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.roles import Writing
 from borealis_engine.agent.travel.branching import Branching, Overtaken
 from borealis_engine.agent.travel.restoration import FAILURES, Restored
+from borealis_engine.client.blob_names import read_names
 from borealis_engine.client.blob_stream import BlobStream
-from borealis_engine.client.errors import BlobsLost
+from borealis_engine.client.errors import BlobsLost, BlobUnavailable
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -215,6 +216,11 @@ class Resync:
         directory = changes.directory
         capture = await asyncio.to_thread(changes.begin_capture, directory.lazy_files(), self._attachment.images.keys)
         if directory.tree is not None and not directory.needs_image:  # no pin holds its image any more
+            try:
+                await asyncio.to_thread(capture.manifests.spool_shards)
+            except BlobUnavailable as error:
+                log.warning("all pages are copied, because the image of this directory cannot be read: %s", error)
+                return await asyncio.to_thread(capture.renew)
             capture.keep_only(await self._list_kept_blobs(history))
         return capture
 
@@ -222,7 +228,9 @@ class Resync:
         images = self._attachment.images
         try:
             newest = newest_usable((await images.list_images()).values(), history)
-            return frozenset(parse_manifest(await images.read_blob(newest.manifest)).blobs if newest else ())
+            if newest is None:
+                return frozenset()
+            return frozenset(await read_names(parse_manifest(await images.read_blob(newest.manifest)), images.read))
         except FAILURES as error:
             log.warning("all pages are copied, because the newest image cannot be read: %s", error)
             return frozenset()

@@ -16,6 +16,7 @@ from typing import Final
 from borealis_engine.backup.store.contents import NAMESPACE, Contents, Restorable, find_backups
 from borealis_engine.backup.store.errors import ObjectMissing
 from borealis_engine.backup.store.object_store import ObjectStore
+from borealis_engine.backup.store.stored_blobs import BlobListing
 from borealis_engine.contract.backup import SNAPSHOT_COPY, find_owner
 from borealis_engine.contract.volume import Lsn, format_lsn
 from borealis_engine.core.point import Point
@@ -155,8 +156,11 @@ async def _find_image(contents: Contents, point: Point) -> Restorable | None:
         found = [each for each in found if each.end == found[-1].end]  # older ones end before the time
     else:
         found = [each for each in found if each.end == contents.end]
-    blobs = await contents.list_blobs()
-    return next((each for each in reversed(found) if blobs.issuperset(each.image.places)), None)
+    listing = BlobListing(contents.blobs)
+    for each in reversed(found):
+        if await listing.is_whole(each.image):
+            return each
+    return None
 
 
 async def find_periods(contents: Contents) -> list[Period]:

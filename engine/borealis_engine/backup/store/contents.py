@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 from borealis_engine.backup.store.errors import ObjectMissing
 from borealis_engine.backup.store.object_store import ObjectStore
+from borealis_engine.backup.store.stored_blobs import StoredBlobs
 from borealis_engine.backup.store.stored_log import TAIL, StoredLog
 from borealis_engine.contract.formats import parse_value
 from borealis_engine.contract.volume import Lsn
@@ -21,7 +22,6 @@ from borealis_engine.core.history import STRANDED, backtracks, branch_start, epo
 from borealis_engine.core.history_cut import cut_history, join_histories
 from borealis_engine.core.messages import History
 from borealis_engine.proto.backup import (
-    BLOBS,
     HISTORIES,
     IMAGES,
     BackupImage,
@@ -98,6 +98,7 @@ class Contents:
         self.store, self.folder = store, folder
         self.images: dict[str, BackupImage] = {}  # by the names of their objects, the oldest first
         self.log = StoredLog(store, folder)
+        self.blobs = StoredBlobs(store, folder)
         self.epochs: set[int] = set()  # epochs whose history object is in the store
         self._history: History = ()  # the newest history in the store
         self._last = NOTHING  # the stretch of log without a gap that ends at `end`
@@ -149,7 +150,7 @@ class Contents:
 
     async def list_blobs(self) -> set[str]:
         """Return the names of all blobs that are there now."""
-        return set(await self._list(BLOBS))
+        return {place async for page in self.blobs.scan() for place in page}
 
     async def put_history(self, history: History) -> None:
         """Write the volume's epochs, and the older ones whose log is in the store."""
@@ -182,8 +183,9 @@ class Contents:
 
     async def put_image(self, image: BackupImage) -> None:
         """Write the description of an image whose blobs are there."""
-        await self.store.put(self.folder + image.object_name, render_image(image))
-        self.images[image.object_name] = image
+        data = render_image(image)
+        await self.store.put(self.folder + image.object_name, data)
+        self.images[image.object_name] = parse_image(data)  # which shares its names with the other descriptions
         self._find_earliest()
 
     async def forget_image(self, name: str) -> BackupImage:

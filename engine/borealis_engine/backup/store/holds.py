@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from borealis_engine.backup.store.contents import Contents
+from borealis_engine.backup.store.stored_blobs import BlobListing
 from borealis_engine.contract.volume import Lsn, Pin, VolumeConfig
 from borealis_engine.proto.backup import BackupImage, ObjectMalformed
 
@@ -45,13 +46,15 @@ async def list_holds(contents: Contents) -> list[Hold]:
     return [Hold.parse(each.name) for each in await contents.store.list(contents.folder + HOLDS)]
 
 
-def find_images(contents: Contents, lsns: Set[Lsn], blobs: Set[str]) -> dict[Lsn, BackupImage]:
+async def find_images(contents: Contents, lsns: Set[Lsn]) -> dict[Lsn, BackupImage]:
     """Return the newest image that reaches each LSN and lacks none of its blobs. An LSN without one is left out."""
     restorable, found = contents.find_restorable(), dict[Lsn, BackupImage]()
+    listing = BlobListing(contents.blobs)
     for lsn in lsns:
-        reaching = (each.image for each in reversed(restorable) if each.image.end <= lsn <= each.end)
-        if image := next((image for image in reaching if image.places <= blobs), None):
-            found[lsn] = image
+        for each in reversed(restorable):
+            if each.image.end <= lsn <= each.end and await listing.is_whole(each.image):
+                found[lsn] = each.image
+                break
     return found
 
 
@@ -75,10 +78,10 @@ class HoldKeeper:
             return
         async with contents.expiring:
             holds = await list_holds(contents)
-            blobs = await contents.list_blobs() if pins else set()
-            images = find_images(contents, {pin.lsn for pin in pins}, blobs)
+            end = contents.end  # more log may arrive during the search
+            images = await find_images(contents, {pin.lsn for pin in pins})
             reached = [pin for pin in pins if pin.lsn in images]
-            missing = tuple(pin.name for pin in pins if pin.lsn <= contents.end and pin.lsn not in images)
+            missing = tuple(pin.name for pin in pins if pin.lsn <= end and pin.lsn not in images)
             for pin in set(reached) - {hold.pin for hold in holds}:
                 await contents.store.put(contents.folder + Hold(pin=pin, version=config.version).name, b"")
         self.stored, self.missing = tuple(pin.name for pin in reached), missing

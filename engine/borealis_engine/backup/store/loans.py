@@ -18,13 +18,13 @@ LOANS: Final = "loans"  # a folder
 LAPSE_S: Final = 35 * 86400.0  # a loan that was not renewed for so long is that of a cluster that was deleted
 
 
-async def find_lent(contents: Contents, *, now: float) -> set[str]:
-    """Return the objects that restored clusters read. `now` is by the store's clock."""
-    found = set[str]()
+async def find_lent(contents: Contents, *, now: float) -> list[BackupImage]:
+    """Return the images that restored clusters read. `now` is by the store's clock."""
+    found = list[BackupImage]()
     for loan in await contents.store.list(contents.folder + LOANS):
         if now - loan.written_at < LAPSE_S:
             with suppress(ObjectMissing):  # it has ended since the listing
-                found |= (await read_loan(contents.store, loan.name)).places
+                found.append(await read_loan(contents.store, loan.name))
     return found
 
 

@@ -184,7 +184,7 @@ class _Reader:
                 seen.add(name)
                 self._count_object()
         if missing:  # `_find_lacks` names the blobs that are not listed
-            missing -= _list_places(contents) - await contents.list_blobs()
+            missing -= await _list_places(contents) - await contents.list_blobs()
         return [*faults, *(f"{name}: it is listed, but cannot be read" for name in sorted(missing))]
 
     async def _read(self, contents: Contents, name: str) -> None:
@@ -213,9 +213,9 @@ async def _find_lacks(contents: Contents, *, is_newest: bool) -> AsyncIterator[s
     image names it both before and after the listing.
     """
     holds, marked = await list_holds(contents), await contents.find_marked_end()
-    absent = _list_places(contents) - await contents.list_blobs()
+    absent = await _list_places(contents) - await contents.list_blobs()
     await contents.read()
-    for place in sorted(absent & _list_places(contents)):
+    for place in sorted(absent & await _list_places(contents)):
         yield f"{place}: it is missing"
     restorable = contents.find_restorable()
     if restorable and not contents.epochs:
@@ -231,8 +231,8 @@ async def _find_lacks(contents: Contents, *, is_newest: bool) -> AsyncIterator[s
         yield f"{LOG}: it is missing from {format_lsn(contents.end)} to {format_lsn(marked)}"
 
 
-def _list_places(contents: Contents) -> set[str]:
-    return {place for image in contents.images.values() for place in image.places}
+async def _list_places(contents: Contents) -> set[str]:
+    return await contents.blobs.list_places(contents.images.values())
 
 
 async def _list_needed(contents: Contents) -> AsyncIterator[str]:
@@ -240,5 +240,5 @@ async def _list_needed(contents: Contents) -> AsyncIterator[str]:
     async for spans in contents.log.scan():
         for span in sorted(spans):
             yield span.name
-    for blob in sorted(_list_places(contents)):
+    for blob in sorted(await _list_places(contents)):
         yield blob

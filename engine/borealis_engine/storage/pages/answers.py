@@ -38,7 +38,7 @@ from borealis_engine.storage.space import FOR_LOG
 from borealis_engine.storage.spill.answers import SpillAnswers
 from borealis_engine.storage.spill.keeper import SpillKeeper
 from borealis_engine.storage.standby_feedback import FeedbackBoard
-from borealis_engine.store.blobs import FOLDER, BlobUpload
+from borealis_engine.store.blobs import FOLDER, NAME_LENGTH, BlobUpload
 from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.errors import BlobUnknown, DiskCorrupt, DiskFull, Exhausted, StoreError
 from borealis_engine.store.member import HOT_PAGES_LIMIT, Store
@@ -201,8 +201,9 @@ class Pages:
             self._native.permit(stream, blob, size, member=node.member, generation=node.config.generation)
 
     def _send_pieces(self, request: GetBlob, stream: Stream) -> None:
-        if request.size == 1 and stream.role != ROLE_STORAGE:  # a maker asks whether it has to bring it
-            self.inventory.hear(request.blob)
+        is_probe = request.size == 1 and stream.role != ROLE_STORAGE  # a maker asks whether it has to bring it
+        if is_probe and not self.inventory.hear(request.blob):
+            raise BlobUnknown(f"blob {request.blob[:NAME_LENGTH]} is not here")
         blob, at, size = request.blob, request.offset, self._blobs.size(request.blob)
         end = at + request.size if request.size else size
         digest = hashlib.sha256() if (at, end) == (0, size) else None

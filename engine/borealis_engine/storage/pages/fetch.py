@@ -158,10 +158,15 @@ class PageFetch:
         now = time.monotonic()
         self._later = {blob: due for blob, due in self._later.items() if due > now and blob in blobs}
         self._wanted = [blob for blob in blobs if blob not in self._later and blob not in self._under_way]
+        self._wanted.sort(key=self._is_urgent)
         self.trouble = self.trouble if blobs else ""
         for _ in range(min(len(self._wanted), FETCHES - self._workers)):
             self._workers += 1
             self._tasks.spawn(self._work())
+
+    def _is_urgent(self, blob: str) -> bool:
+        """Return whether a blob comes first, and even onto a full disk. Nothing is dropped while a shard is unread."""
+        return blob in self._blobs.references.unread
 
     async def _work(self) -> None:
         try:
@@ -173,7 +178,7 @@ class PageFetch:
     async def _fetch(self, blob: str) -> None:
         self._under_way.add(blob)
         try:
-            if await self.obtain(blob):
+            if await self.obtain(blob, urgent=self._is_urgent(blob)):
                 self.trouble = ""
             else:
                 self._later[blob] = time.monotonic() + AGAIN_S

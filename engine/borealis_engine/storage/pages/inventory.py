@@ -9,7 +9,6 @@ Times are those of one monotonic clock, so no step of the system's clock deletes
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, field
 from typing import Final
 
 from borealis_engine.contract.status import ImageStatus
@@ -19,6 +18,7 @@ from borealis_engine.core.journal import NOBODY, NOWHERE
 from borealis_engine.core.messages import HeldImage, Retain
 from borealis_engine.core.placement import keeps
 from borealis_engine.core.retention import ATTACH_S
+from borealis_engine.storage.pages.survey import BlobSurvey, PageView, keeps_pages
 from borealis_engine.store.blobs import Blobs, KnownImage
 
 GRACE_S: Final = 900.0  # an unfinished upload or publication stays for so long after the last sign of its maker
@@ -27,25 +27,6 @@ NEVER: Final = float("-inf")
 
 class ImageOutdated(Exception):
     """The volume keeps newer images only."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PageView:
-    """The blobs of a node at one moment, by name, and the version of the configuration by which they belong."""
-
-    version: tuple[int, int]
-    missing: frozenset[str] = frozenset()  # of complete images, belong here and are absent; or manifests to be renewed
-    # The same of unfinished images. Their makers have brought what they have, and rely on others for the rest.
-    awaited: frozenset[str] = frozenset()
-    leaving: frozenset[str] = frozenset()  # are here and belong on other nodes now
-    unnamed: frozenset[str] = frozenset()  # are here, and no known image lists them
-    borrowed: int = 0  # bytes of those that belong here, and are read from the origin instead
-    loans_missing: tuple[str, ...] = ()  # lent images that are not known here to be complete
-    nodes: tuple[MemberId, ...] = field(default=(), compare=False)  # of that configuration
-
-    def holds_for(self, config: VolumeConfig) -> bool:
-        """Return whether no member has come or gone since. A move of the primary region begins a generation too."""
-        return self.version[0] == config.generation or self.nodes == _list_nodes(config)
 
 
 class PageInventory:
@@ -68,11 +49,11 @@ class PageInventory:
         self._used: dict[str, float] = {}  # when an instance last said that it attaches to an image
         # When one last said that it reads the pages of an image. After a start, all may be read.
         self._read = dict.fromkeys(blobs.images, clock())
-        self._placed: tuple[object, dict[str, bool]] = (None, {})  # see `_placement`
-        self._surveyed: tuple[object, PageView] | None = None  # the last survey, and the state that it has seen
+        self._survey = BlobSurvey(blobs, member, config)
         # When the maker last spoke of an image that is not complete, or of a blob that is not named. The time of the
         # start counts for what was here before: its maker may live.
-        unfinished = self.survey().unnamed | {name for name, image in blobs.images.items() if not image.complete}
+        complete = {name for name, image in blobs.images.items() if image.complete}
+        unfinished = {blob for blob in blobs.names() - complete if not self._is_listed(blob)}
         self._heard = dict.fromkeys(unfinished, clock())
         # When each of the Snapshots' own images was last published, until it is lent or GRACE_S have passed
         self._unlent = {name: clock() for name, image in blobs.images.items() if not _lies_in_log(image)}
@@ -92,17 +73,13 @@ class PageInventory:
             if manifest in self._outdated():
                 self.blobs.forget(manifest)
                 raise ImageOutdated(f"image {manifest} is older than those that the volume keeps")
-            references = self.blobs.references
-            self._heard = {name: at for name, at in self._heard.items() if not references.is_listed(name, manifest)}
+            self._heard = {name: at for name, at in self._heard.items() if not self._is_listed(name)}
             if image.complete:
                 self._heard.pop(manifest, None)
             else:
                 self._heard[manifest] = self._clock()
-        belongs = self._placement(self._config())
-        own = references.find_listed([manifest])
-        if self._config().borrows:
-            own -= references.find_borrowed(manifest)
-        return sum(belongs(blob) and not self.blobs.has(blob) for blob in own)
+        view = self.survey()
+        return self.blobs.references.count_listed(view.missing | view.awaited, manifest)
 
     def wants(self, image: HeldImage) -> bool:
         """Return whether a complete image that another node knows should be known here as well, and is not."""
@@ -200,11 +177,11 @@ class PageInventory:
         """
         with self._lock:
             unfinished = (name for name, image in self.blobs.images.items() if not image.complete)
-            spoken_of = {name for name in unfinished if self.blobs.references.is_listed(blob, name)}
-            if not self._is_named(blob):
+            spoken_of = {name for name in unfinished if self.blobs.references.count_listed({blob}, name)}
+            if blob not in self.blobs.images and not self._is_listed(blob):
                 spoken_of.add(blob)
             self._heard |= dict.fromkeys(spoken_of, self._clock())
-            return self.blobs.has(blob)
+            return self.blobs.has(blob) and blob not in self.blobs.references.unread
 
     def release(self, names: Collection[str]) -> None:
         """End the grace of blobs and of unfinished images, which their maker has given up."""
@@ -224,69 +201,27 @@ class PageInventory:
         """Drop a blob that belongs on another node now, which has confirmed it. Return whether it was dropped."""
         with self._lock:
             config = self._config()
-            if not self._keeps_pages(config) or self._placement(config)(blob):
+            if not keeps_pages(self._member, config) or keeps(self._member, config)(blob):
                 return False
             self.blobs.drop(blob)
             return True
 
     def survey(self) -> PageView:
         """Compare what is here with what known images need by the present configuration."""
-        config = self._config()
-        state = (self.blobs.changes, config)
-        if self._surveyed is None or self._surveyed[0] != state:
-            self._surveyed = (state, self._survey(config))
-        return self._surveyed[1]
-
-    def _survey(self, config: VolumeConfig) -> PageView:
-        unreadable = set(self.blobs.unreadable)
-        images = self.blobs.images
-        references = self.blobs.references
-        here = self.blobs.names()
-        named = references.named
-        unnamed = frozenset() if unreadable else frozenset(here - named - images.keys())
-        if not self._keeps_pages(config):
-            return PageView(version=config.version, nodes=_list_nodes(config), unnamed=unnamed)
-        mine = set(filter(self._placement(config), named))
-        known = self._placed[1]
-        self._placed = self._placed[0], {blob: known[blob] for blob in known.keys() & named}
-        needed = references.find_listed(name for name, image in images.items() if image.complete)
-        borrowed = references.borrowed if config.borrows else {}  # without an origin, they count as any other blob
-        return PageView(
-            version=config.version,
-            nodes=_list_nodes(config),
-            missing=frozenset((mine & needed) - here - borrowed.keys() | unreadable),
-            awaited=frozenset(mine - needed - here - borrowed.keys()),
-            borrowed=sum(borrowed[blob] for blob in (mine & borrowed.keys()) - here),
-            loans_missing=tuple(sorted(config.lent - {name for name, image in images.items() if image.complete})),
-            leaving=frozenset((named - mine) & here),
-            unnamed=unnamed,
-        )
+        return self._survey.look()
 
     def _outdated(self) -> set[str]:
         return find_outdated(self.blobs.images, self._retained).difference(self._config().lent, self._unlent)
 
     def _is_named(self, blob: str) -> bool:
-        """Return whether a known image lists the blob, or may list it: a manifest that cannot be read may list any."""
-        return bool(self.blobs.unreadable) or blob in self.blobs.images or blob in self.blobs.references.named
+        """Return whether a known image may need the blob. A manifest or a shard that cannot be read may list any."""
+        # In this order: another thread may store a manifest, and then its shards
+        is_unknown = bool(self.blobs.unreadable or self.blobs.references.unread)
+        return is_unknown or blob in self.blobs.images or self._is_listed(blob)
 
-    def _keeps_pages(self, config: VolumeConfig) -> bool:
-        """Return whether the node keeps pages, or hands them over. A member whose place another one is taking does
-        neither: all stays where it is, because the other one may be given up."""
-        return any(node.id == self._member for node in (*config.page_keepers, *config.page_nodes))
-
-    def _placement(self, config: VolumeConfig) -> Callable[[str], bool]:
-        """Return a function that tells whether a blob belongs here. Its answers are kept until the nodes change."""
-        nodes = tuple((node.id, node.zone, node.weight, node.inherits) for node in config.page_keepers)
-        if self._placed[0] != (config.page_copies, nodes):
-            self._placed = (config.page_copies, nodes), {}
-        known, draw = self._placed[1], keeps(self._member, config)
-
-        def belongs(blob: str) -> bool:
-            if (answer := known.get(blob)) is None:
-                answer = known[blob] = draw(blob)
-            return answer
-
-        return belongs
+    def _is_listed(self, blob: str) -> bool:
+        references = self.blobs.references
+        return references.is_shard(blob) or references.find(blob) is not None
 
 
 def find_newest(images: Mapping[str, KnownImage], retained: Collection[str]) -> Lsn:
@@ -309,10 +244,6 @@ def find_outdated(images: Mapping[str, KnownImage], retained: Collection[str]) -
 
 def _lies_in_log(image: KnownImage) -> bool:
     return image.point.epoch != NOBODY
-
-
-def _list_nodes(config: VolumeConfig) -> tuple[MemberId, ...]:
-    return tuple(node.id for node in config.storage_nodes)
 
 
 def _describe(name: str, image: KnownImage, unused: float) -> HeldImage:

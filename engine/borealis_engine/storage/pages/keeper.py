@@ -20,7 +20,8 @@ from borealis_engine.storage.background import Background, Pace, Stopped
 from borealis_engine.storage.damage import DamageReport, StoredBlob
 from borealis_engine.storage.inputs import Inputs, NodeLock
 from borealis_engine.storage.pages.answers import Pages
-from borealis_engine.storage.pages.inventory import GRACE_S, ImageOutdated, PageView
+from borealis_engine.storage.pages.inventory import GRACE_S, ImageOutdated
+from borealis_engine.storage.pages.survey import PageView
 from borealis_engine.store.errors import BlobUnknown, DiskCorrupt, DiskFailed, DiskFull
 from borealis_engine.store.journal import Journal
 

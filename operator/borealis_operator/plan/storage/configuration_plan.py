@@ -12,13 +12,13 @@ from borealis_operator.api.errors import StateBroken
 from borealis_operator.api.fields import Manifest, section
 from borealis_operator.api.names import ANNOTATION_VOLUME, VOLUME_KEY, volume_name
 from borealis_operator.plan.actions import Action, Announce, Create, InOrder, Patch, Replace
-from borealis_operator.plan.compatibility import find_common_level
 from borealis_operator.plan.facts import Facts, Volume
 from borealis_operator.plan.lifecycle.agenda import Agenda
 from borealis_operator.plan.regions.place import RegionsPlan, apply_regions, begin_regions, peer_pins, plan_regions
 from borealis_operator.plan.storage.configuration import VolumeSettings, advance_config, make_config, rebuild_config
 from borealis_operator.plan.storage.consumers import find_consumed_from
 from borealis_operator.plan.storage.key_ring import choose_key_ring
+from borealis_operator.plan.storage.level import choose_level
 from borealis_operator.plan.storage.loans import wanted_loans, wanted_origin_backup, wanted_origins
 from borealis_operator.plan.storage.member_health import MemberHealth
 from borealis_operator.plan.storage.membership import plan_change
@@ -111,7 +111,7 @@ def _find_settings(facts: Facts, config: VolumeConfig, space: Space) -> VolumeSe
         replay_target_s=spec.storage.replay_target_s,
         back_pressure=spec.storage.back_pressure,
         spill_limit=choose_spill_limit(facts, config),
-        level=find_common_level(facts.pods, before=config.level),
+        level=choose_level(facts, config),
         pins=(
             *wanted_pins(facts.snapshots, config, in_use=find_snapshots_in_use(facts)),
             *window_pins(facts, config, space),

@@ -17,14 +17,15 @@ from borealis_operator.api.backtrack import Backtrack
 from borealis_operator.api.engine import is_later
 from borealis_operator.api.snapshot import Snapshot, pinned_position
 from borealis_operator.plan.actions import Patch
-from borealis_operator.plan.compatibility import find_common_level, find_older
+from borealis_operator.plan.compatibility import find_older
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.storage.level import choose_level
 from borealis_operator.plan.storage.pins import backup_pin_name, pin_name
 
 
 def choose_snapshot_due(facts: Facts, config: VolumeConfig) -> Pin | None:
     """Return the request for the materializer; None if no image is due. It outlasts pods that fall silent."""
-    if find_common_level(facts.pods, before=config.level) < Level.SAFEGUARDS:
+    if choose_level(facts, config) < Level.SAFEGUARDS:
         return None
     waiting = _list_waiting(facts, config)
     if config.snapshot_due in waiting:

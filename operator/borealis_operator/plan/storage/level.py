@@ -1,0 +1,22 @@
+"""Decide the level of features whose formats the pods of a volume may write (decision 136)."""
+
+from borealis_engine.contract.names import PROTOCOL
+from borealis_engine.contract.versions import RELEASE_LEVELS
+from borealis_engine.contract.volume import VolumeConfig
+
+from borealis_operator.api.cluster import COMPATIBLE_FIELD
+from borealis_operator.plan.compatibility import find_common_level
+from borealis_operator.plan.facts import Facts
+
+
+def choose_level(facts: Facts, config: VolumeConfig) -> int:
+    """Return the level that the cluster's pods, those of its clones and `spec.storage.compatibleWith` all allow.
+
+    A new volume waits for no instance: its storage nodes have answered, and run the same engine image. While the field
+    is invalid, the level does not rise.
+    """
+    pods = (*facts.pods, *(pod for pod, _ in facts.guest_pods))
+    common = find_common_level(pods, before=config.level if config.sealed else PROTOCOL)
+    if any(COMPATIBLE_FIELD.startswith(field) for field in facts.cluster.wrong_fields):
+        return min(common, config.level)
+    return int(min(common, RELEASE_LEVELS.get(facts.cluster.spec.storage.compatible_with, common)))
