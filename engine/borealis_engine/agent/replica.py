@@ -26,6 +26,7 @@ from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.images.lazy.wrapped_calls import require_wrapped
 from borealis_engine.images.starting_image import StartingImage
 from borealis_engine.proto.engine_tag import explain_mismatch
+from borealis_engine.service.heap import request_collection
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.server import WhileClosed
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
@@ -150,6 +151,7 @@ class Replica:
         """Stop the server at once, and all that serves it. A second call does nothing."""
         await self.server.aclose()
         await self._stack.aclose()
+        request_collection()
 
     async def stop(self) -> None:
         """Do what `aclose` does, and delete the directory. A second call does nothing."""

@@ -8,6 +8,8 @@ Another C library has neither of the two functions, and is left alone.
 """
 
 import ctypes
+import gc
+import threading
 import time
 from typing import Final
 
@@ -18,6 +20,7 @@ IDLE_SHARE: Final = 0.03  # of a CPU; a program that uses more would soon need t
 WORK_S: Final = 0.05  # CPU time between two trims, at least: with less, little was freed
 _M_ARENA_MAX: Final = -8  # malloc.h
 _LIBC: Final = ctypes.CDLL(None)
+_collection_due: Final = threading.Event()
 
 
 def share_one_heap() -> None:
@@ -26,12 +29,23 @@ def share_one_heap() -> None:
         _LIBC.mallopt(_M_ARENA_MAX, 1)
 
 
+def request_collection() -> None:
+    """Have reference cycles collected within LOOK_S, because some of them hold descriptors, mappings or buffers.
+
+    Python counts only objects, and would let those of a dozen ended servers pile up.
+    """
+    _collection_due.set()
+
+
 async def trim_heap_when_idle() -> None:
     """Trim the heap after each LOOK_S in which the program was idle, if it has worked before, until cancelled."""
     trimmed = -WORK_S  # CPU time at the last trim
     while hasattr(_LIBC, "malloc_trim"):
         before = time.process_time()
         await sleep_on_grid(LOOK_S)
+        if _collection_due.is_set():
+            _collection_due.clear()
+            gc.collect()
         if (used := time.process_time()) - before < IDLE_SHARE * LOOK_S and used - trimmed >= WORK_S:
             _LIBC.malloc_trim(0)
             trimmed = used

@@ -8,6 +8,9 @@ import pytest
 
 PROGRAM = """
 import asyncio, threading
+import gc
+import weakref
+from borealis_engine.testing.waiting import eventually
 from borealis_engine.service import heap
 
 def resident():
@@ -41,3 +44,18 @@ def test_what_threads_have_freed_goes_back_to_the_kernel() -> None:
     kept, left = map(int, output.split())
     assert kept > 24
     assert left < 4
+
+
+async def test_a_requested_collection_frees_an_old_cycle(monkeypatch) -> None:
+    monkeypatch.setattr(heap, "LOOK_S", 0.01)
+    cycle = asyncio.Event()
+    cycle.itself = cycle
+    held = weakref.ref(cycle)
+    gc.collect()  # moves it to the oldest generation
+    del cycle
+    heap.request_collection()
+    trimming = asyncio.create_task(heap.trim_heap_when_idle())
+    try:
+        await eventually(lambda: held() is None, seconds=5)
+    finally:
+        trimming.cancel()
