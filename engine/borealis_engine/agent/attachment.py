@@ -53,6 +53,9 @@ from borealis_engine.proto.engine_tag import explain_mismatch
 from borealis_engine.proto.image import Image
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.grid import sleep_on_grid, until_next
+from borealis_engine.service.progress import (
+    describe_progress,
+)
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
 from borealis_engine.sql_engine.values import ReplayProgress
@@ -163,6 +166,7 @@ class Attachment:
             data_version=self.data_version,
             stale_plans=self._stale_plans,
             login_faults=tuning.logins.faults,
+            progress=describe_progress(),
             faults=describe_faults() | ({REPAIR: self.repair.fault} if self.repair.fault else {}),
             protocol=PROTOCOL,
             log_versions=LOG_VERSIONS,

@@ -21,18 +21,27 @@ from borealis_engine.backup.store.survey import check_backups
 from borealis_engine.client.errors import OtherMajor
 from borealis_engine.contract.backup import BackupPlace, allow_for_verification, find_owner
 from borealis_engine.contract.formats import JsonValue
+from borealis_engine.contract.progress import Work
 from borealis_engine.contract.schedule import last_due
 from borealis_engine.core.point import Point
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.images.image_reader import Stretch, read_tree, visit_pages
 from borealis_engine.images.starting_image import LaterImage
+from borealis_engine.proto.pages import PAGE
+from borealis_engine.service.progress import (
+    Meter,
+    count_progress,
+    track_work,
+)
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
+from borealis_engine.transport.tasks import start_task
 
 log = logging.getLogger(__name__)
 VERIFICATION: Final = "verification"  # the name of the object in the store
 AGAIN_S: Final = 3600.0  # seconds until a failed or interrupted verification is repeated
-PATIENCE: Final = 10  # a verification is given up after so many times the seconds that make it overdue
+PATIENCE: Final = 10  # one that does not advance is given up after so many times the seconds that make it overdue
+LOOK_S: Final = 10.0  # seconds between two looks at whether it still advances
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +89,8 @@ class Verifier:
         begun = replace(self.last, began_at=time.time())
         await store.put(self._name, begun.to_json().encode())
         try:
-            fault = await self._find_fault(PATIENCE * allow_for_verification(size))
+            with track_work(Work.VERIFICATION) as meter:
+                fault = await self._find_fault(PATIENCE * allow_for_verification(size), meter)
         except OtherMajor as error:  # the store has no image of the present version yet
             log.info("the verification is put off: %s", error)
             self.last = begun
@@ -98,7 +108,7 @@ class Verifier:
         except (ObjectMissing, ValueError):
             return self.last
 
-    async def _find_fault(self, seconds: float) -> str:
+    async def _find_fault(self, seconds: float, meter: Meter) -> str:
         """Return why the backup cannot be restored in time, or what is damaged in the result; empty if all is good."""
         origin = _OwnBackup(self._place, self._secret, self._keys)
         step = "reading the backup"
@@ -107,7 +117,8 @@ class Verifier:
             nonlocal step
             step = text
 
-        limit = asyncio.timeout(seconds)
+        limit = asyncio.timeout(None)
+        watching = start_task(_expire_when_idle(limit, seconds, meter), "the time limit of a verification")
         try:
             async with (
                 limit,
@@ -124,9 +135,11 @@ class Verifier:
             raise
         except Exception as error:  # whatever it is, a real restore would meet it too
             if limit.expired():
-                return f"it was abandoned after {seconds / 60:.0f} minutes, while {step}"
+                return f"it was abandoned after {meter.describe().elapsed_s / 60:.0f} minutes, while {step}"
             log.warning("the verification fails: %s", error, exc_info=not isinstance(error, FAILURES))
             return str(error) or type(error).__name__
+        finally:
+            watching.cancel()
 
     async def _check_earlier(self) -> str:
         """Return the first fault in the objects of the cluster's other backups, or an empty string."""
@@ -146,6 +159,13 @@ class _OwnBackup(BackupOrigin):
         super().__init__(Point(), place, secret, own=place.uid, keys=keys, encrypted=keys is not None)
 
 
+async def _expire_when_idle(limit: asyncio.Timeout, seconds: float, meter: Meter) -> None:
+    await asyncio.sleep(seconds)
+    while meter.describe().advancing:  # noqa: ASYNC110
+        await asyncio.sleep(LOOK_S)
+    limit.reschedule(0)
+
+
 async def _read_all_pages(image: LaterImage) -> None:
     """Read and unpack every page of an image. The server has read only some, if the disk does not hold them all."""
 
@@ -153,4 +173,4 @@ async def _read_all_pages(image: LaterImage) -> None:
         deque(stretches, maxlen=0)  # the iterator decrypts and decompresses
 
     tree = await read_tree(image.manifest, image.read, image.keys)
-    await visit_pages(tree, image.read, unpack, lambda pages: None)
+    await visit_pages(tree, image.read, unpack, count_progress("reading all pages", image.manifest.point.size // PAGE))

@@ -10,6 +10,7 @@ from borealis_engine.contract.declared import DeclaredDatabase, DeclaredRole
 from borealis_engine.contract.encryption import KeyStatus, WrappedRing
 from borealis_engine.contract.failures import WriterFailure
 from borealis_engine.contract.formats import JsonValue
+from borealis_engine.contract.progress import Progress
 from borealis_engine.contract.regions import GatewayStatus
 from borealis_engine.contract.serverless import ServerlessStatus
 from borealis_engine.contract.topology import Topology
@@ -303,6 +304,7 @@ class InstanceStatus(JsonValue):
     drain_rehearsal: DrainRehearsal | None = None  # likewise
     upgrader: UpgraderStatus | None = None  # of an upgrader
     serverless: ServerlessStatus | None = None  # None: its pod was not made for that, or its release cannot pause
+    progress: tuple[Progress, ...] = ()
     analyzing: bool = False  # this writer may still have to collect statistics after a major upgrade
     upgrade_notes: tuple[str, ...] = ()  # what the last one has left undone; complete once `analyzing` is False
     certificates: tuple[str, ...] = ()  # `digest_certificates` of each Secret in force; empty: it cannot reload them
@@ -335,6 +337,8 @@ class StorageStatus(JsonValue):
     claim: int = 0  # bytes that the operator lets it use; 0 until the operator has said so since the start
     scrubbed_at: float = 0.0  # when the last scrub of the whole disk ended, in seconds since 1970; 0: none yet
     scrub_progress: float = 0.0  # the share of the files that the present round has verified; 1 between rounds
+    progress: tuple[Progress, ...] = ()
+    clock: int = field(default=0, compare=False)  # its time in seconds since 1970, rounded up to a minute; 0: unknown
     damaged: int = 0  # damaged files that are not repaired yet
     repaired: int = 0  # places repaired since the process started
     images: tuple[ImageStatus, ...] = ()  # oldest first

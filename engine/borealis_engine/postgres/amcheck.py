@@ -17,6 +17,9 @@ import psycopg
 
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.postgres.sql.session import Session, SqlAddress
+from borealis_engine.service.progress import (
+    count_progress,
+)
 
 log = logging.getLogger(__name__)
 LONGEST: Final = 500  # characters of a finding
@@ -50,11 +53,11 @@ _FIND_FUNCTIONS: Final = """
         )
 """
 _TABLES: Final = """
-    select oid, oid::regclass::text from pg_class where relpersistence <> 't'
+    select oid, oid::regclass::text, pg_relation_size(oid) from pg_class where relpersistence <> 't'
         and (relkind = 'S' or relkind in ('r', 'm', 't') and relam = (select oid from pg_am where amname = 'heap'))
 """
 _INDEXES: Final = """
-    select c.oid, c.oid::regclass::text, indexprs is not null or indpred is not null
+    select c.oid, c.oid::regclass::text, indexprs is not null or indpred is not null, pg_relation_size(indrelid)
     from pg_class c join pg_index on indexrelid = c.oid join pg_am a on a.oid = relam
     where amname = 'btree' and relkind = 'i' and relpersistence <> 't' and indisvalid and indisready and indislive
 """
@@ -93,14 +96,19 @@ async def _check_database(connection: Session, database: str, tell: Callable[[st
         await connection.execute(_FIND_FUNCTIONS)
         install = f"drop extension if exists amcheck cascade; create schema {schema}; create extension amcheck schema"
         await connection.execute(f"{install} {schema}".encode())
-        for oid, name in await _fetch(connection, _TABLES):
+        tables = await _fetch(connection, _TABLES)
+        indexes = await _fetch(connection, _INDEXES)  # each is compared with its whole table
+        add = count_progress(f"checking {database}", sum(size for *_, size in (*tables, *indexes)))
+        for oid, name, size in tables:
             tell(f"checking {(subject := f'table {_decode(name)} of {database}')}")
             check = f"select blkno, msg from {schema}.verify_heapam({oid}, on_error_stop => true, check_toast => true)"
             for block, finding in await _fetch(connection, check):
                 raise CommandFailed(f"amcheck: {subject}, block {block}: {_decode(finding)}"[:LONGEST])
-        for oid, name, is_computed in await _fetch(connection, _INDEXES):
+            add(size)
+        for oid, name, is_computed, size in indexes:
             tell(f"checking {(subject := f'index {_decode(name)} of {database}')}")
             await _check_index(connection, f"{schema}.bt_index_check", oid, subject, is_computed=is_computed)
+            add(size)
     except psycopg.Error as error:
         raise CommandFailed(f"amcheck: {subject}: {error.diag.message_primary or error}"[:LONGEST]) from error
 

@@ -18,6 +18,7 @@ from borealis_engine.agent.attachment import InstanceIdentity
 from borealis_engine.agent.travel.own_image import make_own_image
 from borealis_engine.agent.travel.restoration import FAILURES
 from borealis_engine.client.errors import FeedBroken, LeadershipEnded
+from borealis_engine.contract.progress import Work
 from borealis_engine.contract.regions import GatewayStatus, PeerRegion, RelayState
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.control.server import Changes
@@ -30,6 +31,9 @@ from borealis_engine.regions.peers import PeerWatch
 from borealis_engine.regions.relay_leader import RelayLeader
 from borealis_engine.regions.seeding import Seeding
 from borealis_engine.service.backoff import Backoff
+from borealis_engine.service.progress import (
+    track_work,
+)
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import describe_error, keep_trying
@@ -229,16 +233,17 @@ class Relay:
                 self._tell(f"{parted.reason}; keeping Snapshot {name}: {step}")
 
             try:
-                self._kept[name, lsn] = await make_own_image(
-                    own.members,
-                    own.images,
-                    self._engine,
-                    self._setup,
-                    Lsn(lsn),
-                    zone=own.zone,
-                    tell=tell,
-                    above=own.durable,
-                )
+                with track_work(Work.SNAPSHOT):
+                    self._kept[name, lsn] = await make_own_image(
+                        own.members,
+                        own.images,
+                        self._engine,
+                        self._setup,
+                        Lsn(lsn),
+                        zone=own.zone,
+                        tell=tell,
+                        above=own.durable,
+                    )
                 self._become(self.state, parted.reason)
             except FAILURES as error:
                 self._become(self.state, f"Snapshot {name} cannot be kept, so the volume stays: {error}")

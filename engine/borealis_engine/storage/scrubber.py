@@ -12,6 +12,7 @@ import time
 from contextlib import nullcontext
 from typing import Final, Protocol
 
+from borealis_engine.contract.progress import Progress
 from borealis_engine.storage.background import PACE, Background, Pace
 from borealis_engine.storage.damage import DamageReport, StoredBlob, Subject
 from borealis_engine.storage.inputs import NodeLock
@@ -74,6 +75,11 @@ class Scrubber:
         """Return the share of the files that the present round has verified."""
         return self._position.progress
 
+    def describe_round(self) -> Progress | None:
+        """Return the progress of the present round; None between two rounds."""
+        meter = self._position.meter
+        return meter.describe() if meter else None
+
     @property
     def healed(self) -> bool:
         """Return whether damage took the node out of service and is gone: the disk may be opened anew."""
@@ -117,9 +123,8 @@ class Scrubber:
                 self._repair()
 
     def _save_position(self) -> None:
-        """Save no position beyond damage that is not repaired: after a restart, the scrub has to find it again."""
-        if self._shell.failure is None and not self.damaged:
-            self._position.save()
+        if self._shell.failure is None:
+            self._position.save(list(self.damaged))
 
     def _miss_image(self) -> None:
         """Fetch the volume's image at once if it was not readable at the start: without it no instance can begin."""

@@ -10,6 +10,9 @@ import pytest
 from borealis_engine.backup import verification
 from borealis_engine.backup.verification import Verification, Verifier
 from borealis_engine.contract.backup import BackupPlace
+from borealis_engine.service.progress import (
+    count_progress,
+)
 
 MIDNIGHT, HOUR = 1_799_971_200.0, 3600.0
 
@@ -43,6 +46,26 @@ async def test_one_that_hangs_is_given_up_and_says_where(tmp_path: Path, monkeyp
     verifier = Verifier(place, None, Mock(), Mock())
     await verifier.verify_if_due()
     assert verifier.last.fault == "it was abandoned after 0 minutes, while checking index i"
+
+
+async def test_one_that_advances_is_not_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    @asynccontextmanager
+    async def advance(*given: object, **named: object) -> AsyncIterator[Mock]:
+        add = count_progress("checking", 10)
+        for _ in range(10):
+            add(1)
+            await asyncio.sleep(0)
+        yield Mock()
+
+    monkeypatch.setattr(verification, "restore_point", advance)
+    monkeypatch.setattr(verification, "PATIENCE", 0)
+    place = BackupPlace(
+        url=f"file://{tmp_path}", cluster="a", master_username="b", uid="c", verify_schedule="0 0 * * *"
+    )
+    verifier = Verifier(place, None, Mock(), Mock())
+    await verifier.verify_if_due()
+    assert verifier.last.ended_at
+    assert verifier.last.fault == ""
 
 
 async def test_an_outcome_is_shown_only_once_the_store_has_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

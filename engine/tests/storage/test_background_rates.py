@@ -45,6 +45,15 @@ def test_a_node_that_restarts_often_ends_its_round_and_begins_the_next():
     assert scrub(disk) == FILES
 
 
+def test_a_restart_returns_to_unrepaired_damage_and_then_to_its_position():
+    disk = FakeDisk()
+    position = ScrubPosition(disk)
+    assert list(islice(position.walk(FILES), 4)) == FILES[:4]
+    position.save(damaged=[10])
+    assert scrub(disk, 1) == [10]
+    assert scrub(disk) == [10, *FILES[3:]]
+
+
 def test_a_damaged_position_skips_no_file():
     disk = FakeDisk()
     scrub(disk, 4)

@@ -13,10 +13,14 @@ from borealis_engine.agent.travel.own_image import make_own_image
 from borealis_engine.agent.travel.restoration import FAILURES
 from borealis_engine.client.images import ImageClient, repeat
 from borealis_engine.client.members import Members
+from borealis_engine.contract.progress import Work
 from borealis_engine.contract.status import SNAPSHOT_IMAGING
 from borealis_engine.contract.volume import Pin, format_lsn
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.grid import sleep_on_grid
+from borealis_engine.service.progress import (
+    track_work,
+)
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import describe_error, start_task, stop_tasks
@@ -77,7 +81,8 @@ class SnapshotImaging:
         while True:
             try:
                 async with self._second_server:
-                    return await self._make_image(request.lsn, tell=log.debug)
+                    with track_work(Work.SNAPSHOT):
+                        return await self._make_image(request.lsn, tell=log.debug)
             except Exception as error:  # the Snapshot keeps its pin, so any failure only costs space
                 log.warning("Snapshot %s gets no image: %s", snapshot, error, exc_info=not isinstance(error, FAILURES))
                 fault = f"fails, so Snapshot {snapshot} retains the transaction log: {describe_error(error)}"

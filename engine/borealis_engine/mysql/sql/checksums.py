@@ -14,6 +14,9 @@ from borealis_engine.host.errors import CommandFailed, ServerDied
 from borealis_engine.mysql.sql.blockers import find_blockers
 from borealis_engine.mysql.sql.definitions import KINDS, checksum_definitions
 from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions
+from borealis_engine.service.progress import (
+    note_progress,
+)
 from borealis_engine.transport.tasks import stop_tasks
 
 SNAPSHOT: Final = "start transaction with consistent snapshot, read only"
@@ -69,6 +72,7 @@ async def require_intact(sessions: Sessions, tell: Callable[[str], None]) -> Non
     """Check all tables with their indexes. Raise CommandFailed with the first finding."""
     tables = await list_tables(sessions)
     for number, table in enumerate(tables, 1):
+        note_progress("checking the tables", number - 1, len(tables))
         tell(f"checking table {number} of {len(tables)}")
         answer = await sessions.rows(f"check table {quote_name(*table)}", seconds=math.inf)
         if answer[-1][2:] != ("status", "OK"):
