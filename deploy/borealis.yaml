@@ -1971,6 +1971,13 @@ spec:
                       format: int32
                       enum: [3, 6]
                       default: 3
+                    compatibleWith:
+                      description: >-
+                        An earlier release of Borealis that must remain able to read the volume and its backup, so that you can
+                        roll back to it. Without it, the cluster writes the newest formats as soon as all its pods can read
+                        them. Setting it later converts nothing that is already stored.
+                      type: string
+                      enum: ["0.3.0"]
                     spillLimit:
                       description: >-
                         Maximum size of the changed pages and temporary files that one instance spills to the storage nodes,

@@ -122,7 +122,7 @@ deletions:
       safeguard: The notice period. Snapshots and restored clusters keep what they need. Changing or removing `spec.backup` deletes nothing
       fields: [spec.backupRetentionPeriod]
       source:
-        - engine/backup/expiry.py:_remove
+        - engine/backup/expiry.py:_remove_blobs
         - engine/backup/expiry.py:remove_backup
         - engine/backup/store/contents.py:delete_histories
         - engine/backup/store/contents.py:delete_marks

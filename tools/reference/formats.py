@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from borealis_engine.contract.versions import LOG_VERSIONS, Level
-from borealis_engine.proto import backup, frames, image, manifest
+from borealis_engine.proto import backup, backup_index, frames, image, manifest, shards
 from borealis_engine.store import frames as journal
 from borealis_engine.store import member
 
@@ -37,7 +37,7 @@ FEATURES: Final = {
     Level.REASON_CODES: "reason codes, and a region that takes over keeps the master password",
     Level.RECOVERY: "resynchronization, and backtracks without a writer",
     Level.MAJOR_UPGRADE: "major version upgrades",
-    Level.SAFEGUARDS: "a rehearsal of the drain of replication slots before a major upgrade, and spilled pages",
+    Level.SAFEGUARDS: "a rehearsal of the drain of slots before a major upgrade, spilled pages, and image format 2",
 }
 
 
@@ -61,7 +61,9 @@ def render_versions() -> str:
         ("journal file", "", journal.MAGIC, journal),
         ("image 0", "", image.MAGIC, image),
         ("manifest of an image", manifest.FORMAT, manifest.MAGIC, manifest),
+        ("shard of a manifest", "", shards.MAGIC, shards),
         ("objects of a backup; its parts of the log", backup.FORMAT, backup.MAGIC, backup),
+        ("index of a backup", "", backup_index.MAGIC, backup_index),
         ("frames of the log protocol", ", ".join(map(str, LOG_VERSIONS)), frames.MAGIC, frames),
     )
     rows = [

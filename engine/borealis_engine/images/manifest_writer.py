@@ -137,7 +137,7 @@ class ManifestWriter:
                 blobs.difference_update(entries)
 
     def _dissolve(self, use: ShardUse) -> Collection[str]:
-        """Give up a shard, and return its live blobs, which are inline then."""
+        """Move all live blobs of a shard inline, and return them."""
         entries = self._read(use).list_entries(use.live, is_borrowed=use.is_borrowed)
         self._inline |= entries
         del self._uses[use.name]
