@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from borealis_engine.backup.store.stored_blobs import UNREADABLE
-from borealis_engine.images.image_reader import each_in_parallel
+from borealis_engine.images.piece_reader import each_in_parallel
 from borealis_engine.proto.backup import BackupImage, name_place
 from borealis_engine.proto.backup_index import BackupIndex
 

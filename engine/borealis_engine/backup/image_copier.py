@@ -21,7 +21,7 @@ from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.history import branch_start
 from borealis_engine.core.messages import History
 from borealis_engine.images.image_choice import ImageChoice, newest_usable
-from borealis_engine.images.image_reader import each_in_parallel
+from borealis_engine.images.piece_reader import each_in_parallel
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.proto.backup import BackupImage, name_place
 from borealis_engine.proto.image import Image

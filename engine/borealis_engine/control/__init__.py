@@ -1,1 +1,1 @@
-"""HTTP of every pod: the control server for the operator, and the probe server for kubelets and Prometheus."""
+"""The servers of a pod: for the operator, for kubelets and Prometheus, and for the libraries in its database server."""

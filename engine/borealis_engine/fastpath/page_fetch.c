@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <openssl/evp.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -19,6 +20,7 @@
 #define CHUNK_BYTES (CHUNK_PAGES * IMAGE_PAGE)
 #define PACKED_BYTES (ZSTD_COMPRESSBOUND(CHUNK_BYTES) + SEAL_OVERHEAD) /* of a stored chunk, at most */
 #define ANSWER_BYTES (FRAME_PIECE / 4) /* asked for at once; they stay in the processor's cache until they are unpacked */
+#define TABLE UINT32_MAX /* in place of a chunk's number: the table of its layer */
 
 typedef long (*fill_pages)(void *map, uint64_t inode, int fd, uint64_t from, uint64_t count, const void *content);
 
@@ -33,9 +35,9 @@ typedef struct {
 
 typedef struct {
   const page_want *want;
-  const page_layer *layer;
+  page_layer *layer;
   uint64_t offset;
-  uint32_t size, crc, number; /* the last: in its layer */
+  uint32_t size, crc, number; /* the last: in its layer, or TABLE */
 } chunk;
 
 void *pages_scratch_new(double answer_s) {
@@ -59,14 +61,27 @@ void pages_scratch_free(void *given) {
 static int has(const uint64_t *pages, unsigned page) { return pages[page / 64] >> page % 64 & 1; }
 static uint32_t le32(const uint8_t *p) { uint32_t v; memcpy(&v, p, 4); return le32toh(v); }
 
-/* Append the chunks of a layer that have wanted pages. Return the new end; NULL if Python has to prepare the layer. */
-static chunk *add_chunks(chunk *end, const page_want *want, const page_layer *layer, double now) {
-  const uint8_t *table = __atomic_load_n(&layer->table, __ATOMIC_ACQUIRE);
+/* Each appends what has to be read of a layer, and returns the new end; NULL if Python has to choose its storage node. */
+typedef chunk *(*add_parts)(chunk *end, const page_want *want, page_layer *layer, double now);
+
+static int has_table(const page_layer *layer) { return __atomic_load_n(&layer->has_table, __ATOMIC_ACQUIRE) != 0; }
+
+static chunk *add_table(chunk *end, const page_want *want, page_layer *layer, double now) {
+  uint64_t wanted = 0;
+  for (int word = 0; word < PAGE_WORDS; word++) wanted |= want->pages[word] & layer->live[word];
+  if (!wanted || has_table(layer)) return end;
+  if (now > ((const blob_source *)layer->source)->until) return NULL;
+  *end = (chunk){want, layer, layer->offset - layer->table_size, (uint32_t)layer->table_size, (uint32_t)layer->table_crc, TABLE};
+  return end + 1;
+}
+
+static chunk *add_chunks(chunk *end, const page_want *want, page_layer *layer, double now) {
+  const uint8_t *table = has_table(layer) ? layer->table : NULL;
   uint64_t offset = layer->offset;
   unsigned before = 0, at = 0, next = 0; /* pages in earlier words, the chunk at `offset`, the first one not added */
   for (int word = 0; word < PAGE_WORDS; before += (unsigned)__builtin_popcountll(layer->pages[word++])) {
     for (uint64_t left = want->pages[word] & layer->live[word]; left; left &= left - 1) {
-      unsigned number = (before + (unsigned)__builtin_popcountll(layer->pages[word] & ((left & -left) - 1))) / CHUNK_PAGES;
+      unsigned number = (before + (unsigned)__builtin_popcountll(layer->pages[word] & ((left & -left) - 1))) / layer->chunk_pages;
       if (number < next) continue;
       if (!table || now > ((const blob_source *)layer->source)->until) return NULL;
       for (; at < number; at++) offset += le32(table + 8 * at);
@@ -86,11 +101,12 @@ static int by_place(const void *one, const void *other) {
 
 /* Set the numbers that a chunk's pages have in their extent, and return how many it has. */
 static unsigned list_pages(const chunk *c, unsigned pages[CHUNK_PAGES]) {
-  unsigned skip = c->number * CHUNK_PAGES, count = 0;
-  for (unsigned word = 0; word < PAGE_WORDS && count < CHUNK_PAGES; word++) {
+  unsigned most = (unsigned)c->layer->chunk_pages;
+  unsigned skip = c->number * most, count = 0;
+  for (unsigned word = 0; word < PAGE_WORDS && count < most; word++) {
     uint64_t left = c->layer->pages[word];
     if (skip >= (unsigned)__builtin_popcountll(left)) skip -= (unsigned)__builtin_popcountll(left), left = 0;
-    for (; left && count < CHUNK_PAGES; left &= left - 1)
+    for (; left && count < most; left &= left - 1)
       if (skip) skip--;
       else pages[count++] = word * 64 + (unsigned)__builtin_ctzll(left);
   }
@@ -155,6 +171,16 @@ static int unpack(const page_terms *terms, scratch *s, const chunk *c, const uin
   return PAGES_DONE;
 }
 
+static int keep_table(const chunk *c, const uint8_t *data) {
+  static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* another thread may have read it too */
+  if (borealis_crc32c(data, c->size, 0) != c->crc) return PAGES_REFUSED;
+  pthread_mutex_lock(&lock);
+  if (!has_table(c->layer)) memcpy(c->layer->table, data, c->size);
+  __atomic_store_n(&c->layer->has_table, 1, __ATOMIC_RELEASE);
+  pthread_mutex_unlock(&lock);
+  return PAGES_DONE;
+}
+
 /* --- the storage node */
 
 /* Send a request for the first of the chunks [first, end), as many as fit. Return their end, or NULL if that fails. */
@@ -207,9 +233,28 @@ static int fetch_some(const page_terms *terms, page_worker *worker, const chunk 
   if (code != PAGES_DONE) return code;
   const uint8_t *data = wire_bytes(w, &size);
   if (frame_size(data, size, BLOB_DATA) != BLOB_DATA_BYTES + bytes) code = PAGES_REFUSED;
-  for (size_t at = BLOB_DATA_BYTES; code == PAGES_DONE && c < *next; at += c++->size) code = unpack(terms, s, c, data + at);
+  for (size_t at = BLOB_DATA_BYTES; code == PAGES_DONE && c < *next; at += c++->size)
+    code = c->number == TABLE ? keep_table(c, data + at) : unpack(terms, s, c, data + at);
   wire_take(w, size);
   return code;
+}
+
+/* Fetch the tables or the chunks for wanted pages. `chunks` has space for one of them for each page. */
+static int fetch_parts(const page_terms *terms, page_worker *worker, const page_want *wants, int count, chunk *chunks, add_parts add) {
+  chunk *end = chunks;
+  int is_whole = 1, code = PAGES_DONE;
+  double now = monotonic();
+  for (const page_want *want = wants; want < wants + count; want++) {
+    const page_extent *extent = want->extent;
+    for (uint64_t number = 0; number < extent->count; number++) {
+      chunk *longer = add(end, want, (page_layer *)extent->layers + number, now);
+      if (longer) end = longer;
+      else is_whole = 0;
+    }
+  }
+  qsort(chunks, (size_t)(end - chunks), sizeof *chunks, by_place);
+  for (const chunk *next = chunks; code == PAGES_DONE && next < end;) code = fetch_some(terms, worker, &next, end);
+  return code == PAGES_DONE && !is_whole ? PAGES_OTHER : code;
 }
 
 int pages_fetch(const page_terms *terms, page_worker *worker, page_want *wants, int count) {
@@ -222,21 +267,11 @@ int pages_fetch(const page_terms *terms, page_worker *worker, page_want *wants, 
       most += (size_t)__builtin_popcountll(want->pages[word]);
     }
   }
-  chunk *chunks = malloc(most * sizeof *chunks), *end = chunks;
+  chunk *chunks = malloc(most * sizeof *chunks);
   if (chunks == NULL) return PAGES_OTHER;
-  int is_whole = 1, code = PAGES_DONE;
-  double now = monotonic();
-  for (const page_want *want = wants; want < wants + count; want++) {
-    const page_extent *extent = want->extent;
-    for (uint64_t number = 0; number < extent->count; number++) {
-      chunk *longer = add_chunks(end, want, (const page_layer *)extent->layers + number, now);
-      if (longer) end = longer;
-      else is_whole = 0;
-    }
-  }
-  qsort(chunks, (size_t)(end - chunks), sizeof *chunks, by_place);
-  for (const chunk *next = chunks; code == PAGES_DONE && next < end;) code = fetch_some(terms, worker, &next, end);
+  int code = fetch_parts(terms, worker, wants, count, chunks, add_table);
+  if (code == PAGES_DONE || code == PAGES_OTHER) code = fetch_parts(terms, worker, wants, count, chunks, add_chunks);
   close_file(worker->scratch);
   free(chunks);
-  return code == PAGES_DONE && !is_whole ? PAGES_OTHER : code;
+  return code;
 }

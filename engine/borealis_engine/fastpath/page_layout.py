@@ -58,7 +58,11 @@ class PageLayer(ctypes.Structure):
         ("pages", c_uint64 * PAGE_WORDS),
         ("live", c_uint64 * PAGE_WORDS),  # those that no newer layer replaces
         ("offset", c_uint64),  # of the first chunk in the blob
-        ("table", c_void_p),  # of the chunks; NULL until Python has read it
+        ("chunk_pages", c_uint64),
+        ("table", c_void_p),  # memory for the table of the chunks, which precedes them in the blob
+        ("table_size", c_uint64),
+        ("table_crc", c_uint64),
+        ("has_table", c_uint64),  # the library has read and verified it
         ("source", c_void_p),  # a `BlobSource`
     )
 

@@ -16,6 +16,8 @@ from borealis_engine.proto.manifest import Piece
 from borealis_engine.proto.pages import OVERHEAD
 
 NONCE: Final = 32  # random bytes at the start of a blob, so that no name is ever used twice
+PREFIX_BYTES: Final = 28  # of a provisional name, random for each writer. The number of the blob follows
+NUMBER_BYTES: Final = 4
 
 
 class BlobWriter:
@@ -35,8 +37,25 @@ class BlobWriter:
         self.encryptor = encryptor
         self.names: dict[str, str] = {}
         self.blobs: dict[str, int] = {}  # sizes by real name
-        self._spool, self._largest, self._send = spool, largest, send
+        self.largest = largest
+        self._spool = spool
+        self._send = send
+        self._prefix = secrets.token_bytes(PREFIX_BYTES)
         self._begin()
+
+    @property
+    def open_blob(self) -> tuple[str, int]:
+        """Return the provisional name of the blob that is being written, and its size so far."""
+        return self._home, self._size
+
+    def resolve_names(self, text: bytes) -> bytes:
+        """Return a binary text in which the complete blobs have their real names."""
+        first, *others = text.split(self._prefix)
+        parts = [first]
+        for other in others:
+            provisional = (self._prefix + other[:NUMBER_BYTES]).hex()
+            parts += (bytes.fromhex(self.names.get(provisional, provisional)), other[NUMBER_BYTES:])
+        return b"".join(parts)
 
     def write(self, data: bytes) -> Piece:
         """Append a piece as it is. The caller has sealed the chunks in it."""
@@ -68,7 +87,7 @@ class BlobWriter:
 
     def _make_space(self, size: int) -> bool:
         """Begin another blob if this one has no space for `size` bytes more. Return whether it did."""
-        if full := self._size > NONCE and self._size + size > self._largest:
+        if full := self._size > NONCE and self._size + size > self.largest:
             self._complete()
             self._begin()
         return full
@@ -80,9 +99,9 @@ class BlobWriter:
 
     def _begin(self) -> None:
         if self._send is not None:
-            self._spool.make_space(self._largest, partial(self._send, is_encrypted=self.encryptor is not None))
-        self._home = f"new-{secrets.token_hex(8)}"
-        self._path = self._spool.folder / self._home
+            self._spool.make_space(self.largest, partial(self._send, is_encrypted=self.encryptor is not None))
+        self._home = (self._prefix + len(self.names).to_bytes(NUMBER_BYTES)).hex()
+        self._path = self._spool.folder / f"new-{self._home}"
         self._file, self._digest, self._size = self._path.open("xb"), sha256(), 0
         self._append(os.urandom(NONCE))
 

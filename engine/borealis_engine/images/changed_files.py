@@ -18,14 +18,15 @@ from borealis_engine.images.cache.spill_store import OpenSpill
 from borealis_engine.images.capture import Capture
 from borealis_engine.images.changes import settle
 from borealis_engine.images.data_directory import DataDirectory
-from borealis_engine.images.file_listing import FileTimes, find_files
+from borealis_engine.images.file_listing import FileTimes, find_files, take_created
 from borealis_engine.images.file_rules import FileRules
-from borealis_engine.images.image_reader import Read, read_tree
+from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.lazy.lazy_files import LazyFiles
+from borealis_engine.images.piece_reader import Read
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
+from borealis_engine.images.tree.file_tree import FileTree
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.proto.manifest import parse_manifest, render_manifest
-from borealis_engine.proto.tree import FileTree
 
 log = logging.getLogger(__name__)
 SLOTS: Final = 1 << 16  # changed files, or extents of 8 MiB. With more, each changed file is copied whole
@@ -43,7 +44,7 @@ class ChangedFiles:
         self.directory = directory
         self.scratch = scratch
         self.notes = WriteNotes(scratch / "notes", SLOTS)
-        self._times = times  # of the files as the directory's image has them
+        self._times = dict(times)  # of the files as the directory's image has them
 
     @classmethod
     async def follow(cls, directory: DataDirectory, scratch: Path) -> Self:
@@ -60,6 +61,7 @@ class ChangedFiles:
         After a re-base, that is the newer image, and only the pages that are missing are known to be the same there.
         """
         files = self.directory
+        self._times |= take_created(lazy)
         base, _ = lazy.find_source() or (files.tree, {})
         return Capture(
             files.path,
@@ -81,6 +83,8 @@ class ChangedFiles:
         (self.scratch / _MARKS).write_bytes(self.notes.dump())
         if cache is not None and cache.image is not None:
             (self.scratch / _SOURCE).write_bytes(render_manifest(cache.image.manifest))
+        if cache is not None:
+            self._times |= take_created(cache.faults.deferred)
         state = {
             "image": image.name,
             "is_initial": isinstance(image, InitialImage),

@@ -5,15 +5,16 @@ makes the marks, images are correct and cost more. The times of a tracked file s
 """
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Final, TypeAlias
 
 from borealis_engine.images.file_listing import FileTimes
 from borealis_engine.images.lazy.missing_pages import ALL
 from borealis_engine.images.write_notes import WrittenPages
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
+from borealis_engine.proto.tree import count_extents
 
-ChangedPages: TypeAlias = Callable[[int], int]  # from the number of an extent to its changed pages, as bits
+ChangedPages: TypeAlias = Mapping[int, int]  # as bits, by the number of their extent
 TICK_NS: Final = 20_000_000  # the longest tick of the clock that dates files
 _COARSE: Final = 5  # CLOCK_REALTIME_COARSE (linux/time.h), which dates files
 
@@ -39,14 +40,21 @@ def _looks_same(before: FileTimes, now: FileTimes) -> bool:
 
 def _compare(before: FileTimes | None, now: FileTimes, written: WrittenPages | None) -> ChangedPages | None:
     if before is None or before.inode != now.inode:
-        return lambda extent: ALL
+        return _find_from(0, now.size)
     if written is None or not written.knows(now.inode):
         has_evidence = (before.has_time and now.has_time) or (written is not None and not written.full)
-        return None if has_evidence and _looks_same(before, now) else lambda extent: ALL
-    if now.size <= before.size:
-        return lambda extent: written.of(now.inode, extent)
-    end = before.size // PAGE  # a file may grow without a write
-    return lambda extent: written.of(now.inode, extent) | ALL & -1 << max(0, end - extent * EXTENT_PAGES)
+        return None if has_evidence and _looks_same(before, now) else _find_from(0, now.size)
+    marked = written.of(now.inode)
+    if marked is None:
+        return _find_from(0, now.size)
+    added = _find_from(before.size // PAGE, now.size) if now.size > before.size else {}  # perhaps without a write
+    return {extent: marked.get(extent, 0) | added.get(extent, 0) for extent in marked.keys() | added.keys()}
+
+
+def _find_from(page: int, size: int) -> ChangedPages:
+    """Return all pages from one on, in a file of `size` bytes."""
+    first = page // EXTENT_PAGES
+    return dict.fromkeys(range(first, count_extents(size)), ALL) | {first: ALL & -1 << page % EXTENT_PAGES}
 
 
 def settle(files: Mapping[str, FileTimes]) -> dict[str, FileTimes]:

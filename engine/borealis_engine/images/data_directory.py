@@ -20,22 +20,25 @@ from borealis_engine.images.archive import unpack
 from borealis_engine.images.cache.file_survey import SpillableFiles
 from borealis_engine.images.cache.page_cache import PageCache
 from borealis_engine.images.cache.spill_store import NoSpill, SpillStore
-from borealis_engine.images.extraction import OnProgress, as_failed_attach, select_files, write_files
+from borealis_engine.images.extraction import OnProgress, as_failed_attach, write_files
+from borealis_engine.images.file_listing import MANY_FILES
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.initial_image import decrypt_image
 from borealis_engine.images.lazy.lazy_files import COMPLETE, CachedFiles, LazyFiles
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.images.lazy.page_faults import PageFaults
+from borealis_engine.images.lazy.wrapped_calls import find_unwrapped_on_paths
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
+from borealis_engine.images.tree.file_tree import FileTree
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import PAGE
-from borealis_engine.proto.tree import FileEntry, FileTree
 
 log = logging.getLogger(__name__)
 LARGE: Final = 1 << 20  # bytes; a smaller file is cheaper to extract at once than to fetch page by page
-MANY: Final = 4096  # files; with more, the small ones come later, too
+HUGE: Final = 256 << 20  # bytes from which any file comes later if it can, such as an undo log that has grown
+LONG_STATUS: Final = 32 << 20  # bytes of status files, which grow with age; beyond that they come later, too
 EAGER_SHARE: Final = 1 / 4  # of a small disk's free space, for the files that are extracted at once
 
 
@@ -76,10 +79,10 @@ class DataDirectory:
             else:
                 with as_failed_attach():
                     tree = await read_tree(image.manifest, image.read, image.keys)
-                evicts = image.lazily and not fits(image, path, working_space)
-                later = await asyncio.to_thread(_choose_later, tree, path, rules, evicts) if image.lazily else {}
-                await write_files(tree, path, image.read, on_progress, lambda file: file.path not in later)
-                create = partial(create, source=(image, tree), absent=later, evicts=evicts)
+                    evicts = image.lazily and not fits(image, path, working_space)
+                    defers = image.lazily and _has_many(tree, rules) and tree.file_count > len(tree.startup_files)
+                    later = await _write_image(image, tree, path, rules, on_progress, evicts=evicts, defers=defers)
+                create = partial(create, source=(image, tree), absent=later, evicts=evicts, defers=defers)
             cache = await asyncio.to_thread(create) if is_available() else None
         except OSError as error:
             raise AttachFailed(f"the data directory cannot be written: {error}") from error
@@ -99,6 +102,14 @@ class DataDirectory:
         """Return the files that may lack pages, for threads of the running event loop."""
         return CachedFiles(self.cache.faults) if self.cache else COMPLETE
 
+    async def create_all_files(self) -> None:
+        """Create the deferred files, for a program that would not ask for them. Raise AttachFailed if that fails."""
+        try:
+            if self.cache is not None:
+                await self.cache.faults.deferred.create_all()
+        except (ManifestMalformed, OSError) as error:
+            raise AttachFailed(f"the files of the image cannot be created: {error}") from error
+
     @asynccontextmanager
     async def serve_pages(
         self,
@@ -117,23 +128,50 @@ class DataDirectory:
             return
         if cache.faults.left and not await asyncio.to_thread(cache.faults.map.is_honoured_by, program, account):
             await _fetch_before_start(cache.faults, Path(program).name)
+        if cache.faults.deferred.is_active and (calls := await asyncio.to_thread(find_unwrapped_on_paths, program)):
+            log.warning("%s imports %s, so all files are created before it starts", program, ", ".join(calls))
+            await self.create_all_files()
         async with cache.serve(halt=halt, is_writer=is_writer):
             yield cache.environment
 
 
-def _choose_later(tree: FileTree, data: Path, rules: FileRules, evicts: bool) -> Mapping[str, FileEntry]:
+def _has_many(tree: FileTree, rules: FileRules) -> bool:
+    return tree.file_count > MANY_FILES and not rules.reads_all_files
+
+
+async def _write_image(
+    image: LaterImage, tree: FileTree, data: Path, rules: FileRules, progress: OnProgress, *, evicts: bool, defers: bool
+) -> Mapping[str, int]:
+    """Create the files that are not deferred. Return the sizes of those whose pages are missing."""
+    sizes = tree.startup_files if defers else await tree.read_sizes()
+    later: Mapping[str, int] = {}
+    if image.lazily:
+        least = PAGE if _has_many(tree, rules) else LARGE
+        later = await asyncio.to_thread(_choose_later, sizes, data, rules, least=least, evicts=evicts)
+    await write_files(tree, sizes, data, image.read, progress, later)
+    if not later and not defers:  # so the volume need not keep the image
+        await tree.nodes.load_large(tree.visit_nodes())
+    return later
+
+
+def _choose_later(
+    sizes: Mapping[str, int], data: Path, rules: FileRules, *, least: int, evicts: bool
+) -> Mapping[str, int]:
     """Return the files whose pages are fetched after the server's start. This blocks."""
 
-    def select(least: int, may_lack_pages: Callable[[str], bool]) -> Mapping[str, FileEntry]:
-        return select_files(
-            tree, lambda file: file.size >= least and not file.size % PAGE and may_lack_pages(file.path)
-        )
+    def select(least: int, may_lack_pages: Callable[[str], bool]) -> dict[str, int]:
+        return {
+            path: size for path, size in sizes.items() if size >= least and not size % PAGE and may_lack_pages(path)
+        }
 
-    has_many = len(tree.files) > MANY and not rules.reads_all_files
-    later = select(PAGE if has_many else LARGE, rules.may_lack_pages)
-    eager = sum(file.size for path, file in tree.files.items() if path not in later)
+    spillable = SpillableFiles(data, rules)
+    later = select(least, rules.may_lack_pages) | select(HUGE, spillable.has)
+    status = select(PAGE, spillable.is_status)
+    if sum(status.values()) > LONG_STATUS:
+        later |= status
+    eager = sum(sizes.values()) - sum(later.values())
     if evicts and eager > EAGER_SHARE * DiskSpace.of(data).spare:
-        return select(PAGE, SpillableFiles(data, rules).has)
+        return select(PAGE, spillable.has)
     return later
 
 

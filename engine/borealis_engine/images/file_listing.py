@@ -1,15 +1,19 @@
 """Lists the files of a data directory that belong in an image, with the times by which a change is recognised."""
 
 import os
+import stat
+from collections.abc import Mapping, Set
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.file_rules import FileRules
+from borealis_engine.images.lazy.deferred_files import DeferredFiles
 from borealis_engine.images.lazy.lazy_files import COMPLETE, LazyFiles
 from borealis_engine.images.lazy.missing_pages import FOLDER
 
+MANY_FILES: Final = 4096  # with more, a start and a capture leave out the files of tables that they do not need
 NO_TIME: Final = -1  # in place of the time of a tracked file, which changes with each fetch and eviction
 
 
@@ -39,21 +43,33 @@ class ImageFiles:
     files: dict[str, FileTimes]
 
 
-def find_files(data: Path, rules: FileRules, lazy: LazyFiles = COMPLETE) -> ImageFiles:
-    """Return what the rules select. Raise CaptureFailed for a link: a part of the database would lie elsewhere."""
-    directories, files, left = list[str](), dict[str, FileTimes](), [""]
+def take_created(lazy: LazyFiles | DeferredFiles) -> dict[str, FileTimes]:
+    """Return the deferred files that were created since the last call, as their image has them."""
+    return {path: FileTimes(inode, size, NO_TIME) for path, (inode, size) in lazy.take_created().items()}
+
+
+def find_files(
+    data: Path, rules: FileRules, lazy: LazyFiles = COMPLETE, limited: Mapping[str, Set[str]] | None = None
+) -> ImageFiles:
+    """Return what the rules select. In the folders that `limited` has, only the named entries are examined.
+
+    Raise CaptureFailed for a link: a part of the database would lie elsewhere.
+    """
+    directories = list[str]()
+    files = dict[str, FileTimes]()
+    left = [""]
     tracked = lazy.list_tracked()
     while left:
         folder = left.pop()
-        with os.scandir(data / folder) as found:
-            entries = {entry.name: entry for entry in found if folder or entry.name != FOLDER}
-        for name in rules.select(folder, entries.keys()):
-            entry, path = entries[name], f"{folder}/{name}" if folder else name
-            if entry.is_dir(follow_symlinks=False):
+        names = limited[folder] if limited and folder in limited else set(os.listdir(data / folder))
+        for name in rules.select(folder, names if folder else names - {FOLDER}):
+            path = f"{folder}/{name}" if folder else name
+            info = os.lstat(f"{data}/{path}")
+            if stat.S_ISDIR(info.st_mode):
                 directories.append(path)
                 left.append(path)
-            elif entry.is_file(follow_symlinks=False):
-                files[path] = FileTimes.of(entry.stat(follow_symlinks=False))
+            elif stat.S_ISREG(info.st_mode):
+                files[path] = FileTimes.of(info)
             else:
                 raise CaptureFailed(f"{data / path} is neither file nor directory, so no image can be made")
     if tracked := tracked | lazy.list_tracked():

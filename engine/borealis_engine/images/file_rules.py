@@ -50,7 +50,7 @@ class FileRules(Protocol):
     def may_lack_pages(self, path: str) -> bool:
         """Return whether the server may start before the content of this file is there.
 
-        It is one of `table_files`. The others of these come later only if the disk is too small for them.
+        It is one of `table_files`. The others of these come later only if they are huge, or the disk is small.
         """
 
     def may_rebase(self, path: str) -> bool:

@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from borealis_engine.images.file_rules import FileRules
-from borealis_engine.images.image_reader import Read, each_in_parallel
+from borealis_engine.images.piece_reader import Read, each_in_parallel
+from borealis_engine.images.tree.file_tree import FileTree, list_keys
 from borealis_engine.proto.pages import PAGE, ChunkCipher, Layer, unpack_pages
-from borealis_engine.proto.tree import Extent, FileTree, count_pages, find_live
+from borealis_engine.proto.tree import count_pages, find_live
 
 Live: TypeAlias = Mapping[Layer, int]  # of each layer, as bits, the pages that no newer layer replaces
 
@@ -30,26 +31,24 @@ class Change:
 async def compare_images(old: FileTree, new: FileTree, rules: FileRules, read: Read) -> list[Change]:
     """Return what differs, most pages first."""
     changes: dict[str, Change] = {}
+    old_sizes = await old.read_sizes()
+    new_sizes = await new.read_sizes()
 
     async def compare(path: str) -> None:
         pages, table = await _count_changes(old, new, path, read), rules.table_of(path) or path
         change = changes.setdefault(table, Change(table=table))
         change.pages += pages
-        change.old_size += _size(old, path)
-        change.new_size += _size(new, path)
+        change.old_size += old_sizes.get(path, 0)
+        change.new_size += new_sizes.get(path, 0)
 
-    await each_in_parallel(sorted(old.files.keys() | new.files.keys()), compare)
+    await each_in_parallel(sorted(old_sizes.keys() | new_sizes.keys()), compare)
     found = [change for change in changes.values() if change.pages or change.old_size != change.new_size]
     return sorted(found, key=lambda change: (-change.pages, change.table))
 
 
-def _size(tree: FileTree, path: str) -> int:
-    return tree.files[path].size if path in tree.files else 0
-
-
 async def _count_changes(old: FileTree, new: FileTree, path: str, read: Read) -> int:
     """Return how many pages of a file differ."""
-    changed, extents = 0, [_live_layers(tree, path) for tree in (old, new)]
+    changed, extents = 0, [await _live_layers(tree, path) for tree in (old, new)]
     for number in range(max(map(len, extents))):
         before, after = (each[number] if number < len(each) else {} for each in extents)
         same = _union(before[layer] & after[layer] for layer in before.keys() & after.keys())
@@ -62,13 +61,11 @@ async def _count_changes(old: FileTree, new: FileTree, path: str, read: Read) ->
     return changed
 
 
-def _live_layers(tree: FileTree, path: str) -> list[Live]:
+async def _live_layers(tree: FileTree, path: str) -> list[Live]:
     """Return the layers of each extent of a file, with their live pages."""
-
-    def live(number: int, extent: Extent) -> Live:
-        return dict(find_live(extent, count_pages(_size(tree, path), number)))
-
-    return [live(number, extent) for number, extent in enumerate(tree.extents(path))]
+    size = (await tree.nodes.load(tree.find_sizes([path]))).get(path, 0)
+    extents = await tree.nodes.load(tree.find_extents(list(list_keys({path: size}))))
+    return [dict(find_live(extent, count_pages(size, number))) for (_, number), extent in extents.items()]
 
 
 def _union(masks: Iterable[int]) -> int:
@@ -92,7 +89,7 @@ async def _read_pages(
 
 def _unpack(layer: Layer, wanted: int, data: bytes, unseal: ChunkCipher) -> dict[int, bytes]:
     found, numbers = {}, [number for number in range(layer.pages.bit_length()) if layer.pages >> number & 1]
-    for first, content in unpack_pages(data, layer.pages, unseal):
+    for first, content in unpack_pages(data, layer.pages, unseal, layer.chunk_pages):
         for place, number in enumerate(numbers[first : first + len(content) // PAGE]):
             if wanted >> number & 1:
                 found[number] = content[place * PAGE : (place + 1) * PAGE]

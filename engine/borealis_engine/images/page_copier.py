@@ -2,9 +2,9 @@
 
 import os
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -15,41 +15,61 @@ from borealis_engine.images.lazy.lazy_files import LazyFiles
 from borealis_engine.proto.pages import PAGE, keep_plain, pack_pages
 
 Wanted: TypeAlias = tuple[str, int, int]  # path of a file, number of an extent, and its pages as bits
-AHEAD: Final = 4  # extents in memory for each thread
+AHEAD: Final = 4  # steps in memory for each thread
+STEP_PAGES: Final = 256  # that a thread packs in one step, at least
 
 
 def copy_pages(
     data: Path, rules: FileRules, wanted: Iterable[Wanted], lazy: LazyFiles, encryptor: BlobEncryptor | None
-) -> Iterator[tuple[bytes, int]]:
+) -> Generator[tuple[bytes, int], None, None]:
     """Yield for each of `wanted` what `pack_pages` returns.
 
     Raise DirectoryDamaged if the checksum of a page is wrong, and CaptureFailed if a file has become shorter.
     """
     threads = min(len(os.sched_getaffinity(0)), 4)
-    left: deque[Future[tuple[bytes, int]]] = deque()
+    left: deque[Future[list[tuple[bytes, int]]]] = deque()
+    locate = lru_cache(threads)(data.joinpath)
+
+    def pack_step(step: Sequence[Wanted]) -> list[tuple[bytes, int]]:
+        return [_pack(locate(path), rules, lazy, encryptor, path, extent, pages) for path, extent, pages in step]
+
     with ThreadPoolExecutor(threads, "copy pages") as pool:
         try:
-            for each in wanted:
-                left.append(pool.submit(_pack, data, rules, lazy, encryptor, *each))
+            for step in _plan_steps(wanted):
+                left.append(pool.submit(pack_step, step))
                 if len(left) >= threads * AHEAD:
-                    yield left.popleft().result()
+                    yield from left.popleft().result()
             while left:
-                yield left.popleft().result()
+                yield from left.popleft().result()
         finally:
             pool.shutdown(cancel_futures=True)
 
 
+def _plan_steps(wanted: Iterable[Wanted]) -> Iterator[list[Wanted]]:
+    step = list[Wanted]()
+    count = 0
+    for path, extent, pages in wanted:
+        step.append((path, extent, pages))
+        count += pages.bit_count()
+        if count >= STEP_PAGES:
+            yield step
+            step = []
+            count = 0
+    if step:
+        yield step
+
+
 def _pack(
-    data: Path, rules: FileRules, lazy: LazyFiles, encryptor: BlobEncryptor | None, path: str, extent: int, pages: int
+    file: Path, rules: FileRules, lazy: LazyFiles, encryptor: BlobEncryptor | None, path: str, extent: int, pages: int
 ) -> tuple[bytes, int]:
     runs = list[bytes]()
-    for offset, run in lazy.read(data / path, extent, pages):
+    for offset, run in lazy.read(file, extent, pages):
         if (damaged := rules.find_damaged(path, offset, run)) is not None:
-            raise DirectoryDamaged(f"{data / path} has a damaged page at {damaged}")
+            raise DirectoryDamaged(f"{file} has a damaged page at {damaged}")
         runs.append(run)
     missing = pages.bit_count() * PAGE - sum(map(len, runs))
     if missing >= PAGE:
-        raise CaptureFailed(f"{data / path} became shorter while it was copied")
+        raise CaptureFailed(f"{file} became shorter while it was copied")
     if missing:  # the last page of a small file is cut short
         runs.append(bytes(missing))
     return pack_pages(b"".join(runs), partial(encryptor.seal_chunk, path, extent) if encryptor else keep_plain)

@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from borealis_engine.client.images import Locate
 from borealis_engine.encryption.ring import KeyRing
-from borealis_engine.images.image_reader import Read
+from borealis_engine.images.piece_reader import Read
 from borealis_engine.proto.image import Image
 from borealis_engine.proto.manifest import Manifest
 

@@ -17,11 +17,12 @@ from borealis_engine.core.messages import HeldImage, ImageList
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.images.extraction import OnProgress, as_failed_attach, write_files
 from borealis_engine.images.file_rules import FileRules
-from borealis_engine.images.image_reader import Read, read_tree
+from borealis_engine.images.image_reader import read_tree
+from borealis_engine.images.piece_reader import Read
+from borealis_engine.images.tree.file_tree import FileTree
 from borealis_engine.proto.image import Image
 from borealis_engine.proto.manifest import Manifest, Piece, parse_manifest
 from borealis_engine.proto.pages import PAGE
-from borealis_engine.proto.tree import FileTree
 
 
 class MemoryStream:
@@ -76,7 +77,7 @@ class MemoryImages:
         """Return the bytes of a piece, whose checksum was right."""
         data = self.blobs.get(piece.blob, b"")[piece.offset : piece.offset + piece.size]
         if len(data) != piece.size or crc32c(data) != piece.crc:
-            raise BlobUnavailable(f"blob {piece.blob} is not here")
+            raise BlobAbsent(f"blob {piece.blob} is not here")
         return data
 
     def locate(self, blob: str) -> None:
@@ -130,7 +131,8 @@ async def extract_files(
     """Write all files of an image into an empty directory, without a cache. Return the image's tree."""
     with as_failed_attach():
         tree = await read_tree(manifest, read, keys)
-    await write_files(tree, data, read, progress, lambda file: True)
+        await tree.nodes.load_large(tree.visit_nodes())
+    await write_files(tree, await tree.read_sizes(), data, read, progress)
     return tree
 
 

@@ -1,67 +1,102 @@
-"""Writes the next image's file tree: new layers for what changed, and the lists and buckets that lead to them."""
+"""Writes new layers for the pages that changed, and passes the files that have them to the editor of the next tree."""
 
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Collection, Iterator, Mapping, Set
+from contextlib import closing
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from borealis_engine.images.blob_writer import BlobWriter
 from borealis_engine.images.changes import ChangedPages
-from borealis_engine.images.file_listing import ImageFiles
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.layering import plan_layer
 from borealis_engine.images.lazy.lazy_files import LazyFiles
 from borealis_engine.images.page_copier import copy_pages
-from borealis_engine.images.tree_editor import TreeEditor
+from borealis_engine.images.tree.file_tree import BATCH_EXTENTS, FileTree, TreeEditor
 from borealis_engine.proto.pages import Layer
-from borealis_engine.proto.tree import Extent, FileTree, count_extents, count_pages
+from borealis_engine.proto.tree import Extent, count_extents, count_pages
 
-Plan: TypeAlias = list[tuple[Extent, int]]  # of a file: for each extent what `plan_layer` returns
+Plan: TypeAlias = dict[int, tuple[Extent, int]]  # of a file: what `plan_layer` returns, by the number of the extent
+FILE_WEIGHT: Final = 8  # a file counts as so many extents of a batch, because it brings a bucket and lists into memory
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileEdit:
+    """What an image has to write of one file."""
+
+    size: int
+    changed: ChangedPages
+    moving: Collection[int]  # extents that are written although no page of them may have changed
 
 
 class TreeWriter:
-    """Makes one tree from the last one."""
+    """Copies the changed pages of one directory."""
 
-    def __init__(
-        self, data: Path, rules: FileRules, last: FileTree, seen: ImageFiles, blobs: BlobWriter, lazy: LazyFiles
-    ) -> None:
+    def __init__(self, data: Path, rules: FileRules, last: FileTree, blobs: BlobWriter, lazy: LazyFiles) -> None:
         self._data = data
         self._rules = rules
         self._lazy = lazy
-        self._last, self._seen, self._blobs = last, seen, blobs
+        self._last = last
+        self._blobs = blobs
 
-    def write(self, changes: Mapping[str, ChangedPages], emptied: Set[str], moving: Set[str]) -> FileTree:
-        """Write the tree of the directory as it was `seen`.
+    def write(self, editor: TreeEditor, edits: Mapping[str, FileEdit], emptied: Set[str]) -> None:
+        """Write files by their paths. The written extents use none of the `emptied` blobs."""
+        for batch in _split_edits(edits):
+            plans = self._plan(batch, emptied)
+            copying = copy_pages(self._data, self._rules, _wanted(plans), self._lazy, self._blobs.encryptor)
+            with closing(copying) as packed:
+                written = {path: self._write_extents(plan, packed) for path, plan in plans.items()}
+            for path, extents in written.items():
+                editor.put_file(path, edits[path].size, extents)
 
-        The new tree uses none of the `emptied` blobs. `moving` are the files that use them so far.
-        """
-        editor = TreeEditor(self._last, self._seen.directories, self._seen.files, self._blobs)
-        plans = {path: self._plan(path, changes.get(path), emptied) for path in sorted(changes.keys() | moving)}
-        packed = copy_pages(self._data, self._rules, _wanted(plans), self._lazy, self._blobs.encryptor)
-        for path, plan in plans.items():
-            extents = [self._write_extent(kept, wanted, packed) for kept, wanted in plan]
-            editor.put_file(path, self._seen.files[path].size, extents)
-        return editor.finish(emptied)
-
-    def _plan(self, path: str, changed: ChangedPages | None, emptied: Set[str]) -> Plan:
-        size, before = self._seen.files[path].size, self._last.extents(path)
-        return [
-            plan_layer(
-                before[number] if number < len(before) else (),
+    def _plan(self, edits: Mapping[str, FileEdit], emptied: Set[str]) -> dict[str, Plan]:
+        last = self._last
+        sizes = last.nodes.wait_for(last.find_sizes(edits))
+        keys = [(path, number) for path, edit in edits.items() for number in _list_affected(edit, sizes.get(path, 0))]
+        before = last.nodes.wait_for(last.find_extents(keys))
+        plans: dict[str, Plan] = {path: {} for path in edits}
+        for path, number in keys:
+            plans[path][number] = plan_layer(
+                before.get((path, number), ()),
                 number=number,
-                pages=count_pages(size, number),
-                changed=changed(number) if changed else 0,
+                pages=count_pages(edits[path].size, number),
+                changed=edits[path].changed.get(number, 0),
                 emptied=emptied,
             )
-            for number in range(count_extents(size))
-        ]
+        return plans
 
-    def _write_extent(self, kept: Extent, wanted: int, packed: Iterator[tuple[bytes, int]]) -> Extent:
-        if not wanted:
-            return kept
-        data, table_crc = next(packed)
-        return (*kept, Layer(piece=self._blobs.write(data), table_crc=table_crc, pages=wanted))
+    def _write_extents(self, plan: Plan, packed: Iterator[tuple[bytes, int]]) -> dict[int, Extent]:
+        extents = dict[int, Extent]()
+        for number, (kept, wanted) in plan.items():
+            extents[number] = kept
+            if wanted:
+                data, table_crc = next(packed)
+                extents[number] += (Layer(piece=self._blobs.write(data), table_crc=table_crc, pages=wanted),)
+        return extents
+
+
+def _split_edits(edits: Mapping[str, FileEdit]) -> Iterator[dict[str, FileEdit]]:
+    batch = dict[str, FileEdit]()
+    weight = 0
+    for path in sorted(edits):
+        edit = batch[path] = edits[path]
+        weight += FILE_WEIGHT + len(edit.changed) + len(edit.moving)
+        if weight >= 2 * BATCH_EXTENTS:
+            yield batch
+            batch = {}
+            weight = 0
+    yield batch
+
+
+def _list_affected(edit: FileEdit, last_size: int) -> list[int]:
+    """Return the extents with changed or moving pages, and those whose length changes."""
+    extents = range(count_extents(edit.size))
+    numbers = {*edit.changed, *edit.moving}
+    if edit.size != last_size:
+        numbers.update(range(count_extents(min(edit.size, last_size)) - 1, len(extents)))
+    return sorted(filter(extents.__contains__, numbers))
 
 
 def _wanted(plans: Mapping[str, Plan]) -> Iterator[tuple[str, int, int]]:
     for path, plan in plans.items():
-        yield from ((path, number, wanted) for number, (_, wanted) in enumerate(plan) if wanted)
+        yield from ((path, number, wanted) for number, (_, wanted) in plan.items() if wanted)

@@ -9,6 +9,7 @@ import mmap
 import os
 import struct
 import zlib
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Final
@@ -20,41 +21,42 @@ from borealis_engine.proto.pages import EXTENT_PAGES
 
 VARIABLE: Final = "BOREALIS_WRITE_NOTES"  # names the table's file to the library
 SLOTS: Final = 1 << 18  # extents that can be marked: 2 TiB of them. The file is sparse
-MAGIC: Final = b"borealis-notes-1"
+MAGIC: Final = b"borealis-notes-2"
 _HEAD: Final = struct.Struct("=16sQQQ")  # magic, slots, full, users
 _KEYS: Final = 4096  # offset of the keys, 8 bytes for each slot. The pages' bits follow
 _WORD: Final = EXTENT_PAGES // 8  # bytes for each slot
 _AMPLE: Final = 32  # a smaller table gets its blocks at once if the disk has room for so many
 _RUN: Final = 64  # slots that are looked at at once
 _FREE: Final = bytes(8 * _RUN)
-_WHOLE: Final = 0xFFF  # in place of an extent's number: all of the file
+_EXTENT_BITS: Final = 24  # of a key. The inode stands above them, and the highest bit is set
+_WHOLE: Final = (1 << _EXTENT_BITS) - 1  # in place of an extent's number: all of the file
 
 
 class WrittenPages:
     """The marks as of one moment."""
 
     def __init__(self, marks: Mapping[int, int], *, full: bool) -> None:
-        self._marks, self.full = marks, full
-        self._inodes = {key >> 12 for key in marks}
+        self.full = full
+        self.inodes = defaultdict[int, dict[int, int]](dict)  # the marks by `reduce_inode`, and by extent
+        for key, pages in marks.items():
+            self.inodes[reduce_inode(key >> _EXTENT_BITS)][key & _WHOLE] = pages
 
     def knows(self, inode: int) -> bool:
         """Return whether a file has marks, and the table has not overflowed."""
-        return not self.full and _key(inode, 0) >> 12 in self._inodes
+        return not self.full and reduce_inode(inode) in self.inodes
 
     def count(self) -> int:
         """Return how many pages have marks, also those of deleted files and of the log."""
-        return sum(pages.bit_count() for key, pages in self._marks.items() if key & _WHOLE != _WHOLE)
+        return sum(pages.bit_count() for file in self.inodes.values() for at, pages in file.items() if at != _WHOLE)
 
     def differs(self, other: "WrittenPages", inodes: Iterable[int]) -> bool:
         """Return whether any of some files has other marks in `other`."""
-        changed = {key >> 12 for key, _ in self._marks.items() ^ other._marks.items()}
-        return any(_key(inode, 0) >> 12 in changed for inode in inodes)
+        return any(self.inodes.get(inode) != other.inodes.get(inode) for inode in map(reduce_inode, inodes))
 
-    def of(self, inode: int, extent: int) -> int:
-        """Return the pages of an extent that were written, as bits."""
-        if _key(inode, _WHOLE) in self._marks:
-            return (1 << EXTENT_PAGES) - 1
-        return self._marks.get(_key(inode, extent), 0)
+    def of(self, inode: int) -> Mapping[int, int] | None:
+        """Return a file's written pages as bits, by the number of their extent. None stands for all pages."""
+        marks = self.inodes.get(reduce_inode(inode), {})
+        return None if _WHOLE in marks else marks
 
 
 class WriteNotes:
@@ -118,6 +120,6 @@ class WriteNotes:
                 yield from ((run + at, key) for at, (key,) in enumerate(struct.iter_unpack("=Q", keys)) if key)
 
 
-def _key(inode: int, extent: int) -> int:
-    """Return the key of an extent. Two extents with one key share their marks, which only costs a copy."""
-    return (inode << 12 | extent & 0xFFF | 1 << 63) & (1 << 64) - 1
+def reduce_inode(inode: int) -> int:
+    """Return the part of an inode that keys have. Files that agree in it share their marks, which only costs a copy."""
+    return inode % (1 << 63 - _EXTENT_BITS)

@@ -5,7 +5,7 @@ They change nothing. The volume keeps an image while they read it.
 
 import argparse
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, TypeAlias
 
@@ -29,7 +29,6 @@ from borealis_engine.main.subcommands import Commands, add_command
 from borealis_engine.proto.engine_tag import describe_engine
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import PAGE
-from borealis_engine.proto.tree import FileTree
 from borealis_engine.transport.errors import TlsInvalid
 
 DONE, DAMAGED, UNREADABLE = 0, 1, 2  # exit statuses
@@ -109,7 +108,8 @@ async def _show(library: ImageLibrary, given: argparse.Namespace) -> int:
     files, largest = "", [f"largest relations and files are not shown: {WHERE_THE_KEY_IS}"]
     if library.can_decrypt(name):
         async with library.reading(name) as tree:
-            files, largest = f"files: {len(tree.files)}, ", _describe_largest(tree, library.rules(name))
+            files = f"files: {tree.file_count}, "
+            largest = _describe_largest(await tree.read_sizes(), library.rules(name))
     key_ids = sorted(key_id.hex() for key_id in manifest.encryption.key_ids) if manifest.encryption else []
     lines = (
         f"image       {name}",
@@ -125,10 +125,10 @@ async def _show(library: ImageLibrary, given: argparse.Namespace) -> int:
     return DONE
 
 
-def _describe_largest(tree: FileTree, rules: FileRules) -> list[str]:
+def _describe_largest(files: Mapping[str, int], rules: FileRules) -> list[str]:
     sizes = Counter[str]()
-    for path, file in tree.files.items():
-        sizes[rules.table_of(path) or path] += file.size
+    for path, size in files.items():
+        sizes[rules.table_of(path) or path] += size
     largest = [(path, describe_size(size)) for path, size in sizes.most_common(LARGEST)]
     return ["largest relations and files", *indent(align(("PATH", "SIZE"), largest))]
 

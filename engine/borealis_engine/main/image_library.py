@@ -28,13 +28,13 @@ from borealis_engine.core.retention import ATTACH_S
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import read_tree
+from borealis_engine.images.tree.file_tree import FileTree
 from borealis_engine.kms.errors import KmsError
 from borealis_engine.kms.wrapping import open_kms_key, unwrap_ring
 from borealis_engine.main.engines import load_file_rules
 from borealis_engine.main.environment import Environment
 from borealis_engine.main.printing import complain
 from borealis_engine.proto.manifest import Manifest, ManifestMalformed, parse_manifest
-from borealis_engine.proto.tree import FileTree
 from borealis_engine.store.disk import ReadOnlyDisk
 from borealis_engine.store.errors import StoreError
 from borealis_engine.store.member import read_volume

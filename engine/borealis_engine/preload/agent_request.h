@@ -1,4 +1,4 @@
-/* Asks the agent to do something before a call of the server goes on. borealis_engine/sql_engine/library_requests.py answers. */
+/* Asks the agent to do something before a call of the server goes on. borealis_engine/control/library_requests.py answers. */
 #ifndef BOREALIS_AGENT_REQUEST_H
 #define BOREALIS_AGENT_REQUEST_H
 #include "preload.h"

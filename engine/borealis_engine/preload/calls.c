@@ -7,6 +7,7 @@
    Traps: libc's functions are called before any constructor, so everything is initialised on its first use. Signal
    handlers write, too: there are no locks. Descriptors and paths are used again, so each call asks for the inode. What
    libc calls inside itself (stdio) does not come here; a server may use that for small files only. */
+#include "deferred_files.h"
 #include "disk_space.h"
 #include "missing_pages.h"
 #include "shared_map.h"
@@ -228,14 +229,21 @@ static int claim_tail(struct call *call, int fd, const char *path, uint64_t size
   }
 }
 
+static void note_new_end(const struct stat *file, uint64_t size) {
+  uint64_t before = (uint64_t)file->st_size;
+  if (size < before) note_range(file, size, before);
+  if (size > before) note_range(file, size - 1, size); /* a capture that examines the file finds the other new pages */
+}
+
 #define TRUNCATE(name, type, fd, path, offset_type) \
   int name(type file, offset_type size) { \
     NEXT(name); \
+    if (provide_file(path)) return -1; \
     struct call call = inspect(fd, path); \
     if (claim_tail(&call, fd, path, (uint64_t)size)) return -1; \
     int failed = next(file, size); \
     settle(&call, failed ? 0 : call.end); \
-    if (!failed && call.known) note_range(&call.info, (uint64_t)size, (uint64_t)call.info.st_size); \
+    if (!failed && call.known) note_new_end(&call.info, (uint64_t)size); \
     return failed; \
   }
 TRUNCATE(ftruncate, int, file, NULL, off_t)
@@ -247,6 +255,7 @@ TRUNCATE(truncate64, const char *, -1, file, off64_t)
 int unlink(const char *path) {
   NEXT(unlink);
   if (!has_map()) return next(path);
+  if (prepare_deletion(path)) return -1;
   struct call call = inspect(-1, path);
   int failed = next(path);
   if (!failed && call.lazy && call.info.st_nlink > 1) report_deletion(&call.info);
@@ -333,6 +342,7 @@ static int finish_open(int fd, int truncates) {
   int name(const char *path, int flags, ...) { \
     NEXT(name); \
     TAKE_MODE(mode, flags); \
+    if (provide_file(path)) return -1; \
     if (!(flags & (O_CREAT | O_TRUNC)) || !(notes_wanted() | has_map())) return next(path, flags, mode); \
     return finish_open(next(path, flags & ~O_TRUNC, mode), flags & O_TRUNC); \
   }

@@ -7,7 +7,6 @@
    Writes to the files of tables and to temporary files wait below the reserve, which is for all other files. */
 #include "disk_space.h"
 
-#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -37,12 +36,6 @@ void borealis_insist(int on) { insists = on; }
 static uint64_t find_free(int fd) {
   struct statvfs disk;
   return fstatvfs(fd, &disk) ? UINT64_MAX : (uint64_t)disk.f_bavail * disk.f_frsize;
-}
-
-static int matches(const char *patterns, const char *path) {
-  for (const char *pattern = patterns; *pattern; pattern += strlen(pattern) + 1)
-    if (!fnmatch(pattern, path, 0)) return 1;
-  return 0;
 }
 
 static enum kind classify(int fd, const struct stat *file) {

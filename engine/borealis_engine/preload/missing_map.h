@@ -22,10 +22,11 @@
 #include <signal.h>
 #include <time.h>
 
-#define MISSING_MAGIC "borealis-pages-6" /* the layout of the map and of questions: change it with map_layout.py */
+#define MISSING_MAGIC "borealis-pages-7" /* the layout of the map and of questions: change it with map_layout.py */
 #define EXTENT_PAGES 1024
 #define WORDS (EXTENT_PAGES / 64)
 #define PROCESSES 32768 /* twice the highest max_connections */
+#define ANSWERS 16384
 
 enum bit { CLAIMED, PRESENT, WRITTEN, USED, LEAVING, BITS };
 enum refusal { REFUSES_NOTHING, REFUSES_TEMPORARY, REFUSES_ALL };
@@ -54,6 +55,7 @@ struct map {
   uint64_t chains; /* of the hash table; a power of two */
   uint64_t phase;  /* odd while the map has no extent; it rises when the first one comes and when the last one goes */
   uint64_t evicts; /* whether the disk does not hold all pages */
+  uint64_t defers; /* whether files of tables may not be created yet */
   uint64_t users;  /* processes that have loaded the library, not by fork */
 
   /* Free bytes of the disk (disk_space.c) */
@@ -78,11 +80,12 @@ struct map {
   int64_t credit;      /* bytes that may be written until somebody checks the free space */
   int64_t noticed_ns;  /* when a process last told the agent of a write */
 
-  char page_socket[128], space_socket[128];
-  char data[2112]; /* the real path of the data directory, and a slash */
+  char page_socket[128], space_socket[128], file_socket[128];
+  char data[1976]; /* the real path of the data directory, and a slash */
   /* Patterns for paths below it; each ends with a zero byte */
   char table_files[512], temporary_files[512], status_files[512];
   struct process processes[PROCESSES];
+  uint64_t answered[ANSWERS]; /* hashes of paths that are not deferred (deferred_files.c) */
   uint64_t table[]; /* then the extents */
 };
 

@@ -1,7 +1,8 @@
 /* The agent's side of the map. It loads this library by itself, where it wraps no calls.
 
-   One thread at a time adds, removes, collects or evicts. Any number of others list omitted extents, fill pages and read
-   bits meanwhile, beside the server's processes. A function that returns a number returns minus errno if it fails. */
+   One thread at a time adds, removes, collects or evicts. Any number of others add files that have no name yet, list omitted
+   extents, fill pages and read bits meanwhile, beside the server's processes.
+   A function that returns a number returns minus errno if it fails. */
 #include "missing_map.h"
 
 #include <fcntl.h>

@@ -4,6 +4,7 @@
    no longer counts. Each thread counts as a process of its own here. */
 #include "shared_map.h"
 
+#include <fnmatch.h>
 #include <pthread.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -91,4 +92,10 @@ int connect_to(const char *path) {
     nap(); /* many processes ask at once */
   }
   return line;
+}
+
+int matches(const char *patterns, const char *path) {
+  for (const char *pattern = patterns; *pattern; pattern += strlen(pattern) + 1)
+    if (!fnmatch(pattern, path, 0)) return 1;
+  return 0;
 }

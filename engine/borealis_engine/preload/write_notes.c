@@ -5,9 +5,11 @@
    mark too many costs a copy, a mark too few would lose a change: so a full table says so. */
 #include "write_notes.h"
 
-#define MAGIC "borealis-notes-1" /* the layout of the table: change it with write_notes.py */
+#define MAGIC "borealis-notes-2" /* the layout of the table: change it with write_notes.py */
 #define EXTENT_PAGES 1024
-#define WHOLE 0xFFF /* in place of an extent's number: any page of the file may have changed */
+#define EXTENT_BITS 24
+#define NEIGHBOURS 16 /* extents of a file whose slots lie side by side */
+#define WHOLE 0xFFFFFF /* in place of an extent's number: any page of the file may have changed */
 #define PROBES 128
 
 struct table {
@@ -32,9 +34,12 @@ int notes_wanted(void) {
 }
 
 static void mark(ino_t inode, uint64_t extent, unsigned first, unsigned last) { /* the pages [first, last] */
-  uint64_t key = (uint64_t)inode << 12 | (extent & 0xFFF) | 1ULL << 63, mask = table->slots - 1;
-  uint64_t slot = (((key >> 12) * 0x9E3779B97F4A7C15ULL >> 32) + extent) & mask; /* those of a file side by side */
-  for (int probe = 0; probe < PROBES; probe++, slot = (slot + 1) & mask) {
+  uint64_t key = (uint64_t)inode << EXTENT_BITS | (extent & WHOLE) | 1ULL << 63;
+  uint64_t mask = table->slots - 1;
+  uint64_t hash = key / NEIGHBOURS * 0x9E3779B97F4A7C15ULL;
+  hash = (hash ^ hash >> 32) * 0xC2B2AE3D27D4EB4FULL;
+  uint64_t slot = ((hash >> 40) + key % NEIGHBOURS) & mask;
+  for (int probe = 0; probe < PROBES; probe++, slot = (slot + (hash >> 16 | 1)) & mask) {
     uint64_t found = __atomic_load_n(&table->keys[slot], __ATOMIC_RELAXED);
     if (!found && __atomic_compare_exchange_n(&table->keys[slot], &found, key, 0, __ATOMIC_RELAXED, __ATOMIC_RELAXED))
       found = key;

@@ -2,7 +2,7 @@
 
 A piece has the pages of a *layer*: all pages of the extent, or those that changed since the layers before it. Which
 ones they are says the layer's entry in the list of files (`proto.tree`). They follow each other in their order,
-`CHUNK_PAGES` in a chunk. So one page costs the table, which can be kept, and one chunk. Table and chunks have checksums
+`chunk_pages` in a chunk. So one page costs the table, which can be kept, and one chunk. Table and chunks have checksums
 of their own: each can be read alone as a `Piece`.
 
 In an encrypted image each chunk is sealed after its compression. The table has sizes and checksums of sealed chunks.
@@ -20,7 +20,7 @@ from crc32c import crc32c
 from borealis_engine.proto.manifest import ManifestMalformed, Piece, unpack
 
 PAGE: Final = 8192  # bytes
-CHUNK_PAGES: Final = 8
+CHUNK_PAGES: Final = 8  # at most, and always in format 1
 EXTENT_PAGES: Final = 1024  # of a file: 8 MiB
 EXTENT: Final = EXTENT_PAGES * PAGE
 LEVEL: Final = 1  # of zstd: three times as fast as level 3, for a tenth more bytes
@@ -44,34 +44,41 @@ class Layer:
     piece: Piece
     table_crc: int  # CRC-32C of the table alone
     pages: int
+    chunk_pages: int = CHUNK_PAGES
 
     @property
     def table(self) -> Piece:
         """Return the piece that has the table of chunks alone."""
         piece = self.piece
-        return Piece(blob=piece.blob, offset=piece.offset, size=_table_size(self.pages), crc=self.table_crc)
+        size = _table_size(self.pages, self.chunk_pages)
+        return Piece(blob=piece.blob, offset=piece.offset, size=size, crc=self.table_crc)
 
 
-def pack_pages(content: bytes | memoryview, seal: ChunkCipher = keep_plain) -> tuple[bytes, int]:
+def pack_pages(
+    content: bytes | memoryview, seal: ChunkCipher = keep_plain, chunk_pages: int = CHUNK_PAGES
+) -> tuple[bytes, int]:
     """Return a piece with the pages of `content`, whole ones, and the CRC-32C of its table."""
     assert len(content) % PAGE == 0
     compressor, view = zstandard.ZstdCompressor(level=LEVEL), memoryview(content)
-    starts = range(0, len(view), _CHUNK)
-    chunks = [seal(number, compressor.compress(view[start : start + _CHUNK])) for number, start in enumerate(starts)]
+    size = chunk_pages * PAGE
+    starts = range(0, len(view), size)
+    chunks = [seal(number, compressor.compress(view[start : start + size])) for number, start in enumerate(starts)]
     table = b"".join(_ENTRY.pack(len(chunk), crc32c(chunk)) for chunk in chunks)
     return b"".join((table, *chunks)), crc32c(table)
 
 
-def unpack_pages(data: bytes | memoryview, pages: int, unseal: ChunkCipher = keep_plain) -> Iterator[tuple[int, bytes]]:
+def unpack_pages(
+    data: bytes | memoryview, pages: int, unseal: ChunkCipher = keep_plain, chunk_pages: int = CHUNK_PAGES
+) -> Iterator[tuple[int, bytes]]:
     """Yield the chunks of a piece that was verified: the place of their first page in the layer, and their content.
 
-    `pages` is that of the layer. Raise ManifestMalformed if the piece has others.
+    `pages` and `chunk_pages` are those of the layer. Raise ManifestMalformed if the piece has others.
     """
-    view, count, at = memoryview(data), pages.bit_count(), _table_size(pages)
+    view, count, at = memoryview(data), pages.bit_count(), _table_size(pages, chunk_pages)
     if len(view) < at:
         raise ManifestMalformed(f"a piece of {len(view)} bytes is too short for {count} pages")
-    for first, (size, _) in zip(range(0, count, CHUNK_PAGES), _ENTRY.iter_unpack(view[:at]), strict=True):
-        yield first, unpack_chunk(unseal(first // CHUNK_PAGES, view[at : at + size]), min(CHUNK_PAGES, count - first))
+    for first, (size, _) in zip(range(0, count, chunk_pages), _ENTRY.iter_unpack(view[:at]), strict=True):
+        yield first, unpack_chunk(unseal(first // chunk_pages, view[at : at + size]), min(chunk_pages, count - first))
         at += size
     if at != len(view):
         raise ManifestMalformed(f"{len(view) - at} bytes behind the last chunk of a piece")
@@ -83,10 +90,11 @@ def find_chunks(table: bytes, layer: Layer, pages: int) -> Iterator[tuple[int, P
     `table` is the content of `layer.table`.
     """
     numbers, entries = list_pages(layer.pages), struct.unpack(f"<{len(table) // 4}I", table)
-    for chunk in dict.fromkeys(bisect_left(numbers, page) // CHUNK_PAGES for page in list_pages(pages & layer.pages)):
+    step = layer.chunk_pages
+    for chunk in dict.fromkeys(bisect_left(numbers, page) // step for page in list_pages(pages & layer.pages)):
         offset = layer.piece.offset + len(table) + sum(entries[: 2 * chunk : 2])
         piece = Piece(blob=layer.piece.blob, offset=offset, size=entries[2 * chunk], crc=entries[2 * chunk + 1])
-        yield chunk, piece, numbers[chunk * CHUNK_PAGES : (chunk + 1) * CHUNK_PAGES]
+        yield chunk, piece, numbers[chunk * step : (chunk + 1) * step]
 
 
 def list_pages(pages: int) -> Sequence[int]:
@@ -112,5 +120,5 @@ def unpack_chunk(data: bytes | memoryview, pages: int) -> bytes:
     return content
 
 
-def _table_size(pages: int) -> int:
-    return _ENTRY.size * -(-pages.bit_count() // CHUNK_PAGES)
+def _table_size(pages: int, chunk_pages: int) -> int:
+    return _ENTRY.size * -(-pages.bit_count() // chunk_pages)

@@ -1,5 +1,7 @@
 """The file tree of an image: buckets of files, and for each file its extents with their layers.
 
+This module has the geometry of both formats, and the texts of format 1. `proto.tree_nodes` has those of format 2.
+
 A file belongs to the bucket that a hash of its path names, and the manifest has one piece for each bucket. A small
 file, of one extent, stands in its bucket with its layers. A larger one has a piece of its own that lists its extents.
 So an image in which one page changed has one new layer, one new list, one new bucket and a new manifest.
@@ -12,18 +14,18 @@ A blob's name is known only when it is complete. So what is written into a blob 
 """
 
 import json
+import struct
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
-from functools import partial
-from typing import Any, Final, Protocol, TypeAlias
+from dataclasses import dataclass, replace
+from typing import Any, Final, TypeAlias
 
 import zstandard
 from crc32c import crc32c
 
 from borealis_engine.contract.formats import find_unknown
-from borealis_engine.proto.manifest import MAX_TEXT, BaseImage, KeyName, ManifestMalformed, Piece, pack, unpack
-from borealis_engine.proto.pages import EXTENT, EXTENT_PAGES, PAGE, ChunkCipher, Layer, keep_plain
+from borealis_engine.proto.manifest import MAX_TEXT, ManifestMalformed, Piece, pack, unpack
+from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT, EXTENT_PAGES, PAGE, Layer
 
 BUCKET_FILES: Final = 32  # what a new number of buckets aims at
 Extent: TypeAlias = tuple[Layer, ...]
@@ -48,46 +50,6 @@ class LargeFile:
 
 
 FileEntry: TypeAlias = SmallFile | LargeFile
-
-
-class Decryptor(Protocol):
-    """Decrypts the blobs of one image; `images.blob_cipher` has the implementation."""
-
-    @property
-    def names(self) -> Mapping[str, KeyName]:
-        """The name of the key of each blob."""
-
-    def find_key(self, blob: str) -> bytes:
-        """Return the key of a blob's chunks."""
-
-    def open_chunk(self, blob: str, path: str, extent: int, number: int, data: bytes | memoryview) -> bytes:
-        """Return a compressed chunk. Raise ManifestMalformed unless it was sealed for exactly this place."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FileTree:
-    """All directories and files of an image, as its maker needs them for the next one."""
-
-    directories: frozenset[str] = frozenset()
-    files: Mapping[str, FileEntry] = field(default_factory=dict)  # by path
-    lists: Mapping[str, bytes] = field(default_factory=dict)  # of large files: the plain content of the piece `extents`
-    buckets: tuple[Piece, ...] = ()  # `tree` of the manifest
-    blobs: Mapping[str, int] = field(default_factory=dict)  # those of the manifest
-    image: BaseImage | None = field(default=None, compare=False)  # None unless the tree was read from an image
-    decryptor: Decryptor | None = field(default=None, compare=False)  # None if the image is plain
-
-    def chunk_cipher(self, path: str, extent: int, layer: Layer) -> ChunkCipher:
-        """Return what opens the chunks of a layer."""
-        return partial(self.decryptor.open_chunk, layer.piece.blob, path, extent) if self.decryptor else keep_plain
-
-    def extents(self, path: str) -> tuple[Extent, ...]:
-        """Return the extents of a file, or none if there is no such file. Raise ManifestMalformed for a wrong list."""
-        match self.files.get(path):
-            case LargeFile() as file:
-                return parse_extents(self.lists[path], file)
-            case SmallFile(extent=extent) if extent:
-                return (extent,)
-        return ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -173,7 +135,7 @@ def render_bucket(bucket: Bucket, home: str) -> bytes:
 
 def parse_bucket(data: bytes, home: str) -> Bucket:
     """Parse `render_bucket`. Raise ManifestMalformed for anything else, and for a path that leads elsewhere."""
-    with _refusing("bucket"):
+    with refusing("bucket"):
         raw = _unpack(data, "directories", "small", "large", "blobs")
         blobs = [home, *raw["blobs"]]
         small = [
@@ -183,10 +145,9 @@ def parse_bucket(data: bytes, home: str) -> Bucket:
         large = [LargeFile(path=path, size=size, extents=_parse_piece(raw, blobs)) for path, size, raw in raw["large"]]
         bucket = Bucket(directories=tuple(raw["directories"]), files=(*small, *large))
         for path in (*bucket.directories, *(file.path for file in bucket.files)):
-            if not _is_inside(path):
-                raise ManifestMalformed(f"{path!r} is not a path in a data directory")
+            require_inside(path)
         for file in small:
-            _require_all(file.extent, count_pages(file.size), file.path)
+            require_pages(file.extent, count_pages(file.size), file.path)
         return bucket
 
 
@@ -199,14 +160,14 @@ def render_extents(extents: Iterable[Extent], home: str) -> bytes:
 
 def parse_extents(data: bytes, file: LargeFile) -> tuple[Extent, ...]:
     """Parse the content of the piece `file.extents`. Raise ManifestMalformed if it is anything else."""
-    with _refusing(f"list of extents of {file.path}"):
+    with refusing(f"list of extents of {file.path}"):
         raw = _unpack(data, "extents", "blobs")
         blobs = [file.extents.blob, *raw["blobs"]]
         extents = tuple(tuple(_parse_layer(layer, blobs) for layer in layers) for layers in raw["extents"])
         if len(extents) != count_extents(file.size):
             raise ManifestMalformed(f"{file.path} of {file.size} bytes has {len(extents)} extents")
         for number, extent in enumerate(extents):
-            _require_all(extent, count_pages(file.size, number), file.path)
+            require_pages(extent, count_pages(file.size, number), file.path)
         return extents
 
 
@@ -234,6 +195,7 @@ def _parse_piece(raw: list[int], blobs: list[str]) -> Piece:
 
 def _render_layer(layer: Layer, blobs: _Blobs) -> list[Any]:
     """Return a layer as a list. Pages from the first one on are written as their number, others as hexadecimal bits."""
+    assert layer.chunk_pages == CHUNK_PAGES
     pages, count = layer.pages, layer.pages.bit_count()
     return [*_render_piece(layer.piece, blobs), layer.table_crc, count if pages == (1 << count) - 1 else f"{pages:x}"]
 
@@ -246,7 +208,8 @@ def _parse_layer(raw: list[Any], blobs: list[str]) -> Layer:
     return Layer(piece=_parse_piece(piece, blobs), table_crc=table_crc, pages=bits)
 
 
-def _require_all(extent: Extent, pages: int, path: str) -> None:
+def require_pages(extent: Extent, pages: int, path: str) -> None:
+    """Raise ManifestMalformed unless the layers of an extent have its first `pages` pages."""
     found = 0
     for layer in extent:
         found |= layer.pages
@@ -254,8 +217,10 @@ def _require_all(extent: Extent, pages: int, path: str) -> None:
         raise ManifestMalformed(f"{path} lacks pages")
 
 
-def _is_inside(path: str) -> bool:
-    return all(part not in ("", ".", "..") for part in path.split("/")) and "\0" not in path
+def require_inside(path: str) -> None:
+    """Raise ManifestMalformed for a path that could lead out of a data directory."""
+    if "\0" in path or not {"", ".", ".."}.isdisjoint(path.split("/")):
+        raise ManifestMalformed(f"{path!r} is not a path in a data directory")
 
 
 def _pack(raw: Mapping[str, Any]) -> bytes:
@@ -269,11 +234,11 @@ def _unpack(data: bytes, *known: str) -> dict[str, Any]:
 
 
 @contextmanager
-def _refusing(what: str) -> Iterator[None]:
+def refusing(what: str) -> Iterator[None]:
     """Raise ManifestMalformed for every error that parsing a malformed text can cause."""
     try:
         yield
     except ManifestMalformed:
         raise
-    except (IndexError, KeyError, TypeError, ValueError, zstandard.ZstdError) as error:
+    except (IndexError, KeyError, TypeError, ValueError, struct.error, zstandard.ZstdError) as error:
         raise ManifestMalformed(f"unreadable {what}: {error!r}") from error

@@ -16,10 +16,12 @@ from borealis_engine.client.errors import BlobAbsent
 from borealis_engine.client.images import ImageClient
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.image_reader import Stretch, read_tree
-from borealis_engine.images.lazy.page_reader import PageReader, TreeLayers
+from borealis_engine.images.lazy.page_reader import LayerPart, PageReader, list_live, locate_pages
+from borealis_engine.images.tree.file_tree import FileTree
+from borealis_engine.images.tree.node_store import Lookup
 from borealis_engine.proto.manifest import parse_manifest
 from borealis_engine.proto.pages import EXTENT
-from borealis_engine.proto.tree import FileTree, count_extents
+from borealis_engine.proto.tree import count_extents, count_pages
 from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.frames import FrameKind, GatewayFrame
 
@@ -67,13 +69,12 @@ class ImageListing:
         """Return the body of a frame, which keeps the order of the files."""
         return json.dumps({"directories": self.directories, "files": list(self.files.items())}).encode()
 
-    def list_extents(self) -> list[ExtentPlace]:
-        """Return all extents in the order in which they are sent."""
-        return [
-            ExtentPlace(path, number, min(EXTENT, size - number * EXTENT))
-            for path, size in self.files.items()
-            for number in range(count_extents(size))
-        ]
+    def list_extents(self, first: int = 0) -> Iterator[ExtentPlace]:
+        """Yield the extents in the order in which they are sent, from number `first` on."""
+        for path, size in self.files.items():
+            for number in range(first, count_extents(size)):
+                yield ExtentPlace(path, number, min(EXTENT, size - number * EXTENT))
+            first = max(0, first - count_extents(size))
 
     def select(self, rules: FileRules) -> frozenset[str]:
         """Return the directories and files that belong in an image. Configuration files, for example, do not."""
@@ -99,13 +100,13 @@ async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGener
     try:
         manifest = await asyncio.to_thread(parse_manifest, await images.read_blob(name))
         tree = await read_tree(manifest, images.read, images.keys)
-        listing, places = await asyncio.to_thread(_list_files, tree)  # a million files would hold up the heartbeats
-        yield GatewayFrame(FrameKind.LISTING, body=listing)
+        listing = await asyncio.to_thread(_list_files, tree, await tree.read_sizes())
+        yield GatewayFrame(FrameKind.LISTING, body=await asyncio.to_thread(listing.render))
         number = first
         reader = PageReader(images.read)
-        layers = TreeLayers(tree)
-        for batch in _batch(places[first:]):
-            parts = [part for each in batch for part in layers.locate(each.path, each.path, each.number)]
+        batches = _batch(listing.list_extents(first))
+        while batch := await asyncio.to_thread(lambda: next(batches, None)):  # the first may skip a million files
+            parts = await tree.nodes.load_large(_locate(tree, batch))
             found = await reader.read(parts)
             for content in await asyncio.to_thread(_assemble, batch, found):
                 yield GatewayFrame(FrameKind.PAGES, number, body=content)
@@ -114,10 +115,16 @@ async def stream_files(images: ImageClient, name: str, first: int) -> AsyncGener
         yield GatewayFrame(FrameKind.GONE, body=f"it has dropped the image: {error}".encode())
 
 
-def _list_files(tree: FileTree) -> tuple[bytes, list[ExtentPlace]]:
-    sizes = {path: tree.files[path].size for path in sorted(tree.files)}
-    listing = ImageListing(directories=sorted(tree.directories), files=sizes)
-    return listing.render(), listing.list_extents()
+def _list_files(tree: FileTree, sizes: Mapping[str, int]) -> ImageListing:
+    return ImageListing(directories=sorted(tree.directories), files={path: sizes[path] for path in sorted(sizes)})
+
+
+def _locate(tree: FileTree, places: Sequence[ExtentPlace]) -> Lookup[list[LayerPart[str]]]:
+    extents = yield from tree.find_extents([(place.path, place.number) for place in places])
+    parts = list[LayerPart[str]]()
+    for path, number, size in places:
+        parts += locate_pages(tree, path, (path, number), list_live(extents[path, number], count_pages(size)))
+    return parts
 
 
 def _batch(places: Iterable[ExtentPlace]) -> Iterator[list[ExtentPlace]]:

@@ -14,10 +14,12 @@ from borealis_engine.images.capture import Captured
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.manifest_writer import ManifestWriter
 from borealis_engine.images.spool import SendBlob, Spool
-from borealis_engine.images.tree_editor import TreeEditor
+from borealis_engine.images.tree.file_tree import EditedTree
+from borealis_engine.images.tree.formats import edit_tree, make_empty_tree
+from borealis_engine.images.tree.node_store import NodeStore
 from borealis_engine.proto.manifest import ImagePoint
 from borealis_engine.proto.pages import EXTENT, PAGE, Layer, keep_plain, pack_pages
-from borealis_engine.proto.tree import Extent, FileTree, count_extents
+from borealis_engine.proto.tree import Extent, count_extents
 from borealis_engine.regions.errors import LinkBroken
 from borealis_engine.regions.image_stream import ImageListing
 
@@ -38,11 +40,12 @@ class ReceivedImage:
         *,
         largest_blob: int,
         send: SendBlob,
-        image_format: int = 1,
+        image_format: int = 2,
     ) -> None:
         """`spool` is a directory for blobs, and `send` is that of `BlobWriter`. With `keys` the image is encrypted."""
-        self.places = listing.list_extents()
-        self.count = 0  # of the `places` that have arrived
+        self._places = listing.list_extents()
+        self.next_place = next(self._places, None)  # None once all have arrived
+        self.count = 0  # of the extents that have arrived
         self.size = 0  # their bytes
         selected = listing.select(rules)
         self._sizes = {path: size for path, size in listing.files.items() if path in selected}
@@ -51,37 +54,40 @@ class ReceivedImage:
         self._manifests = ManifestWriter(None, self._spool, keys)
         encryptor = None if keys is None else BlobEncryptor(keys)
         self._blobs = BlobWriter(self._spool, self._spool.limit_blob(largest_blob), encryptor, send)
-        self._editor = TreeEditor(FileTree(), selected.intersection(listing.directories), (), self._blobs)
-        self._extents: list[Extent] = []  # of the file that is arriving
-        self._tree: FileTree | None = None  # None until `finish`
+        self._directories = selected.intersection(listing.directories)
+        self._editor = edit_tree(make_empty_tree(image_format, NodeStore()), self._blobs, rules)
+        self._extents: dict[int, Extent] = {}  # of the file that is arriving
+        self._tree: EditedTree | None = None  # None until `finish`
         for path, size in self._sizes.items():
             if not size:
-                self._editor.put_file(path, 0, ())
+                self._editor.put_file(path, 0, {})
 
     @property
     def is_complete(self) -> bool:
         """Return whether all extents have arrived."""
-        return self.count == len(self.places)
+        return self.next_place is None
 
     def add_extent(self, content: bytes) -> None:
         """Take the next extent. Raise LinkBroken if its size is not the listed one, ImageNotMade on a full disk."""
-        path, number, size = self.places[self.count]
+        assert self.next_place is not None
+        path, number, size = self.next_place
         if len(content) != size:
             raise LinkBroken(f"the primary sends {len(content)} bytes for {size} of {path}")
         if DiskSpace.of(self._spool.folder).free < LEAST_FREE:
             raise ImageNotMade(DISK_FULL)
         if path in self._sizes:
             self._write_extent(path, number, content)
+        self.next_place = next(self._places, None)
         self.count += 1
         self.size += size
 
     def finish(self, point: ImagePoint) -> Captured:
         """Return the complete image. This may be repeated."""
         assert self.is_complete
-        self._tree = self._tree or self._editor.finish()
+        self._tree = self._tree or self._editor.finish(self._directories)
         manifest = self._manifests.write(
             replace(point, size=sum(self._sizes.values())),
-            self._tree.buckets,
+            self._tree.top,
             added=self._blobs.blobs,
             key=self._blobs.encryptor.name if self._blobs.encryptor else None,
             removed=(),
@@ -99,7 +105,7 @@ class ReceivedImage:
         pages = content + bytes(-len(content) % PAGE)
         data, table_crc = pack_pages(pages, partial(encryptor.seal_chunk, path, number) if encryptor else keep_plain)
         layer = Layer(piece=self._blobs.write(data), table_crc=table_crc, pages=(1 << len(pages) // PAGE) - 1)
-        self._extents.append((layer,))
+        self._extents[number] = (layer,)
         if len(self._extents) == count_extents(self._sizes[path]):
             self._editor.put_file(path, self._sizes[path], self._extents)
-            self._extents = []
+            self._extents = {}

@@ -41,8 +41,8 @@ def make_page(chance):
     return chance.randbytes(16) + chance.randbytes(16) * (PAGE // 16 - 1)
 
 
-async def publish(capture, images):
-    captured = await asyncio.to_thread(capture.capture, POINT, largest_blob=1 << 22)
+async def publish(capture, images, **options):
+    captured = await asyncio.to_thread(capture.capture, POINT, largest_blob=1 << 22, **options)
     name = await images.publish(captured.manifest, captured.blobs)
     capture.published(captured)
     return LaterImage(name, parse_manifest(captured.manifest), images.read, lazily=True, keys=images.keys)
@@ -134,7 +134,7 @@ for folder, _, names in os.walk({str(self.complete)!r}):
         await self.run(script)
 
 
-async def lay_out(folder, *, seed=1, keys=None, on=None, working_space=0):
+async def lay_out(folder, *, seed=1, keys=None, on=None, working_space=0, defers=False):
     """Return a directory in which all pages are missing. It lies in `on`, if that is given."""
     images = MemoryImages(keys)
     image = await make_image(folder / "made", folder / "spool", random.Random(seed), images)
@@ -144,7 +144,12 @@ async def lay_out(folder, *, seed=1, keys=None, on=None, working_space=0):
     complete.mkdir()
     await extract_files(image.manifest, complete, image.read, lambda done, size: None, keys=keys)
     store = MemorySpill()
-    directory = await DataDirectory.extract(image, lazy, TOY, sockets=folder, working_space=working_space, store=store)
+    with pytest.MonkeyPatch.context() as patch:
+        if defers:
+            patch.setattr("borealis_engine.images.data_directory.MANY_FILES", 0)
+        directory = await DataDirectory.extract(
+            image, lazy, TOY, sockets=folder, working_space=working_space, store=store
+        )
     return Cached(directory, complete, images, store)
 
 

@@ -13,7 +13,8 @@ import pytest
 from borealis_engine.client.errors import BlobUnavailable, SpillRefused
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.images.cache import spilled_pages
-from borealis_engine.images.capture import Capture, compare
+from borealis_engine.images.capture import Capture
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.testing import TOY
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.testing.waiting import eventually
@@ -93,7 +94,7 @@ def watch_reads(sources):
 async def run_model(folder, seed, variables=None):
     """Work in phases. After each, the directory becomes an image, onto which it is re-based during the next one."""
     keys = KeyRing.generate() if seed % 2 else None
-    cached = await lay_out(folder, seed=seed, keys=keys)
+    cached = await lay_out(folder, seed=seed, keys=keys, defers=seed % 3 == 1)
     notes = WriteNotes(folder / "notes")
     cached.variables = {**notes.environment, **(variables or {})}
     lazy = cached.directory.lazy_files()

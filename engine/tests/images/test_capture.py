@@ -16,19 +16,21 @@ import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import AttachFailed, CaptureFailed
-from borealis_engine.images.blob_usage import MANY_SMALL
-from borealis_engine.images.capture import Capture, Captured, compare
+from borealis_engine.images.capture import Capture, Captured
 from borealis_engine.images.changes import ALL, find_changes, settle
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.file_listing import find_files
 from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.layering import MAX_LAYERS
 from borealis_engine.images.testing import TOY, extract_files
+from borealis_engine.images.tree.blob_usage import MANY_SMALL
+from borealis_engine.images.tree.file_tree import FileTree
 from borealis_engine.images.tree_writer import TreeWriter
 from borealis_engine.images.write_notes import SLOTS, VARIABLE, WriteNotes
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.manifest import ImagePoint, Manifest, Piece, parse_manifest
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
-from borealis_engine.proto.tree import Extent, FileTree
+from borealis_engine.proto.tree import Extent
 from crc32c import crc32c
 
 from tests.suites import FULL
@@ -66,8 +68,11 @@ class Storage:
         return asyncio.run(compare(manifest, data, TOY, self.read))
 
     def extents(self, manifest: Manifest) -> list[Extent]:
-        tree = asyncio.run(read_tree(manifest, self.read))
-        return [extent for path in tree.files for extent in tree.extents(path)]
+        async def read() -> list[Extent]:
+            tree = await read_tree(manifest, self.read)
+            return [extent for path in await tree.read_sizes() for extent in await tree.read_extents(path)]
+
+        return asyncio.run(read())
 
     def extract(self, manifest: Manifest, data: Path) -> FileTree:
         data.mkdir()
@@ -185,15 +190,18 @@ class Changes:
 
 
 @pytest.mark.parametrize("seed", range(12 if FULL else 3))
-def test_every_image_is_equal_to_the_directory(library: NotingLibrary, data: Path, tmp_path: Path, seed: int) -> None:
+def test_every_image_is_equal_to_the_directory(library, data, tmp_path, monkeypatch, seed):
     """Some images fail, some are not published at once, and some makers begin anew from a copy."""
+    if seed % 3:  # unchanged files are then not examined
+        monkeypatch.setattr("borealis_engine.images.directory_baseline.MANY_FILES", 0)
     storage, draw = Storage(), random.Random(seed)
     changes = Changes(library, data / "tables/5", seed)
     capture = Capture(data, tmp_path / "spool", TOY, notes=library.notes)
     for round in range(25):
         for _ in range(draw.randrange(6)):
             changes.one()
-        captured = capture.capture(POINT, largest_blob=draw.choice([1, 8]) * MIB)
+        image_format = 1 if 8 <= round < 14 else 2
+        captured = capture.capture(POINT, largest_blob=draw.choice([1, 8]) * MIB, image_format=image_format)
         if draw.random() < 0.3:  # its publication fails
             changes.log.append("not published")
             continue
@@ -279,16 +287,18 @@ def test_what_was_not_published_comes_again(data: Path, tmp_path: Path) -> None:
     assert capture.capture(POINT, largest_blob=8 * MIB).blobs.keys().isdisjoint(second.blobs)
 
 
+@pytest.mark.parametrize("many", [0, 1000], ids=["quiet files", "all files"])
 @pytest.mark.parametrize("change", ["write", "create", "delete", "shorten"])
 def test_a_file_that_changes_meanwhile_fails_the_image_and_the_next_one_has_it(
-    library: NotingLibrary, data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: str
+    library: NotingLibrary, data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: str, many: int
 ) -> None:
+    monkeypatch.setattr("borealis_engine.images.directory_baseline.MANY_FILES", many)
     capture, storage = Capture(data, tmp_path / "spool", TOY, notes=library.notes), Storage()
     storage.publish(captured := capture.capture(POINT, largest_blob=8 * MIB))
     capture.published(captured)
     write, victim = TreeWriter.write, data / "tables/5/3"
 
-    def disturb(writer: TreeWriter, *arguments: Any) -> FileTree:
+    def disturb(writer: TreeWriter, *arguments: Any) -> None:
         if change == "delete":
             victim.unlink()
         elif change == "shorten":
@@ -339,7 +349,7 @@ def test_with_a_full_table_each_file_with_new_times_is_copied_whole(library: Not
         subprocess.run([sys.executable, "-c", script.format(extents), file], env=environment, check=True)
         written = notes.read()
         assert written.knows(file.stat().st_ino) is not whole
-        assert find_changes(times, find_files(tmp_path, TOY).files, written)["1"](3) == ALL
+        assert find_changes(times, find_files(tmp_path, TOY).files, written)["1"][3] == ALL
         times = find_files(tmp_path, TOY).files
 
 
@@ -411,7 +421,45 @@ def test_a_frozen_directory_is_listed_once_and_named_files_may_still_change(data
     for text in ("17\n", "a longer text\n"):
         (data / "PG_VERSION").write_text(text)
         with monkeypatch.context() as patch:
-            patch.setattr("borealis_engine.images.capture.find_files", None)
+            patch.setattr("borealis_engine.images.directory_baseline.find_files", None)
             capture.copy_whole("PG_VERSION")
             captured = capture.capture(POINT, largest_blob=8 * MIB)
         assert storage.compare(storage.publish(captured), data) == ()
+
+
+def test_among_many_files_only_the_changed_ones_are_examined(library, data, tmp_path, monkeypatch):
+    monkeypatch.setattr("borealis_engine.images.directory_baseline.MANY_FILES", 50)
+    capture = Capture(data, tmp_path / "spool", TOY, notes=library.notes)
+    storage = Storage()
+    library.truncate(data / "tables/5/2", 0)
+    storage.publish(capture.capture(POINT, largest_blob=8 * MIB))
+    library.truncate(data / "tables/5/3", 9 * PAGE)
+    (data / "tables/5/4").rename(data / "tables/5/8")
+    (data / "tables/5/7").unlink()
+    examined = set()
+    lstat = os.lstat
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "lstat", lambda path: examined.add(path) or lstat(path))
+        captured = capture.capture(POINT, largest_blob=8 * MIB, tidy=False)
+    assert {path for path in examined if "tables/5/" in path} == {f"{data}/tables/5/3", f"{data}/tables/5/8"}
+    assert storage.compare(storage.publish(captured), data) == ()
+    shutil.rmtree(data / "tables")
+    assert storage.compare(storage.publish(capture.capture(POINT, largest_blob=8 * MIB)), data) == ()
+
+
+def test_marks_tell_the_extents_of_a_file_of_terabytes_apart(library, tmp_path):
+    extents = [0, 4095, 4096, 1 << 20]
+    (tmp_path / "large").touch()
+    file = library.open(tmp_path / "large", os.O_RDWR)
+    for page, extent in enumerate(extents):
+        library.pwrite(file, b"x", (extent * EXTENT_PAGES + page) * PAGE)
+    assert library.notes.read().of(os.fstat(file).st_ino) == {extent: 1 << page for page, extent in enumerate(extents)}
+    os.close(file)
+
+
+def test_the_marks_of_a_terabyte_fit_into_the_table(library, tmp_path):
+    for number in range(1024):
+        (tmp_path / str(number)).touch()
+        os.truncate(tmp_path / str(number), 1024 * MIB)
+        library.truncate(tmp_path / str(number), 0)
+    assert not library.notes.read().full

@@ -14,15 +14,17 @@ import zstandard
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.host.errors import AttachFailed, CaptureFailed
-from borealis_engine.images import blob_cipher, capture
+from borealis_engine.images import blob_cipher
 from borealis_engine.images.blob_cipher import BlobEncryptor, ImageUndecryptable
-from borealis_engine.images.capture import Capture, compare
+from borealis_engine.images.capture import Capture
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.data_directory import LARGE, DataDirectory
+from borealis_engine.images.directory_baseline import DirectoryBaseline
 from borealis_engine.images.image_diff import Change, compare_images
 from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.initial_image import decrypt_image
 from borealis_engine.images.lazy.missing_pages import is_available
-from borealis_engine.images.lazy.page_reader import PageReader, TreeLayers
+from borealis_engine.images.lazy.page_reader import PageReader, list_live, locate_pages
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import TOY, MemoryImages
 from borealis_engine.proto.image import Image, parse_head
@@ -64,8 +66,8 @@ def begin(data, keys, **options):
     return Capture(data, data.with_name(f"spool of {data.name}"), TOY, keys=keys, **options)
 
 
-async def publish(maker, images, largest=8 * LARGE):
-    captured = await asyncio.to_thread(maker.capture, POINT, largest_blob=largest, tidy=False)
+async def publish(maker, images, largest=8 * LARGE, **options):
+    captured = await asyncio.to_thread(maker.capture, POINT, largest_blob=largest, tidy=False, **options)
     await images.publish(captured.manifest, captured.blobs)
     maker.published(captured)
     return parse_manifest(captured.manifest)
@@ -95,7 +97,7 @@ def unpack_all(manifest, images):
 
 
 async def find_chunk(manifest, images, keys, path, extent, number):
-    layer = (await read_tree(manifest, images.read, keys)).extents(path)[extent][-1]
+    layer = (await (await read_tree(manifest, images.read, keys)).read_extents(path))[extent][-1]
     [(_, piece, _)] = find_chunks(await images.read(layer.table), layer, 1 << number * CHUNK_PAGES)
     return piece
 
@@ -116,7 +118,7 @@ def unchecked(images, *changes):
 @pytest.mark.parametrize("encrypted", [True, False])
 async def test_blobs_show_neither_rows_nor_paths_if_encrypted(data, keys, images, encrypted):
     content = unpack_all(await publish(begin(data, keys if encrypted else None), images), images)
-    assert (MARKER in content, TABLE.encode() in content, b'"extents"' in content) == (not encrypted,) * 3
+    assert (MARKER in content, TABLE.encode() in content, b'"files"' in content) == (not encrypted,) * 3
 
 
 @pytest.mark.parametrize("largest", [8 * LARGE, 300], ids=["one blob", "a blob for each piece"])
@@ -145,7 +147,9 @@ async def test_a_page_costs_one_table_one_chunk_and_no_key(data, keys, images, m
         return await images.read(piece)
 
     monkeypatch.delattr(KeyRing, "derive")
-    parts = TreeLayers(tree).locate(TABLE, TABLE, 1, wanted=1 << 1100 - 1024)
+    parts = locate_pages(
+        tree, TABLE, (TABLE, 1), list_live((await tree.read_extents(TABLE))[1], LARGE // PAGE), wanted=1 << 1100 - 1024
+    )
     [(offset, content)] = (await PageReader(read).read(list(parts)))[TABLE]
     assert (offset, content) == (1096 * PAGE, (data / TABLE).read_bytes()[1096 * PAGE : 1104 * PAGE])
     assert len(asked) == 2
@@ -161,7 +165,7 @@ async def test_no_key_and_nonce_is_used_twice(data, keys, images, monkeypatch):
         used.append((keys.derive("image blobs", self.name.salt, self.name.key_id), sealed[:NONCE_BYTES]))
         return sealed
 
-    def fail(before, after):
+    def fail(baseline, changes):
         raise CaptureFailed("a file changed")
 
     monkeypatch.setattr(BlobEncryptor, "seal", note)
@@ -169,7 +173,7 @@ async def test_no_key_and_nonce_is_used_twice(data, keys, images, monkeypatch):
     one, another = begin(data, keys, base=base), Capture(data, data.with_name("another"), TOY, base=base, keys=keys)
     write(data / OTHER, 0)
     with monkeypatch.context() as patch, pytest.raises(CaptureFailed):  # noqa: PT012
-        patch.setattr(capture, "_require_same", fail)
+        patch.setattr(DirectoryBaseline, "require_same", fail)
         await publish(one, images)
     for maker in (one, another):
         write(data / OTHER, 0)
@@ -196,8 +200,36 @@ async def test_a_chunk_of_an_older_image_cannot_come_back(data, keys, images, tm
         await extract(new, unchecked(images, (now, await images.read(before))), keys, tmp_path / "copy")
 
 
-async def test_a_changed_piece_of_the_tree_is_refused(data, keys, images):
-    manifest = await publish(begin(data, keys), images)
+async def test_each_changed_node_of_the_tree_is_refused(data, keys, images):
+    maker = begin(data, keys)
+    manifest = await publish(maker, images)
+
+    async def visit(read):
+        tree = await read_tree(manifest, read, keys)
+        await tree.nodes.load(tree.visit_nodes())
+
+    assert len(maker._tree.nodes._unpublished) >= 8
+    for piece in maker._tree.nodes._unpublished:
+        content = await images.read(piece)
+        with pytest.raises(ImageUndecryptable, match="cannot be decrypted"):
+            await visit(unchecked(images, (piece, content[:-1] + bytes([content[-1] ^ 1]))))
+
+
+async def test_an_image_keeps_its_pages_and_keys_through_changes_of_the_format(data, keys, images):
+    maker = begin(data, keys)
+    blobs = []
+    for page, image_format in enumerate((1, 2, 1, 2)):
+        write(data / OTHER, page)
+        manifest = await publish(maker, images, image_format=image_format)
+        assert await compare(manifest, data, TOY, images.read, keys=keys) == ()
+        blobs.append(set(manifest.blobs))
+        if page:
+            maker = begin(data, keys, base=await read_tree(manifest, images.read, keys))
+    assert all(blobs[0] < later and len(later) == 2 for later in blobs[1:])
+
+
+async def test_a_changed_piece_of_a_tree_of_format_1_is_refused(data, keys, images):
+    manifest = await publish(begin(data, keys), images, image_format=1)
     listed = (await read_tree(manifest, images.read, keys)).files[TABLE].extents
     for piece, place in ((manifest.tree[0], "bucket 0"), (listed, f"the extents of {TABLE}")):
         content = await images.read(piece)

@@ -11,8 +11,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.errors import DirectoryDamaged
-from borealis_engine.images.capture import Capture, compare
-from borealis_engine.images.data_directory import LARGE, MANY, DataDirectory
+from borealis_engine.images.capture import Capture
+from borealis_engine.images.comparison import compare
+from borealis_engine.images.data_directory import LARGE, DataDirectory
+from borealis_engine.images.file_listing import MANY_FILES
 from borealis_engine.images.image_diff import Change, compare_images
 from borealis_engine.images.image_reader import read_tree
 from borealis_engine.images.lazy.missing_pages import FOLDER, is_available
@@ -135,12 +137,22 @@ async def test_a_server_fetches_pages_of_tables_and_the_next_image_has_its_write
 @pytest.mark.parametrize("reads_all_files", [False, True])
 async def test_with_many_files_the_small_ones_come_later_and_together(data, tmp_path, monkeypatch, reads_all_files):
     monkeypatch.setattr(ToyFiles, "reads_all_files", reads_all_files)
-    for number in range(MANY):
+    for number in range(MANY_FILES):
         (data / f"tables/{number}").write_bytes(number.to_bytes(2) * (number % 3 * PAGE // 2))
     image = await publish(Capture(data, tmp_path / "spool", TOY), MemoryImages(), lazily=True)
     lazy = await extract(image, tmp_path / "lazy")
-    assert ("tables/1" in lazy.faults.sources.image.files) is not reads_all_files
+    assert (lazy.path / "tables/1").exists() is reads_all_files
     lazy.faults.sources.read = reads = Mock(wraps=lazy.faults.sources.read)
     await lazy.faults.fill()
     assert reads.call_count < 20
     assert await compare(image.manifest, lazy.path, TOY, image.read) == ()
+
+
+@pytest.mark.skipif(not is_available(), reason="the preloaded library is not built here")
+@pytest.mark.parametrize("limit", ["LONG_STATUS", "HUGE"])
+async def test_files_that_grow_with_age_come_later_once_they_are_large(data, tmp_path, monkeypatch, limit):
+    (data / "commits.status").write_bytes(bytes(3 * PAGE))
+    image = await publish(Capture(data, tmp_path / "spool", TOY), MemoryImages(), lazily=True)
+    assert "commits.status" not in (await extract(image, tmp_path / "young")).faults.sources.image.files
+    monkeypatch.setattr(f"borealis_engine.images.data_directory.{limit}", 2 * PAGE)
+    assert "commits.status" in (await extract(image, tmp_path / "old")).faults.sources.image.files

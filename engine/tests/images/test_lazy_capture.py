@@ -6,8 +6,9 @@ import struct
 
 import pytest
 from borealis_engine.host.errors import CaptureFailed
-from borealis_engine.images.capture import Capture, compare
+from borealis_engine.images.capture import Capture
 from borealis_engine.images.changed_files import ChangedFiles
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.testing import TOY, MemorySpill
 from borealis_engine.images.write_notes import WriteNotes
 

@@ -10,6 +10,7 @@ import subprocess
 import sys
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,7 +20,9 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.volume import Lsn
 from borealis_engine.encryption.ring import KeyRing
+from borealis_engine.images import page_copier, tree_writer
 from borealis_engine.images.capture import Capture
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.lazy import native_pages, page_workers
 from borealis_engine.images.lazy.page_reader import PageReader
@@ -27,7 +30,7 @@ from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import TOY, MemorySpill
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.proto.manifest import parse_manifest
-from borealis_engine.proto.pages import PAGE
+from borealis_engine.proto.pages import PAGE, Layer, pack_pages
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.waiting import eventually
 
@@ -79,11 +82,8 @@ class Attached:
         return await asyncio.to_thread(self.read, pages)
 
     async def prepare(self):
-        """Have the library know all tables and all nodes, and the reader's connection."""
-        image = self.faults.sources.image
-        for extent in image.extents:
-            await image.reader.read_tables(image.locate(extent, -1, -1))
-            self.faults.native.describe(extent)
+        """Have the library know all layers and all nodes, and the reader's connection."""
+        await self.faults.native.describe(self.faults.sources.image.extents)
         assert await self.read_beside_loop([0]) == "True"
         await eventually(lambda: self.faults.native._lent, seconds=DEADLINE_S)
 
@@ -123,7 +123,7 @@ async def attach(folder, *, keys=None, evicts=False):
             image = LaterImage("image", manifest, client.read, lazily=True, keys=keys, locate=client.locate)
             store = MemorySpill()
             directory = await DataDirectory.extract(image, lazy, TOY, sockets=folder, working_space=0, store=store)
-            assert [len(layers) for layers in directory.tree.extents(NAME)] == [3] * 3
+            assert [len(layers) for layers in await directory.tree.read_extents(NAME)] == [3] * 3
             cached = Cached(directory, folder / "complete", client, store)
             cached.faults.map.head.evicts = evicts
             complete = cached.complete / NAME
@@ -260,3 +260,18 @@ async def test_the_library_gives_no_page_of_an_image_that_is_outdated(tmp_path, 
         await cached.evict()
         assert not cached.store.blobs
         assert await attached.read_beside_loop(SCATTERED) == "True"
+
+
+@pytest.mark.parametrize("chunk_pages", [1, 3])
+async def test_layers_with_smaller_chunks_are_read_on_every_path(tmp_path, monkeypatch, chunk_pages):
+    monkeypatch.setattr(page_copier, "pack_pages", partial(pack_pages, chunk_pages=chunk_pages))
+    monkeypatch.setattr(tree_writer, "Layer", partial(Layer, chunk_pages=chunk_pages))
+    async with attach(tmp_path, keys=KeyRing.generate()) as attached:
+        cached = attached.cached
+        image = cached.directory.image
+        assert await compare(image.manifest, cached.complete, TOY, image.read, keys=image.keys) == ()
+        expected = attached.complete.read_bytes()[5 * PAGE : 9 * PAGE]
+        assert await cached.faults.read_pages(cached.file(), 0, 15 << 5) == [(5 * PAGE, expected)]
+        monkeypatch.setattr(PageReader, "read", None)
+        assert await attached.read_beside_loop(SCATTERED) == "True"
+        assert PAGES - cached.faults.left < (chunk_pages + 1) * len(SCATTERED)

@@ -10,7 +10,8 @@ from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images import spool
-from borealis_engine.images.capture import Capture, compare
+from borealis_engine.images.capture import Capture
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.testing import TOY, MemoryImages
 from borealis_engine.proto.manifest import parse_manifest
 

@@ -16,7 +16,7 @@ from borealis_engine.host.errors import AttachFailed
 from borealis_engine.images.lazy.map_layout import ANSWER, EXPECT, QUESTION
 from borealis_engine.images.lazy.missing_pages import ALL, MissingPages, is_available
 from borealis_engine.images.lazy.tracked_files import TrackedFiles
-from borealis_engine.images.lazy.wrapped_calls import read_symbols, require_wrapped
+from borealis_engine.images.lazy.wrapped_calls import find_unwrapped_on_paths, read_symbols, require_wrapped
 from borealis_engine.images.testing import TOY
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.postgres.binaries import Binaries
@@ -24,6 +24,7 @@ from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.pages import PAGE
 
 from ..images.caches import build_with_sanitizers
+from ..images.test_deferred_files import PATH_CALLS
 
 pytestmark = [pytest.mark.skipif(not is_available(), reason="the preloaded library is not built"), pytest.mark.long]
 FILES, PAGES, LOST = tuple("0123456"), 64, 63  # as in every_call.c
@@ -71,6 +72,7 @@ async def answer(files: TrackedFiles, reader: asyncio.StreamReader, writer: asyn
 def test_every_call_on_files_that_postgresql_imports_is_wrapped(binaries: Binaries) -> None:
     assert {"pread", "pread64"} & read_symbols(Path(binaries.path("postgres")), imported=True)
     require_wrapped(binaries.path("postgres"))
+    assert find_unwrapped_on_paths(binaries.path("postgres")) == []
 
 
 def test_calls_that_are_not_wrapped_are_named(tmp_path: Path) -> None:
@@ -80,10 +82,16 @@ def test_calls_that_are_not_wrapped_are_named(tmp_path: Path) -> None:
         require_wrapped(str(compile_program(source, tmp_path)))
 
 
-def test_the_driver_makes_every_call_that_is_wrapped(driver: Path) -> None:
+def test_calls_that_would_miss_a_deferred_file_are_named(tmp_path: Path) -> None:
+    source = tmp_path / "postgres.c"
+    source.write_text("int access(), openat(), statx(); int main() { return access() + openat() + statx(); }")
+    assert find_unwrapped_on_paths(str(compile_program(source, tmp_path))) == ["openat", "statx"]
+
+
+def test_some_test_makes_every_call_that_is_wrapped(driver: Path) -> None:
     wrapped = {name for name in read_symbols(LIBRARY, imported=False) if not name.startswith("borealis_")}
     assert "pread" in wrapped
-    assert wrapped <= read_symbols(driver, imported=True)
+    assert wrapped <= read_symbols(driver, imported=True) | PATH_CALLS.keys()
 
 
 @pytest.mark.parametrize("evicts", [False, True], ids=["pages stay", "pages go again"])

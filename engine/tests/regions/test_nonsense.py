@@ -194,4 +194,4 @@ async def test_files_that_belong_in_no_image_are_left_out(tmp_path: Path) -> Non
     captured = image.finish(POINT)
     await images.publish(captured.manifest, captured.blobs)
     tree = await read_tree(parse_manifest(captured.manifest), images.read)
-    assert (tree.directories, set(tree.files)) == ({"journal", "tables"}, {"tables/c"})
+    assert (tree.directories, set(await tree.read_sizes())) == ({"journal", "tables"}, {"tables/c"})

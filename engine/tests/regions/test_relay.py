@@ -20,7 +20,7 @@ from borealis_engine.control.server import Surface, serve_control
 from borealis_engine.core.lineage import find_tip
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.images.blob_writer import BlobWriter
-from borealis_engine.images.capture import compare
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.image_choice import newest_usable
 from borealis_engine.images.testing import TOY
 from borealis_engine.proto.manifest import Manifest, parse_manifest
@@ -100,7 +100,7 @@ async def test_the_copy_of_an_image_goes_on_after_a_break_and_a_full_disk(
     full = True
 
     def add_unless_full(image: ReceivedImage, content: bytes) -> None:
-        place = image.places[image.count]
+        place = image.next_place
         with monkeypatch.context() as patched:
             if full and place.path.endswith("zeros"):
                 patched.setattr(received_image, "LEAST_FREE", 1 << 62)

@@ -5,8 +5,9 @@ import os
 
 import pytest
 from borealis_engine.contract.volume import Epoch, Lsn
-from borealis_engine.images.capture import Capture, compare
+from borealis_engine.images.capture import Capture
 from borealis_engine.images.changed_files import ChangedFiles
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import TOY, MemoryImages
@@ -47,11 +48,12 @@ async def test_an_image_of_many_tables_is_made_compared_and_extracted(folder):
         image = LaterImage(name, manifest, images.read, lazily=lazily)
         directory = await DataDirectory.extract(image, data, TOY, sockets=folder, working_space=0)
         if lazily:
+            await directory.create_all_files()
             await ChangedFiles.follow(directory, folder)
             await directory.cache.rebase(await directory.cache.begin_fence(), image)
             if FULL:  # it rests half of the time
                 await directory.faults.fill()
-        return len(directory.tree.files)
+        return directory.tree.file_count
 
     assert await without_stall(attach(lazily=False)) == FILES
     assert await without_stall(attach(lazily=True)) == FILES

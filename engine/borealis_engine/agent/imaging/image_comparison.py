@@ -16,7 +16,8 @@ from typing import Final, Protocol
 from crc32c import crc32c
 
 from borealis_engine.host.errors import CaptureFailed
-from borealis_engine.images.capture import Captured, compare
+from borealis_engine.images.capture import Captured
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.proto.manifest import Piece, parse_manifest
 
@@ -63,7 +64,7 @@ class ImageComparison:
             self._directory.path,
             self._directory.rules,
             SpoolReader(captured.blobs, self._images).read,
-            lambda path: zlib.crc32(path.encode()) % parts == part,
+            lambda path, extents: extents[(part - zlib.crc32(path.encode())) % parts :: parts],
             self._directory.lazy_files(),
             self._directory.image.keys,
         )

@@ -80,7 +80,7 @@ class Restored:
         system_identifier: int,
         made_at: float,
         largest_blob: int,
-        image_format: int = 1,
+        image_format: int,
         on_full: Callable[[], None] = lambda: None,
         timeout_s: float | None = None,
     ) -> tuple[Captured, bytes]:

@@ -139,7 +139,14 @@ class Upgrader:
         async with AsyncExitStack() as rehearsal:
             rehearsed = await self._convert(rehearsal, upgrade, Point(), NOBODY)
             identifier, largest = rehearsed.image.system_identifier, largest_blob(self._members.config)
-            await rehearsed.make_image(DRAFT, NOBODY, system_identifier=identifier, made_at=0.0, largest_blob=largest)
+            await rehearsed.make_image(
+                DRAFT,
+                NOBODY,
+                system_identifier=identifier,
+                made_at=0.0,
+                largest_blob=largest,
+                image_format=self._members.config.image_format,
+            )
             self._report(rehearsed_s=round(time.monotonic() - began - self._online_s, 1))
         async with self._switch(rehearsed) as leadership:
             elected = leadership.elected.result()
@@ -177,6 +184,7 @@ class Upgrader:
         make_private(work, setup.account)
         replica = recovered.replica
         assert replica.directory is not None
+        await replica.directory.create_all_files()  # each one is linked into the new directory
         if replica.cache is not None:
             await replica.cache.make_space(NEW_DIRECTORY)
         conversion = Conversion(

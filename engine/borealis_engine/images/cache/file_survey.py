@@ -19,6 +19,7 @@ class SpillableFiles:
         patterns = (*rules.table_files, *rules.temporary_files, *rules.status_files)
         self._pattern = re.compile("|".join(map(fnmatch.translate, patterns)))
         self._temporary = rules.temporary_files
+        self._status = re.compile("|".join(map(fnmatch.translate, rules.status_files)))
 
     def has(self, path: str) -> bool:
         """Return whether the file of a path in the directory is one of them."""
@@ -27,6 +28,10 @@ class SpillableFiles:
     def is_temporary(self, path: str) -> bool:
         """Return whether the file of a path is one of the temporary ones."""
         return any(fnmatch.fnmatchcase(path, pattern) for pattern in self._temporary)
+
+    def is_status(self, path: str) -> bool:
+        """Return whether the file of a path is one of the status files."""
+        return self._status.fullmatch(path) is not None
 
     def find_path(self, descriptor: int) -> str | None:
         """Return the path of an open file in the directory, or None unless it is one of them."""

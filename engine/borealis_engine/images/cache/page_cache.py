@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, Self
@@ -26,7 +26,8 @@ from borealis_engine.images.lazy.page_runs import split_range
 from borealis_engine.images.lazy.page_sources import ImagePages, PageSources
 from borealis_engine.images.lazy.tracked_files import TrackedFile, TrackedFiles
 from borealis_engine.images.starting_image import LaterImage
-from borealis_engine.proto.tree import FileTree, count_extents
+from borealis_engine.images.tree.file_tree import FileTree
+from borealis_engine.proto.tree import count_extents
 from borealis_engine.transport.tasks import start_task, stop_tasks
 
 log = logging.getLogger(__name__)
@@ -57,27 +58,43 @@ class PageCache:
         *,
         sockets: Path,
         source: tuple[LaterImage, FileTree] | None = None,
-        absent: Iterable[str] = (),
+        absent: Mapping[str, int] | None = None,
         evicts: bool = False,
+        defers: bool = False,
     ) -> Self:
         """Create the cache of a new directory. All pages of the files `absent` are in the image `source`. This blocks.
 
-        `sockets` is that of `MissingPages.create`. With `evicts`, the disk is known to be too small. Raise OSError if
-        the disk does not take the map or the links.
+        `sockets` is that of `MissingPages.create`. With `evicts`, the disk is known to be too small. With `defers`, the
+        directory has only the image's startup files. Raise OSError if the disk does not take the map or the links.
         """
-        sizes = {path: source[1].files[path].size for path in absent} if source else {}
-        missing = MissingPages.create(data, rules, sockets=sockets, extents=sum(map(count_extents, sizes.values())))
+        image = ImagePages(*source) if source and (absent or defers) else None
+        extents = count_extents(image.tree.size) + image.tree.file_count if image else 0
+        missing = MissingPages.create(data, rules, sockets=sockets, extents=extents)
         missing.head.evicts = evicts
+        missing.head.defers = defers
         files = TrackedFiles(missing)
-        paths = {files.track(path, is_absent=True): path for path in sizes}
-        return cls(files, rules, ImagePages(*source, paths) if source and paths else None, store)
+        if image is not None:
+            for path, size in (absent or {}).items():
+                image.add(files.track(path, is_absent=True), path, size)
+        return cls(files, rules, image, store)
 
     def dump(self) -> dict[str, Any]:
         """Return what `load` needs besides the image, as JSON values. The cache must be frozen."""
-        paths = self.faults.sources.image.paths if self.faults.sources.image else {}
-        files = [[file.inode, file.place, file.extents, paths.get(file)] for file in self._files]
+        image = self.faults.sources.image
         store = self.spilled.store
-        return {"files": files, "spilled": self.spilled.dump(), "lease": store.lease, "store": store.dump()}
+        with self.faults.deferred.creating:
+            defers = self.faults.deferred.is_active
+            files = [[file.inode, file.place, file.extents] for file in self._files]
+            in_image = [[file.inode, path, image.size_of(file)] for file, path in image.paths.items()] if image else []
+        return {
+            "files": files,
+            "in_image": in_image,
+            "defers": defers,
+            "deleted": list(self.faults.deferred.deleted),
+            "spilled": self.spilled.dump(),
+            "lease": store.lease,
+            "store": store.dump(),
+        }
 
     @classmethod
     def load(
@@ -93,12 +110,14 @@ class PageCache:
         store.load(dumped["store"])
         missing = MissingPages(data)
         missing.drop_claims()
-        found = {
-            TrackedFile(inode=inode, place=place, extents=extents): path
-            for inode, place, extents, path in dumped["files"]
-        }
-        paths = {file: path for file, path in found.items() if path is not None}
-        cache = cls(TrackedFiles(missing, found), rules, ImagePages(*source, paths) if source else None, store)
+        found = (TrackedFile(inode=inode, place=place, extents=extents) for inode, place, extents in dumped["files"])
+        files = TrackedFiles(missing, found)
+        image = ImagePages(*source) if source else None
+        if image is not None:
+            for inode, path, size in dumped["in_image"]:
+                image.add(files.by_inode[inode], path, size)
+        cache = cls(files, rules, image, store)
+        cache.faults.deferred.resume(dumped["deleted"], was_active=dumped["defers"])
         cache.spilled.load(dumped["spilled"], cache._files.by_inode)
         return cache
 
@@ -188,6 +207,7 @@ class PageCache:
         With `exact`, the server is quiesced, and the image will have the bytes that the files have now.
         """
         async with self._files.lock:
+            self.faults.deferred.begin_fence()
             self._fence = Fence(files=await self._tracking.survey(tracks=True), is_exact=exact)
             await self._eviction.collect()
             for file in self._files:
@@ -201,6 +221,8 @@ class PageCache:
         """
         assert fence is self._fence, "a later fence has ended this one"
         tree = await read_tree(image.manifest, image.read, image.keys)
+        if (old := self.faults.sources.image) is not None:
+            tree.nodes.share_cache(old.tree.nodes)
         await Rebase(self.faults, self.spilled, self._eviction, self._rules, fence).run(image, tree)
 
     async def discard(self, path: str, first: int, count: int) -> bool:

@@ -8,22 +8,23 @@ Invariant: the image changes only after each page that it cannot give is on the 
 
 import asyncio
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass
 
 from borealis_engine.images.cache.eviction import Eviction, mark_saved
 from borealis_engine.images.cache.spilled_pages import SpilledPages
 from borealis_engine.images.file_rules import FileRules
-from borealis_engine.images.image_reader import each_in_parallel
 from borealis_engine.images.lazy.missing_pages import COLLECTED
 from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.images.lazy.page_runs import find_below
 from borealis_engine.images.lazy.page_sources import ImagePages
 from borealis_engine.images.lazy.threads import in_thread
 from borealis_engine.images.lazy.tracked_files import Extent, TrackedFile
+from borealis_engine.images.piece_reader import each_in_parallel
 from borealis_engine.images.starting_image import LaterImage
+from borealis_engine.images.tree.file_tree import FileTree
+from borealis_engine.images.tree.node_store import Lookup
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
-from borealis_engine.proto.tree import FileTree
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,17 +46,37 @@ class Rebase:
         self._eviction = eviction
         self._rules = rules
         self._fence = fence
+        self._prepared = set[TrackedFile]()
         self._pages: dict[TrackedFile, int] = {}  # how many at the start of each file the new image can give
 
     async def run(self, image: LaterImage, tree: FileTree) -> None:
         """Change to an image. After an error, which is one of a fetch, the old one is still in use."""
-        new = await in_thread(self._match_files, image, tree)
-        if (old := self._faults.sources.image) is not None:
-            await each_in_parallel(await in_thread(self._find_left_behind, old), self._copy_out)
+        deferred = self._faults.deferred
+        if tree.file_count == len(tree.startup_files):  # as in format 1
+            await deferred.create_all()
+        new = ImagePages(image, tree)
+        present = await tree.nodes.load_large(tree.find_sizes(list(deferred.deleted)))
+        await self._prepare(new)
+        async with deferred.lock:
+            await self._prepare(new)  # for the files that were created meanwhile
+            await self._change(new)
+            deferred.end_fence(present)
+
+    async def _prepare(self, new: ImagePages) -> None:
+        """Match the files that are not prepared yet, and save the pages of them that the new image cannot give."""
+        old = self._faults.sources.image
+        sizes = dict(old.sizes) if old else {}
+        fenced = {**(self._faults.deferred.since_fence or {}), **self._fence.files}
+        fresh = (fenced.keys() | sizes.keys()) - self._prepared
+        self._prepared |= fresh
+        await new.tree.nodes.load_large(self._match_files(new, fenced, fresh))
+        await each_in_parallel(await in_thread(self._find_left_behind, sizes, fresh), self._copy_out)
+
+    async def _change(self, new: ImagePages) -> None:
         async with self._faults.files.lock:
             await self._eviction.collect()
-            for file in self._fence.files.keys() - self._faults.files.by_inode.values():
-                new.files.pop(new.paths.pop(file, ""), None)
+            for file in self._prepared.difference(self._faults.files.by_inode.values()):
+                new.remove(file)
             await self._faults.change_image(new)
             unsaved = {(file, number) for file in self._pages for number in file.unsaved}
             for count, extent in enumerate(unsaved | self._spilled.extents):
@@ -63,13 +84,15 @@ class Rebase:
                 if count % COLLECTED == 0:
                     await asyncio.sleep(0)
 
-    def _match_files(self, image: LaterImage, tree: FileTree) -> ImagePages:
-        paths = dict[TrackedFile, str]()
-        for file, (path, size) in self._fence.files.items():
-            if path in tree.files and (self._fence.is_exact or self._may_rebase(file, path)):
-                paths[file] = path
-                self._pages[file] = min(size, tree.files[path].size) // PAGE
-        return ImagePages(image, tree, paths)
+    def _match_files(
+        self, new: ImagePages, fenced: Mapping[TrackedFile, tuple[str, int]], files: Set[TrackedFile]
+    ) -> Lookup[None]:
+        chosen = {file: fenced[file] for file in files if file in fenced}
+        sizes = yield from new.tree.find_sizes([path for path, _ in chosen.values()])
+        for file, (path, size) in chosen.items():
+            if path in sizes and (self._fence.is_exact or self._may_rebase(file, path)):
+                new.add(file, path, sizes[path])
+                self._pages[file] = min(size, sizes[path]) // PAGE
 
     def _may_rebase(self, file: TrackedFile, path: str) -> bool:
         """Return whether a later image has this file at its path, and not one that has replaced it."""
@@ -78,12 +101,12 @@ class Rebase:
         except FileNotFoundError:
             return False
 
-    def _find_left_behind(self, old: ImagePages) -> list[tuple[Extent, int]]:
-        """Return the pages that the old image has and the new one cannot give."""
+    def _find_left_behind(self, sizes: Mapping[TrackedFile, int], files: Set[TrackedFile]) -> list[tuple[Extent, int]]:
+        """Return the pages that the new image cannot give of some files, which have these sizes in the old one."""
         left = list[tuple[Extent, int]]()
-        for file, path in old.paths.copy().items():
+        for file in files:
             first = self._pages.get(file, 0)
-            end = old.tree.files[path].size // PAGE
+            end = sizes.get(file, 0) // PAGE
             for number in range(first // EXTENT_PAGES, -(-end // EXTENT_PAGES)):
                 if pages := find_below(end, number) & ~find_below(first, number):
                     left.append(((file, number), pages))

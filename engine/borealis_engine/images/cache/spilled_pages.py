@@ -168,7 +168,7 @@ class SpilledPages:
         self._numbers = dumped["numbers"]
         self._blobs = {name: _Blob(size=size) for name, size in dumped["sizes"].items()}
         self.size = sum(dumped["sizes"].values())
-        for inode, extent, number, ((blob, offset, size, crc), table_crc, pages), live in dumped["layers"]:
+        for inode, extent, number, ((blob, offset, size, crc), table_crc, pages, _), live in dumped["layers"]:
             layer = Layer(piece=Piece(blob=blob, offset=offset, size=size, crc=crc), table_crc=table_crc, pages=pages)
             self._add((files[inode], extent), _Layer(number=number, layer=layer, live=int(live, 16)))
 

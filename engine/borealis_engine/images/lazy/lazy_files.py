@@ -6,13 +6,13 @@ server must not write meanwhile. Pages may be fetched, spilled and evicted.
 
 import asyncio
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
 from borealis_engine.images.lazy.page_faults import PageFaults
 from borealis_engine.images.lazy.page_runs import read_runs
-from borealis_engine.proto.tree import FileTree
+from borealis_engine.images.tree.file_tree import FileTree
 
 
 class LazyFiles:
@@ -29,6 +29,17 @@ class LazyFiles:
     def find_unchanged(self, inode: int, extent: int) -> int:
         """Return the pages of an extent that only that image has, as bits. The server has not written them since."""
         return 0
+
+    def list_deleted(self) -> frozenset[str] | None:
+        """Return the files of that image that the server may have deleted. None means that no file is deferred."""
+        return None
+
+    def take_created(self) -> Mapping[str, tuple[int, int]]:
+        """Return the inode and first size of each deferred file that was created since the last call."""
+        return {}
+
+    def create_files(self, paths: Collection[str] | None) -> None:
+        """Create those of some files that are deferred, or with None all of them."""
 
     def read(self, path: Path, extent: int, pages: int) -> list[tuple[int, bytes]]:
         """Return pages of an extent as stretches: their offsets, and their bytes up to the end of the file."""
@@ -65,9 +76,32 @@ class CachedFiles(LazyFiles):
         missing = self._faults.files.missing(file, extent)  # first, since a page is spilled before it is evicted
         return missing & ~self._faults.sources.spilled.pages_of((file, extent))
 
+    def list_deleted(self) -> frozenset[str] | None:
+        """Return the files that will not be created again."""
+        deferred = self._faults.deferred
+        return frozenset(deferred.deleted) if deferred.is_active else None
+
+    def take_created(self) -> Mapping[str, tuple[int, int]]:
+        """Return the files that were created since the last call."""
+        return self._faults.deferred.take_created()
+
+    def create_files(self, paths: Collection[str] | None) -> None:
+        """Have the event loop create files. Raise BlobUnavailable, ManifestMalformed or OSError if that fails."""
+        deferred = self._faults.deferred
+        if deferred.is_active:
+            creating = deferred.create_all() if paths is None else deferred.create(paths)
+            asyncio.run_coroutine_threadsafe(creating, self._loop).result()
+
     def read(self, path: Path, extent: int, pages: int) -> list[tuple[int, bytes]]:
         """Read past the disk what is missing. Raise BlobUnavailable or ManifestMalformed if that fails."""
-        inode = os.stat(path).st_ino
+        files = self._faults.files
+        evictions = files.evictions
+        with open(path, "rb", buffering=0) as opened:
+            inode = os.fstat(opened.fileno()).st_ino
+            if evictions % 2 == 0 and not pages & ~files.map.present(inode, extent):
+                runs = read_runs(opened.fileno(), extent, pages)
+                if files.evictions == evictions:
+                    return runs
         while True:
             file = self._tracked.get(inode)
             if file is None:

@@ -10,8 +10,8 @@ from typing import Any, Final
 from borealis_engine.preload import LIBRARY
 from borealis_engine.proto.pages import EXTENT_PAGES
 
-MAGIC: Final = b"borealis-pages-6"
-TABLE_AT: Final = 4096 + 32768 * 16  # offset of the hash table, behind the head and the processes
+MAGIC: Final = b"borealis-pages-7"
+TABLE_AT: Final = 4096 + 32768 * 16 + 16384 * 8  # offset of the hash table, behind head, processes and answers
 EXTENT_BYTES: Final = 64 + 5 * EXTENT_PAGES // 8  # struct extent
 
 # preload/page_question.h
@@ -48,11 +48,12 @@ class Head(ctypes.Structure):
 
     _fields_ = (
         ("magic", ctypes.c_char * 16),
-        *_numbers("device length chains phase evicts users ample reserve least refusal extents places removed unused"),
-        *_numbers("descriptor missing touched collecting reads misses credit noticed_ns"),
+        *_numbers("device length chains phase evicts defers users ample reserve least refusal extents places removed"),
+        *_numbers("unused descriptor missing touched collecting reads misses credit noticed_ns"),
         ("page_socket", ctypes.c_char * 128),
         ("space_socket", ctypes.c_char * 128),
-        ("data", ctypes.c_char * 2112),
+        ("file_socket", ctypes.c_char * 128),
+        ("data", ctypes.c_char * 1976),
         ("table_files", ctypes.c_ubyte * 512),
         ("temporary_files", ctypes.c_ubyte * 512),
         ("status_files", ctypes.c_ubyte * 512),

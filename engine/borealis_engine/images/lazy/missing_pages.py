@@ -27,6 +27,7 @@ from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
 
 VARIABLE: Final = "BOREALIS_MISSING_PAGES"  # names the map's file to the library
 FOLDER: Final = ".cache"  # in the data directory; no image has it, and no database this name
+MAP: Final = "map"  # in that folder, beside a link to each tracked file
 ALL: Final = (1 << EXTENT_PAGES) - 1
 GROWTH: Final = 1 << 21  # extents by which the files may grow beyond twice their first size: 16 TiB
 LEAST_CHAINS: Final = 1 << 16
@@ -40,7 +41,7 @@ class MissingPages:
     def __init__(self, data: Path) -> None:
         """Open the map of the data directory `data`."""
         self.data = data
-        self._file = data / FOLDER / "map"
+        self._file = data / FOLDER / MAP
         self._descriptor = os.open(self._file, os.O_RDWR)
         weakref.finalize(self, os.close, self._descriptor)
         length = layout.Head.from_buffer_copy(os.pread(self._descriptor, layout.TABLE_AT, 0)).length
@@ -65,13 +66,14 @@ class MissingPages:
             phase=1,
             page_socket=os.fsencode(sockets / ".s.pages"),
             space_socket=os.fsencode(sockets / ".s.space"),
+            file_socket=os.fsencode(sockets / ".s.files"),
             data=os.fsencode(data.resolve()) + b"/",
             table_files=_render_patterns(rules.table_files),
             temporary_files=_render_patterns(rules.temporary_files),
             status_files=_render_patterns(rules.status_files),
         )
         (data / FOLDER).mkdir()
-        with (data / FOLDER / "map").open("xb") as file:
+        with (data / FOLDER / MAP).open("xb") as file:
             # A full disk would end a process that writes into a hole, and must not prevent the first evictions
             os.posix_fallocate(file.fileno(), 0, size + COLLECTED * layout.EXTENT_BYTES)
             os.fchmod(file.fileno(), 0o666)

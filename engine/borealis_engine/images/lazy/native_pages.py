@@ -10,6 +10,7 @@ import asyncio
 import ctypes
 import os
 import threading
+from collections import OrderedDict
 from collections.abc import Container, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -19,17 +20,19 @@ from typing import Final
 from borealis_engine.fastpath import page_layout as layout
 from borealis_engine.images.lazy.map_layout import render_bits
 from borealis_engine.images.lazy.missing_pages import MissingPages
+from borealis_engine.images.lazy.page_reader import LiveLayers
 from borealis_engine.images.lazy.page_sources import ImagePages, PageSources
 from borealis_engine.images.lazy.page_workers import BlobSources, FetchWorker
 from borealis_engine.images.lazy.threads import in_thread
 from borealis_engine.images.lazy.tracked_files import Extent, TrackedFile, Wanted
-from borealis_engine.proto.pages import CHUNK_PAGES, PAGE, Layer
+from borealis_engine.proto.pages import CHUNK_PAGES, PAGE
 from borealis_engine.transport.tasks import report_end
 
 THREADS: Final = 16  # requests that are answered at once; the kernel wakes the thread that has waited the least
 EXTENTS: Final = 8192  # that stay described, at about 2 KiB for each layer
 LEAST: Final = 1 << 20  # bytes of a file; describing a smaller one costs more than it saves
 IDLE_S: Final = 30  # seconds after which unused connections to storage nodes are closed
+LAYER_BYTES: Final = ctypes.sizeof(layout.PageLayer)
 CREDIT: Final = 4096  # requests whose pages are stored between two checks of the disk, at most
 REQUEST: Final = 3 * CHUNK_PAGES * PAGE  # bytes that one request stores, about
 
@@ -39,8 +42,8 @@ class _Described:
     """An extent as the library sees it, and all memory to which it points."""
 
     native: layout.PageExtent
-    layers: Sequence[tuple[Layer, layout.PageLayer]]
-    texts: list[bytes]  # paths and tables
+    blobs: Sequence[str]
+    memory: "ctypes.Array[ctypes.c_char]"  # the layers, their tables of chunks, and the two paths
 
 
 class NativePages:
@@ -52,7 +55,7 @@ class NativePages:
         self._pages = pages
         self._sources = BlobSources()
         self._loop = asyncio.get_running_loop()
-        self._described: dict[Extent, _Described] = {}  # the oldest first
+        self._described = OrderedDict[Extent, _Described]()  # the oldest first
         self._held = set[Extent]()  # taken back
         self._lent: dict[int, asyncio.Future[None]] = {}  # connections, by the address of their `PageAsker`
         self._idle: list[FetchWorker] = []  # for `fetch`
@@ -81,17 +84,27 @@ class NativePages:
         """Let the library store pages until about half of `free` bytes are used, and then return to Python."""
         self.terms.credit = min(free // 2 // REQUEST, CREDIT)
 
-    def describe(self, extent: Extent) -> None:
-        """Tell the library the tables that were read of an extent, and the nodes of its blobs."""
-        if (image := self._find_image(extent)) is None:
-            return
-        described = self._described.get(extent) or self._add(image, extent)
-        for layer, native in described.layers:
-            if not native.table and (table := image.reader.find_table(layer)) is not None:
-                native.table = _keep(described.texts, table)
-            self._sources.choose(layer.piece.blob, image)
-        if extent not in self._held:
-            self._library.faults_lend(self._faults, described.native)
+    async def describe(self, extents: Iterable[Extent]) -> list[Extent]:
+        """Tell the library the layers of extents, and the nodes of their blobs. Return those that it knows now.
+
+        Raise BlobUnavailable or ManifestMalformed if the file tree cannot be read.
+        """
+        image = self._pages.image
+        allowed = [extent for extent in extents if self._find_image(extent)]
+        unknown = [extent for extent in allowed if extent not in self._described]
+        if image is None:
+            return []
+        for extent, (_, layers) in (await image.find_layers(unknown) if unknown else {}).items():
+            if self._find_image(extent) is image and extent not in self._described:
+                self._add(image, extent, layers)
+        known = [extent for extent in allowed if extent in self._described and self._find_image(extent) is image]
+        for extent in known:
+            described = self._described[extent]
+            for blob in described.blobs:
+                self._sources.choose(blob, image)
+            if extent not in self._held:
+                self._library.faults_lend(self._faults, described.native)
+        return known
 
     async def take_back(self, extents: Sequence[Extent]) -> None:
         """Wait until no thread of the library writes into these extents. Call `lend` afterwards, in any case."""
@@ -106,6 +119,11 @@ class NativePages:
         """Call `forget` for all extents of some files."""
         await self.forget([extent for extent in self._described if extent[0] in files])
 
+    async def forget_image(self) -> None:
+        """Call `forget` for all extents, after the directory has got another image."""
+        self._sources.retire()
+        await self.forget(list(self._described))
+
     def lend(self, extents: Sequence[Extent]) -> None:
         """Let the library answer the requests for pages of these extents again."""
         self._held.difference_update(extents)
@@ -115,19 +133,14 @@ class NativePages:
     async def fetch(self, wanted: Wanted, exactly: Container[Extent], *, seconds: float | None) -> None:
         """Try to fetch pages of extents that were taken back.
 
-        Raise what `PageReader.read` raises, and TimeoutError if the tables of their chunks take longer than `seconds`.
+        Raise what `describe` raises, and TimeoutError if that takes longer than `seconds`.
         """
-        image = self._pages.image
-        wanted = {extent: pages for extent, pages in wanted.items() if self._find_image(extent)}
-        if image is None or not wanted:
-            return
         async with asyncio.timeout(seconds):
-            await image.reader.read_tables(part for each in wanted.items() for part in image.locate(*each, shown=0))
-        if not all(self._find_image(extent) is image for extent in wanted):
+            wanted = {extent: wanted[extent] for extent in await self.describe(wanted)}
+        if not wanted:
             return
         wants = (layout.PageWant * len(wanted))()
         for want, (extent, pages) in zip(wants, wanted.items(), strict=True):
-            self.describe(extent)
             want.extent, want.exactly = ctypes.addressof(self._described[extent].native), extent in exactly
             want.pages = render_bits(pages)
         worker = self._idle.pop() if self._idle else self._make_worker()
@@ -136,6 +149,10 @@ class NativePages:
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._loop.call_later(IDLE_S, self._idle.clear)
+
+    def may_fetch(self, extent: Extent) -> bool:
+        """Return whether the library can fetch the pages of an extent after `describe`."""
+        return self._find_image(extent) is not None
 
     async def listen(self, asker: layout.PageAsker) -> None:
         """Have the library answer the requests of a connection. Return once Python has to read the next one."""
@@ -165,30 +182,38 @@ class NativePages:
     def _find(self, extents: Iterable[Extent]) -> list[_Described]:
         return [self._described[extent] for extent in extents if extent in self._described]
 
-    def _add(self, image: ImagePages, extent: Extent) -> _Described:
+    def _add(self, image: ImagePages, extent: Extent, layers: LiveLayers) -> None:
         if len(self._described) >= EXTENTS:
             self._forget_oldest()
         file, number = extent
-        found = image.find_layers(file, number)
-        texts = list[bytes]()
-        layers = (layout.PageLayer * len(found))()
-        for native, (layer, live) in zip(layers, found, strict=True):
-            native.pages, native.live = render_bits(layer.pages), render_bits(live)
-            native.offset = layer.piece.offset + layer.table.size
-            native.source = ctypes.addressof(self._sources.choose(layer.piece.blob, image))
-        described = self._described[extent] = _Described(
-            native=layout.PageExtent(
-                inode=file.inode,
-                number=number,
-                file=_keep(texts, os.fsencode(file.place)),
-                path=_keep(texts, image.paths[file].encode()),
-                layers=ctypes.addressof(layers),
-                count=len(layers),
-            ),
-            layers=[(layer, native) for (layer, _), native in zip(found, layers, strict=True)],  # keeps `layers`
-            texts=texts,
+        place = os.fsencode(file.place) + b"\0"
+        names = place + image.paths[file].encode() + b"\0"
+        tables = [layer.table for layer, _ in layers]
+        at = LAYER_BYTES * len(layers)
+        size = at + sum(table.size for table in tables) + len(names)
+        memory = ctypes.create_string_buffer(size + -size % 256)  # each length makes a type, which is never freed
+        start = ctypes.addressof(memory)
+        for position, ((layer, live), table) in enumerate(zip(layers, tables, strict=True)):
+            native = layout.PageLayer.from_address(start + LAYER_BYTES * position)
+            native.pages = render_bits(layer.pages)
+            native.live = render_bits(live)
+            native.chunk_pages = layer.chunk_pages
+            native.offset = table.offset + table.size
+            native.table = start + at
+            native.table_size = table.size
+            native.table_crc = table.crc
+            native.source = ctypes.addressof(self._sources.choose(table.blob, image))
+            at += table.size
+        ctypes.memmove(start + at, names, len(names))
+        described = layout.PageExtent(
+            inode=file.inode,
+            number=number,
+            file=start + at,
+            path=start + at + len(place),
+            layers=start,
+            count=len(layers),
         )
-        return described
+        self._described[extent] = _Described(native=described, blobs=[table.blob for table in tables], memory=memory)
 
     def _forget_oldest(self) -> None:
         for extent, described in self._described.items():
@@ -229,9 +254,3 @@ class NativePages:
     def _return(self, asker: int) -> None:
         if not (returned := self._lent.pop(asker)).done():
             returned.set_result(None)
-
-
-def _keep(texts: list[bytes], text: bytes) -> int | None:
-    """Return the address of `text`, which stays valid for as long as `texts` does."""
-    texts.append(text)
-    return ctypes.cast(ctypes.c_char_p(text), ctypes.c_void_p).value

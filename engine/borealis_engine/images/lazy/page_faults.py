@@ -17,8 +17,9 @@ from typing import Final
 
 from borealis_engine import fastpath
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
-from borealis_engine.images.image_reader import each_in_parallel
+from borealis_engine.images.lazy.deferred_files import DeferredFiles
 from borealis_engine.images.lazy.fetch_budget import FetchBudget
+from borealis_engine.images.lazy.file_requests import answer_file_requests
 from borealis_engine.images.lazy.missing_pages import ALL
 from borealis_engine.images.lazy.native_pages import NativePages
 from borealis_engine.images.lazy.page_admission import ONE_IN, PageAdmission
@@ -27,6 +28,7 @@ from borealis_engine.images.lazy.page_runs import join_runs, read_runs, split_ra
 from borealis_engine.images.lazy.page_sources import Contents, ImagePages, PageSources
 from borealis_engine.images.lazy.threads import in_thread
 from borealis_engine.images.lazy.tracked_files import Extent, TrackedFile, TrackedFiles, Wanted
+from borealis_engine.images.piece_reader import each_in_parallel
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import EXTENT_PAGES, PAGE
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -56,6 +58,7 @@ class PageFaults:
         self.sources = sources
         # Waits for space for so many bytes, and returns how many are free for pages. OSError if the disk stays full
         self.await_space: Callable[[int], Awaitable[int]] = _has_space
+        self.deferred = DeferredFiles(files, sources)
         self.budget = FetchBudget()
         self.error = ""  # the file whose pages cannot be read, and why; `_probe` empties it
         self.native: NativePages | None = None  # only within `serve`
@@ -69,7 +72,7 @@ class PageFaults:
     @property
     def left(self) -> int:
         """Return how many pages are missing."""
-        return self.map.left
+        return self.map.left + self.deferred.pages
 
     @property
     def evicts(self) -> bool:
@@ -87,7 +90,7 @@ class PageFaults:
         self._serving = True
         self._tasks.add(start_task(self._fetch_expected(), "the prefetching of pages"))
         try:
-            async with questions.listen():
+            async with questions.listen(), answer_file_requests(self.map, self.deferred, self._report):
                 yield
         finally:
             self._serving = False
@@ -101,6 +104,7 @@ class PageFaults:
         ManifestMalformed or OSError at once.
         """
         lost = None
+        await self.deferred.create_all(in_background=True)
         for step in _plan_steps(self.sources.image) if self.sources.image else ():
             at = time.monotonic()
             await self.await_space(STEP * PAGE)
@@ -135,8 +139,10 @@ class PageFaults:
         """
         began = time.monotonic()
         fetched = 0
-        files = self.sources.image.files if self.sources.image else {}
-        for file, extent, pages in ((files[path], extent, pages) for path, extent, pages in hot if path in files):
+        for path, extent, pages in hot:
+            await self.deferred.create([path])
+            if self.sources.image is None or (file := self.sources.image.files.get(path)) is None:
+                continue
             for first in range(0, EXTENT_PAGES, STEP):
                 at = time.monotonic()
                 step = pages & split_range(first, STEP)[0] & self.files.missing(file, extent)
@@ -148,10 +154,15 @@ class PageFaults:
 
     async def fetch_pages(self, file: TrackedFile, extent: int, pages: int) -> None:
         """Fetch what is missing of some pages of one extent, given as bits."""
+
+        async def retry() -> None:
+            contents = await self.sources.read(self._find_missing({(file, extent): pages}))
+            await in_thread(deque, contents.get(file, ()), 0)  # unpacks the chunks, and keeps none
+
         try:
             await self._fetch_together({(file, extent): pages})
         except (BlobUnavailable, ManifestMalformed) as error:
-            self._report(file, extent, pages, error)
+            self._report(f"{self.sources.describe(file)}: {error}", retry)
             raise
 
     async def read_pages(self, file: TrackedFile, extent: int, pages: int) -> list[tuple[int, bytes]]:
@@ -193,7 +204,8 @@ class PageFaults:
         """Call `TrackedFiles.forget`, after which the files have no source. The caller has `files.lock`."""
         if (image := self.sources.image) is not None:
             for file in files:
-                image.files.pop(image.paths.pop(file, ""), None)
+                file.is_forgotten = True
+                image.remove(file)
         if self.native is not None:
             await self.native.forget_files(set(files))
         await in_thread(self.files.forget, files)
@@ -202,10 +214,15 @@ class PageFaults:
         """Take pages from another image. The caller has `files.lock`, and has saved those that it lacks."""
         self.sources.image = image
         if self.native is not None:
-            await self.native.forget_files(set(self.files))
+            await self.native.forget_image()
 
     async def leave_image(self) -> bool:
         """Stop tracking the image's files if all pages are here. Return whether the image is needed no more."""
+        if (image := self.sources.image) is not None and not self.left and not self.evicts:
+            try:
+                await image.tree.nodes.load_large(image.tree.visit_nodes())
+            except (BlobUnavailable, ManifestMalformed) as error:
+                log.warning("a page image of this directory may have to copy all pages: %s", error)
         async with self.files.lock:
             if self.left or self.evicts:
                 return False
@@ -321,21 +338,20 @@ class PageFaults:
                 if descriptor is not None:
                     self.map.fill(file.inode, descriptor, stretches)
 
-    def _report(self, file: TrackedFile, extent: int, pages: int, error: Exception) -> None:
-        """Keep the first error in `error` for as long as its pages cannot be read."""
+    def _report(self, error: str, retry: Callable[[], Awaitable[object]]) -> None:
+        """Keep the first error in `error` until `retry` succeeds."""
         if self._serving and not self.error:
-            self.error = f"{self.sources.describe(file)}: {error}"
-            task = start_task(self._probe(file, extent, pages), "the probe for missing pages")
+            self.error = error
+            task = start_task(self._probe(retry), "the probe for missing pages")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
 
-    async def _probe(self, file: TrackedFile, extent: int, pages: int) -> None:
+    async def _probe(self, retry: Callable[[], Awaitable[object]]) -> None:
         """Clear `error` once the pages can be read, or are not missing. On a small disk there may be no other retry."""
         while self.error:
             await asyncio.sleep(PROBE_S)
-            with suppress(BlobUnavailable, ManifestMalformed):
-                contents = await self.sources.read(self._find_missing({(file, extent): pages}))
-                await in_thread(deque, contents.get(file, ()), 0)  # unpacks the chunks, and keeps none
+            with suppress(BlobUnavailable, ManifestMalformed, OSError):
+                await retry()
                 self.error = ""
 
 

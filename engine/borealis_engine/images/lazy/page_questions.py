@@ -12,12 +12,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
+from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.fastpath.page_layout import PageAsker
-from borealis_engine.images.lazy.map_layout import ANSWER, CONTENT, EXPECT, LIST, QUESTION, READ
+from borealis_engine.images.lazy.map_layout import ANSWER, CONTENT, EXPECT, FETCH, LIST, QUESTION, READ
 from borealis_engine.images.lazy.native_pages import NativePages
 from borealis_engine.images.lazy.read_ahead import ReadAhead
 from borealis_engine.images.lazy.server_socket import accept_connections
-from borealis_engine.images.lazy.tracked_files import TrackedFile, TrackedFiles
+from borealis_engine.images.lazy.tracked_files import Extent, TrackedFile, TrackedFiles
 from borealis_engine.proto.manifest import ManifestMalformed
 from borealis_engine.proto.pages import CHUNK_PAGES, EXTENT_PAGES
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -92,7 +93,7 @@ class PageQuestions:
                     ahead.restart(inode, first + count)
                 await loop.sock_sendall(connection, answer)
                 if self._native is not None and not ahead.is_scanning:
-                    await self._lend(self._native, asker, ahead, file, first)
+                    await self._lend(self._native, connection, asker, ahead, file, first)
 
     def _list_extents(self, file: TrackedFile, first: int, count: int) -> bytes:
         try:
@@ -113,12 +114,32 @@ class PageQuestions:
         return ANSWER.pack(0 if is_done else errno.EIO)
 
     async def _lend(
-        self, native: NativePages, asker: PageAsker, ahead: ReadAhead, file: TrackedFile, first: int
+        self,
+        native: NativePages,
+        connection: socket.socket,
+        asker: PageAsker,
+        ahead: ReadAhead,
+        file: TrackedFile,
+        first: int,
     ) -> None:
         """Leave the connection to the library, and keep track of where a scan would continue."""
-        with suppress(ManifestMalformed):  # the fetch has reported it
-            native.describe((file, first // EXTENT_PAGES))
         lent = asker.inode, asker.scan_from, asker.scan_to = file.inode, *ahead.window
-        await native.listen(asker)
+        extent: Extent | None = (file, first // EXTENT_PAGES)
+        with suppress(BlobUnavailable, ManifestMalformed):  # the fetch reports it
+            while extent is not None:
+                await native.describe([extent])
+                await native.listen(asker)
+                asked = self._peek(connection)
+                extent = asked if asked is not None and asked != extent and native.may_fetch(asked) else None
         if (asker.inode, asker.scan_from, asker.scan_to) != lent:
             ahead.restart(asker.inode, asker.scan_from)
+
+    def _peek(self, connection: socket.socket) -> Extent | None:
+        """Return the extent of the pages that a process is waiting for, if it is. The request stays in the socket."""
+        with suppress(BlockingIOError):
+            question = connection.recv(QUESTION.size, socket.MSG_PEEK)
+            if len(question) == QUESTION.size:
+                inode, first, _, kind, _ = QUESTION.unpack(question)
+                if kind in (FETCH, READ) and inode in self._files.by_inode:
+                    return self._files.by_inode[inode], first // EXTENT_PAGES
+        return None

@@ -3,18 +3,19 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
 from itertools import islice
 from typing import Final, Generic, TypeAlias, TypeVar
 
 from borealis_engine.core.messages import MAX_RANGES
-from borealis_engine.images.image_reader import Read, Stretch, find_neighbours, read_pieces
+from borealis_engine.images.image_reader import Stretch, find_neighbours
+from borealis_engine.images.piece_reader import Read, read_pieces
+from borealis_engine.images.tree.file_tree import ExtentKey, FileTree
 from borealis_engine.proto.manifest import Piece
 from borealis_engine.proto.pages import EXTENT, PAGE, ChunkCipher, Layer, find_chunks, unpack_chunk
-from borealis_engine.proto.tree import FileTree, count_pages, find_live
+from borealis_engine.proto.tree import Extent, find_live
 
 File = TypeVar("File")  # by which the caller knows a file
-FILES: Final = 64  # files whose list of extents is cached
+LiveLayers: TypeAlias = list[tuple[Layer, int]]  # the layers of an extent that have live pages, and those as bits
 TABLES: Final = 4096  # chunk tables that are cached, of 1 KiB each
 
 
@@ -34,26 +35,19 @@ class LayerPart(Generic[File]):
 _Chunk: TypeAlias = tuple[LayerPart[File], int, Piece, Sequence[int]]
 
 
-class TreeLayers:
-    """Where the pages of an image are."""
+def list_live(extent: Extent, pages: int) -> LiveLayers:
+    """Return the layers that count in an extent of so many pages."""
+    return [(layer, live) for layer, live in find_live(extent, pages) if live]
 
-    def __init__(self, tree: FileTree) -> None:
-        self._tree = tree
-        self._extents = lru_cache(maxsize=FILES)(tree.extents)
 
-    def find(self, path: str, extent: int) -> list[tuple[Layer, int]]:
-        """Return the layers of an extent that have live pages, and those pages as bits."""
-        pages = count_pages(self._tree.files[path].size, extent)
-        return [each for each in find_live(self._extents(path)[extent], pages) if each[1]] if pages else []
-
-    def locate(
-        self, file: File, path: str, extent: int, *, wanted: int = -1, shown: int = -1
-    ) -> Iterator[LayerPart[File]]:
-        """Yield the parts with the wanted pages of an extent, by default with all."""
-        for layer, live in self.find(path, extent):
-            if pages := live & wanted:
-                unseal = self._tree.chunk_cipher(path, extent, layer)
-                yield LayerPart(file=file, extent=extent, layer=layer, unseal=unseal, wanted=pages, shown=live & shown)
+def locate_pages(
+    tree: FileTree, file: File, key: ExtentKey, layers: LiveLayers, *, wanted: int = -1, shown: int = -1
+) -> Iterator[LayerPart[File]]:
+    """Yield the parts with the wanted pages of an image's extent, by default with all."""
+    for layer, live in layers:
+        if pages := live & wanted:
+            unseal = tree.chunk_cipher(*key, layer)
+            yield LayerPart(file=file, extent=key[1], layer=layer, unseal=unseal, wanted=pages, shown=live & shown)
 
 
 class PageReader:
@@ -63,11 +57,7 @@ class PageReader:
         self._read = read
         self._tables: dict[Piece, bytes] = {}  # the oldest first
 
-    def find_table(self, layer: Layer) -> bytes | None:
-        """Return the table of a layer's chunks, or None if it is not cached."""
-        return self._tables.get(layer.table)
-
-    async def read_tables(self, parts: Iterable[LayerPart[File]]) -> dict[Piece, bytes]:
+    async def _read_tables(self, parts: Iterable[LayerPart[File]]) -> dict[Piece, bytes]:
         """Return the tables that `read` would need, and cache them."""
         tables = {part.layer.table for part in parts}
         known = {table: self._tables[table] for table in tables if table in self._tables}
@@ -82,7 +72,7 @@ class PageReader:
 
         This call or an iterator raises ManifestMalformed if a blob is malformed. `read` raises its own errors.
         """
-        tables = await self.read_tables(parts)
+        tables = await self._read_tables(parts)
         chunks = defaultdict[File, list[_Chunk[File]]](list)
         for part in parts:
             found = find_chunks(tables[part.layer.table], part.layer, part.wanted)

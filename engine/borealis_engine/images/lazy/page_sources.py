@@ -3,19 +3,26 @@
 Invariant: a page that is not `unsaved` has a copy. That is the spilled one if there is any, and otherwise the image's.
 """
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator
 from itertools import chain
 from operator import itemgetter
-from typing import Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from borealis_engine.client.errors import BlobAbsent
 from borealis_engine.images.image_reader import Stretch
-from borealis_engine.images.lazy.page_reader import LayerPart, PageReader, TreeLayers
+from borealis_engine.images.lazy.page_reader import (
+    LayerPart,
+    LiveLayers,
+    PageReader,
+    list_live,
+    locate_pages,
+)
 from borealis_engine.images.lazy.tracked_files import Extent, TrackedFile, Wanted
 from borealis_engine.images.starting_image import LaterImage
-from borealis_engine.proto.pages import Layer
-from borealis_engine.proto.tree import FileTree, count_extents
+from borealis_engine.images.tree.file_tree import ExtentKey, FileTree
+from borealis_engine.proto.tree import count_extents, count_pages
 
+NO_COPY: Final = "a missing page is neither spilled nor in the page image"
 Contents: TypeAlias = dict[TrackedFile, Iterator[Stretch]]
 
 
@@ -32,13 +39,24 @@ class Spilled(Protocol):
 class ImagePages:
     """A page image, and which of its files are which of the directory."""
 
-    def __init__(self, image: LaterImage, tree: FileTree, paths: dict[TrackedFile, str]) -> None:
+    def __init__(self, image: LaterImage, tree: FileTree) -> None:
         self.image = image
         self.tree = tree
-        self.paths = paths  # in the image
-        self.files = {path: file for file, path in paths.items()}
+        self.paths: dict[TrackedFile, str] = {}  # in the image
+        self.sizes: dict[TrackedFile, int] = {}  # likewise
+        self.files: dict[str, TrackedFile] = {}
         self.reader = PageReader(image.read)
-        self._layers = TreeLayers(tree)
+
+    def add(self, file: TrackedFile, path: str, size: int) -> None:
+        """Let the missing pages of a file be those of the image's file with this path and size."""
+        self.paths[file] = path
+        self.sizes[file] = size
+        self.files[path] = file
+
+    def remove(self, file: TrackedFile) -> None:
+        """Undo `add`, if it was called for this file."""
+        self.files.pop(self.paths.pop(file, ""), None)
+        self.sizes.pop(file, None)
 
     @property
     def extents(self) -> Iterator[Extent]:
@@ -48,18 +66,26 @@ class ImagePages:
 
     def size_of(self, file: TrackedFile) -> int:
         """Return the bytes that a file has in the image."""
-        return self.tree.files[self.paths[file]].size if file in self.paths else 0
+        return self.sizes.get(file, 0)
 
-    def find_layers(self, file: TrackedFile, extent: int) -> list[tuple[Layer, int]]:
-        """Return the layers of an extent that have live pages, and those pages as bits."""
-        return self._layers.find(self.paths[file], extent)
+    async def find_layers(self, extents: Iterable[Extent]) -> dict[Extent, tuple[ExtentKey, LiveLayers]]:
+        """Return where the image has those of the extents that it has. Raise BlobUnavailable or ManifestMalformed."""
+        pages = {(file, number): count_pages(self.size_of(file), number) for file, number in extents}
+        keys = {(file, number): (self.paths[file], number) for (file, number), count in pages.items() if count}
+        found = await self.tree.nodes.load(self.tree.find_extents(keys.values()))
+        return {extent: (key, list_live(found.get(key, ()), pages[extent])) for extent, key in keys.items()}
 
-    def locate(self, extent: Extent, wanted: int, shown: int) -> list[LayerPart[TrackedFile]]:
-        """Return where wanted pages are. `shown` is that of `LayerPart`."""
-        file, number = extent
-        if file not in self.paths:
-            return []
-        return list(self._layers.locate(file, self.paths[file], number, wanted=wanted, shown=shown))
+    async def read(self, wanted: Wanted, shown: Wanted) -> Contents:
+        """Return pages of the image. `shown` is that of `LayerPart`. A file that was forgotten meanwhile gets none."""
+        found = await self.find_layers(wanted)
+        parts = list[LayerPart[TrackedFile]]()
+        for (file, number), pages in wanted.items():
+            key, layers = found.get((file, number), (("", number), []))
+            located = list(locate_pages(self.tree, file, key, layers, wanted=pages, shown=shown[file, number]))
+            if sum(part.wanted for part in located) != pages and not file.is_forgotten:
+                raise BlobAbsent(NO_COPY)
+            parts += located
+        return await self.reader.read(parts)
 
 
 class PageSources:
@@ -80,10 +106,14 @@ class PageSources:
         Raise BlobUnavailable or ManifestMalformed; an iterator may raise the latter, too.
         """
         image = self.image
-        parts = [part for extent, pages in wanted.items() for part in self._locate(extent, pages, exactly)]
+        unspilled = {extent: ~self.spilled.pages_of(extent) for extent in wanted}
+        in_image = {extent: left for extent, pages in wanted.items() if (left := pages & unspilled[extent])}
         contents = await self.spilled.read(wanted, exactly)
-        if image is not None and parts:
-            for file, stretches in (await image.reader.read(parts)).items():
+        if in_image:
+            if image is None:
+                raise BlobAbsent(NO_COPY)
+            shown = {extent: pages if extent in exactly else unspilled[extent] for extent, pages in in_image.items()}
+            for file, stretches in (await image.read(in_image, shown)).items():
                 contents[file] = chain(contents.get(file, ()), stretches)
         return contents
 
@@ -91,13 +121,3 @@ class PageSources:
         """Return a few missing pages of a file that follow each other. The errors are those of `read`."""
         stretches = (await self.read(wanted, exactly=wanted))[file]
         return b"".join(part for _, part in sorted(stretches, key=itemgetter(0)))
-
-    def _locate(self, extent: Extent, pages: int, exactly: Container[Extent]) -> Sequence[LayerPart[TrackedFile]]:
-        """Return where the image has those of the pages that are not spilled."""
-        spilled = self.spilled.pages_of(extent)
-        wanted = pages & ~spilled
-        shown = wanted if extent in exactly else ~spilled
-        parts = self.image.locate(extent, wanted, shown) if self.image and wanted else []
-        if sum(part.wanted for part in parts) != wanted:
-            raise BlobAbsent("a missing page is neither spilled nor in the page image")
-        return parts

@@ -8,6 +8,7 @@ import ctypes
 import logging
 import socket
 import time
+from collections import deque
 from collections.abc import Callable
 from typing import Final
 
@@ -21,6 +22,7 @@ from borealis_engine.transport.wire import Wire, identity
 
 log = logging.getLogger(__name__)
 CHOICE_S: Final = 10.0  # seconds after which a blob's storage node is chosen again
+RETIRED_S: Final = 600.0  # seconds; a thread may still report the failure of a source that was retired
 PAUSE_S: Final = {layout.PAGES_REFUSED: 5.0, layout.PAGES_CLOSED: 0.5}  # seconds for which Python reads a blob alone
 
 
@@ -28,7 +30,8 @@ class BlobSources:
     """The storage node of each blob of the images of one directory. Threads may only call `find_host`."""
 
     def __init__(self) -> None:
-        self._sources: dict[str, layout.BlobSource] = {}  # never removed: layers point to them
+        self._sources: dict[str, layout.BlobSource] = {}  # layers point to them
+        self._retired = deque[tuple[float, object]]()  # those of earlier images, and until when each lot is kept
         self._paused: dict[str, float] = {}  # until when, by the monotonic clock
         self._nodes: dict[object, int] = {}  # by volume and member id; a new address ends the old connections anyway
         self._hosts: dict[int, BlobHost] = {}
@@ -39,7 +42,7 @@ class BlobSources:
 
     def choose(self, blob: str, image: ImagePages) -> layout.BlobSource:
         """Return the source of a blob of an image, after choosing its node again if that is due."""
-        decryptor = image.tree.decryptor
+        decryptor = image.tree.nodes.decryptor
         locate = image.image.locate
         assert locate is not None
         if (source := self._sources.get(blob)) is None:
@@ -55,10 +58,21 @@ class BlobSources:
                 source.generation, source.node, source.until = endpoint.generation(), node, now + CHOICE_S
         return source
 
+    def retire(self) -> None:
+        """Forget all blobs, because no extent of the present image is described any more."""
+        now = time.monotonic()
+        self._retired.append((now + RETIRED_S, self._sources))
+        self._sources = {}
+        self._paused = {}
+        while self._retired[0][0] < now:
+            self._retired.popleft()
+
     def note_failure(self, code: int, blob: str, node: int) -> None:
         """Stop asking a node for a blob, or for all blobs if it is silent or unreachable."""
         if code in PAUSE_S:
-            self._sources[blob].until, self._paused[blob] = 0, time.monotonic() + PAUSE_S[code]
+            self._paused[blob] = time.monotonic() + PAUSE_S[code]
+            if blob in self._sources:
+                self._sources[blob].until = 0
             return
         self._hosts[node].connections.note_failure(self._hosts[node].member)
         for source in self._sources.values():

@@ -80,6 +80,7 @@ class TrackedFiles:
     def __init__(self, missing: MissingPages, files: Iterable[TrackedFile] = ()) -> None:
         self.map = missing
         self.lock = asyncio.Lock()  # also of `unsaved`, `recent` and the spilled pages, and of each eviction
+        self.evictions = 0  # rises before and after each one, so it is odd meanwhile
         self.by_inode = {file.inode: file for file in files}
 
     def __iter__(self) -> Iterator[TrackedFile]:
@@ -104,6 +105,32 @@ class TrackedFiles:
         self.extend(file, info.st_size, absent=info.st_size // PAGE if is_absent else 0)
         return file
 
+    def create(self, path: str, size: int) -> TrackedFile:
+        """Create a file of the directory's owner in which all pages are missing, beside a running server.
+
+        The event loop calls this without `lock`, so no survey finds the file while it has no name.
+        """
+        link = f"{self.map.data}/{FOLDER}/{secrets.token_hex(8)}"
+        owner = os.stat(self.map.data)
+        with ExitStack() as undo:
+            descriptor = os.open(link, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600)
+            undo.callback(os.unlink, link)
+            try:
+                os.ftruncate(descriptor, size)
+                if owner.st_uid != os.geteuid():
+                    os.fchown(descriptor, owner.st_uid, owner.st_gid)
+                inode = os.fstat(descriptor).st_ino
+            finally:
+                os.close(descriptor)
+            file = self.by_inode[inode] = TrackedFile(inode=inode, place=link, path=path, extents=count_extents(size))
+            undo.callback(self.by_inode.pop, inode)
+            undo.callback(self.map.remove, inode)
+            if size:
+                self.map.add(inode, file.extents, absent=size // PAGE)
+            os.link(link, f"{self.map.data}/{path}")
+            undo.pop_all()
+        return file
+
     def track_nameless(self, descriptor: int) -> TrackedFile:
         """Track a file that has no name. The caller keeps its descriptor."""
         info = os.fstat(descriptor)
@@ -126,9 +153,12 @@ class TrackedFiles:
         with ExitStack() as stack:
             descriptors = {file: stack.enter_context(file.opened()) for file in {file for file, _ in wanted}}
             extents = ((file.inode, descriptors[file], number, pages) for (file, number), pages in wanted.items())
-            evicted = self.map.evict(
-                [(inode, fd, number, pages) for inode, fd, number, pages in extents if fd is not None]
-            )
+            opened = [(inode, fd, number, pages) for inode, fd, number, pages in extents if fd is not None]
+            self.evictions += 1
+            try:
+                evicted = self.map.evict(opened)
+            finally:
+                self.evictions += 1
         self.map.recycle()
         return evicted
 

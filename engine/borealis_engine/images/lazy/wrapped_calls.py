@@ -21,6 +21,11 @@ ON_FILES: Final = re.compile(
     r"(__)?((p|aio_)?(read|write)v?|lio_listio|sendfile|splice|copy_file_range|f?truncate|(posix_)?fallocate|unlink)"
     r"(64)?(v?2|at|_chk)?"
 )
+# Functions that would miss a deferred file
+ON_PATHS: Final = re.compile(
+    r"(__)?(open|creat|l?x?stat|fx?statat|statx|(f|e|euid)?access|link|rename|remove|(fd)?opendir|scandir|n?ftw|glob)"
+    r"(at)?(64)?(_?2)?"
+)
 _MAGIC: Final = b"\x7fELF\x02"  # 64 bits
 _HEAD: Final = struct.Struct("=40xQ12xH")  # Elf64_Ehdr: offset and number of the sections' headers
 _SECTION: Final = struct.Struct("=4xI16xQQI20x")  # Elf64_Shdr: type, offset, size, section with its names
@@ -37,6 +42,13 @@ def require_wrapped(program: str) -> None:
             f"{program} imports {', '.join(unknown)}, which {LIBRARY.name} does not wrap: "
             "use the server of Borealis's engine image, or a release of Borealis that knows this one"
         )
+
+
+@cache
+def find_unwrapped_on_paths(program: str) -> list[str]:
+    """Return the calls with a path that a program imports and the library does not wrap."""
+    calls = set(filter(ON_PATHS.fullmatch, read_symbols(Path(program), imported=True)))
+    return sorted(calls - read_symbols(LIBRARY, imported=False))
 
 
 def read_symbols(path: Path, *, imported: bool) -> set[str]:

@@ -18,6 +18,7 @@ from typing import Final
 from borealis_engine.client.errors import LogGone
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Lsn
+from borealis_engine.control.library_requests import serve_requests
 from borealis_engine.host.disk_space import DiskSpace
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.host.shared_table import create_table
@@ -26,7 +27,6 @@ from borealis_engine.postgres.log.segments import Segments
 from borealis_engine.postgres.relocation import CONTROL
 from borealis_engine.postgres.serverlog import FullDisk
 from borealis_engine.service.grid import sleep_on_grid
-from borealis_engine.sql_engine.library_requests import serve_requests
 from borealis_engine.sql_engine.setup import MIB
 
 log = logging.getLogger(__name__)

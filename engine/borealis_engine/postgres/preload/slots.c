@@ -20,6 +20,7 @@
 
 #include "agent_request.h"
 #include "internals.h"
+#include "startup_listing.h"
 #include "wal_cache.h"
 
 #define SLOTS "pg_replslot/"
@@ -64,7 +65,7 @@ DIR *opendir(const char *path) {
     if (slot_table->control_size) slot_table->last_removed = hold_wal(slot_table->control_size);
     else load_slots();
   }
-  return next(path);
+  return open_folder(path, next);
 }
 
 /* --- rules 3 and 5 */

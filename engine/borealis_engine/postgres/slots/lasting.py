@@ -16,6 +16,7 @@ from typing import Final
 
 from borealis_engine.client.log.record_stream import RecordStream
 from borealis_engine.contract.volume import Epoch, Lsn, Pin
+from borealis_engine.control.library_requests import serve_requests
 from borealis_engine.core.history import branch_start
 from borealis_engine.core.messages import History
 from borealis_engine.host.account import Account, make_private
@@ -26,7 +27,6 @@ from borealis_engine.postgres.slots.state_file import SlotState
 from borealis_engine.postgres.slots.store import StoredSlot, delete_slots, put_slot, read_slots
 from borealis_engine.postgres.sql.session import Session, SqlAddress, rows, session, sql_errors
 from borealis_engine.postgres.sql.transaction_ids import with_transaction_id
-from borealis_engine.sql_engine.library_requests import serve_requests
 
 log = logging.getLogger(__name__)
 SLOTS: Final = "pg_replslot"

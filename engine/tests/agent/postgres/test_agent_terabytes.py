@@ -15,9 +15,10 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask, read_lsn
 from borealis_engine.testing.clones import CloneNodes, cloning, revise
 
+from tests.terabytes import ROWS, create_twins
+
 from ...small_disk import mount_small_disk
 from ..sources import SPEC
-from .terabytes import ROWS, create_twins
 from .test_agent_wal_cache import shows
 
 pytestmark = [pytest.mark.postgres, pytest.mark.engine("postgresql"), pytest.mark.long]
@@ -46,7 +47,7 @@ async def test_updates_a_scan_a_failover_a_backtrack_and_a_clone_have_the_right_
             stack.push_async_callback(agent.kill)
         await asyncio.gather(writer.start(), maker.start())
         await writer.lead(SPEC)
-        await create_twins(writer, maker, TWINS)
+        await create_twins(writer, maker, SPEC, TWINS)
 
         await asyncio.gather(writer.start(), reader.start(), maker.start())
         await asyncio.gather(writer.ready(Role.READER, 300), reader.ready(Role.READER, 300))

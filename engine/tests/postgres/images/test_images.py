@@ -16,7 +16,8 @@ from borealis_engine.agent.replica import Replica
 from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.contract.volume import Epoch, Lsn, format_lsn
 from borealis_engine.host.errors import AttachFailed
-from borealis_engine.images.capture import Capture, compare
+from borealis_engine.images.capture import Capture
+from borealis_engine.images.comparison import compare
 from borealis_engine.images.lazy import missing_pages, wrapped_calls
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.testing import MemoryImages

@@ -74,12 +74,12 @@ async def use(writer: Replica, seed: int) -> None:
             continue
 
 
-@pytest.mark.parametrize("many", [data_directory.MANY, 0], ids=["large files", "all files"])
+@pytest.mark.parametrize("many", [data_directory.MANY_FILES, 0], ids=["large files", "all files"])
 async def test_nothing_is_lost_or_comes_back_while_pages_come(
     folder: Path, attach: Attach, volume: MemoryVolume, monkeypatch, many
 ) -> None:
     """A complete standby replays the log of the writer without pages, and both must have the same rows."""
-    monkeypatch.setattr(data_directory, "MANY", many)
+    monkeypatch.setattr(data_directory, "MANY_FILES", many)
     writer, standby = attach(1), attach(2)
     await writer.start(ignore)
     await make_writer(writer.server, volume, Epoch(2))
