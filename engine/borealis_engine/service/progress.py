@@ -19,7 +19,7 @@ ESTIMATE_S: Final = 1.0  # seconds of a step, after which its rate gives an esti
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Step:
+class _MeasuredStep:
     """The amounts have any one unit."""
 
     name: str = ""
@@ -36,14 +36,14 @@ class Meter:
         self._work = work
         self._clock = clock
         self._began = clock()
-        self._step = _Step()
+        self._step = _MeasuredStep()
         self._advanced_at = -math.inf
 
     def note_progress(self, step: str, done: int = 0, total: int = 0) -> None:
         """Note how much of a step is done. The work advances when that rises."""
         before = self._step
         if step != before.name:
-            self._step = _Step(name=step, began=self._clock(), first=done, done=done, total=total)
+            self._step = _MeasuredStep(name=step, began=self._clock(), first=done, done=done, total=total)
             return
         self._step = replace(before, done=max(done, before.done), total=total)
         if done > before.done:

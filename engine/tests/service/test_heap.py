@@ -1,16 +1,18 @@
 """An idle program returns the memory that its threads have freed."""
 
+import asyncio
+import gc
 import platform
 import subprocess
 import sys
+import weakref
 
 import pytest
+from borealis_engine.service import heap
+from borealis_engine.testing.waiting import eventually
 
 PROGRAM = """
 import asyncio, threading
-import gc
-import weakref
-from borealis_engine.testing.waiting import eventually
 from borealis_engine.service import heap
 
 def resident():
