@@ -107,6 +107,11 @@ def parse_history(body: bytes) -> History:
     return history
 
 
+def render_line(value: RegionReport | ImageOffer) -> bytes:
+    """Return a report or an offer as a line of JSON. Raise ValueError if it is too long."""
+    return _require_short(value.to_json().encode() + b"\n")
+
+
 def parse_report(text: bytes) -> RegionReport:
     """Parse a line of reports. Raise TypeError or ValueError."""
     report = RegionReport.from_json(_require_short(text))

@@ -110,7 +110,7 @@ class GatewayServer:
             while True:
                 if (report := self._report()) != told or time.monotonic() - told_at >= HEARTBEAT_S:
                     told, told_at = report, time.monotonic()
-                    yield report.to_json().encode() + b"\n"
+                    yield frames.render_line(report)
                 await asyncio.sleep(WRITING_S if report.state is RelayState.PRIMARY else REPORT_S)
 
         return await self._stream(request, lines())
@@ -145,7 +145,7 @@ class GatewayServer:
             choice.release()  # the volume keeps image and log for some seconds more, until the peer asks for them
         point = image.manifest.point if isinstance(image, LaterImage) else None
         offer = ImageOffer(name=image.name, log_start=image.log_start, point=point, tip=find_tip(history, image.end))
-        return web.Response(text=offer.to_json(), content_type="application/json")
+        return web.Response(body=frames.render_line(offer), content_type="application/json")
 
     async def _send_first_image(self, request: web.Request) -> web.StreamResponse:
         if not self._own.history:

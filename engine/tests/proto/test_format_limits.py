@@ -2,9 +2,13 @@
 
 import asyncio
 import random
+from dataclasses import replace
 from unittest import mock
 
 import pytest
+from borealis_engine.contract.regions import Mandate, RegionReport, RelayState, Tip
+from borealis_engine.contract.versions import LOG_VERSIONS
+from borealis_engine.core import messages
 from borealis_engine.core.journal import EMPTY
 from borealis_engine.core.messages import EpochStart, PutBlob
 from borealis_engine.proto import backup, frames, history, image, manifest, tree
@@ -28,6 +32,19 @@ def make_history(size):
     """Return encrypted epochs with the longest numbers."""
     numbers = range(2**32 - size, 2**32)
     return tuple(EpochStart(epoch=n, timeline=n, start=n << 32, salt="ab" * 16, key_id="cd" * 8) for n in numbers)
+
+
+def make_report(size):
+    report = RegionReport(region="eu", mandate=Mandate(), state=RelayState.PRIMARY, engine="", major="", encrypted=True)
+    return replace(report, unfit="x" * (size - len(report.to_json())))
+
+
+def write_message(message):
+    return b"".join(frames.encode(message, 1, "sender", agreed=LOG_VERSIONS[-1]))
+
+
+def read_message(data):
+    return frames.Decoder().receive_data(data)[0].message
 
 
 def scan(data):
@@ -55,8 +72,8 @@ CODECS = {  # the module and the name of the limit, a value of a size, its write
         frames,
         "MAX_BODY",
         lambda size: PutBlob(blob="b", size=size, offset=0, data=make_bytes(size)),
-        lambda message: b"".join(frames.encode(message, 1, "sender")),
-        lambda data: frames.Decoder().receive_data(data)[0].message,
+        write_message,
+        read_message,
     ),
     "history": (
         history,
@@ -92,6 +109,34 @@ CODECS = {  # the module and the name of the limit, a value of a size, its write
         make_bytes,
         lambda data: backup.render_log(0, data, complete_at=0),
         lambda data: backup.parse_log(data)[1],
+    ),
+    "ranges of a blob": (
+        messages,
+        "MAX_RANGES",
+        lambda size: messages.GetRanges(blob="b", ranges=((2**64 - 1, 1),) * size),
+        write_message,
+        read_message,
+    ),
+    "ranges of spilled pages": (
+        messages,
+        "MAX_RANGES",
+        lambda size: messages.GetSpill(lease="l", blob="b", ranges=((2**64 - 1, 1),) * size),
+        write_message,
+        read_message,
+    ),
+    "report of a region": (
+        region_frames,
+        "MAX_JSON",
+        make_report,
+        region_frames.render_line,
+        region_frames.parse_report,
+    ),
+    "offer of an image": (
+        region_frames,
+        "MAX_JSON",
+        lambda size: region_frames.ImageOffer(name="n" * size, log_start=0, tip=Tip()),
+        region_frames.render_line,
+        region_frames.parse_offer,
     ),
     "gateway frame": (
         region_frames,
@@ -138,3 +183,5 @@ def test_a_later_record_is_found_across_the_end_of_a_window(before_end):
 def test_the_journal_holds_the_longest_history_of_the_protocol():
     state = EMPTY._replace(history=make_history(history.MAX_HISTORY))
     assert records.parse_state(scan(b"".join(records.render_state(NONCE, 1, state)))) == state
+    begin = messages.BeginEpoch(epoch=1, history=state.history, donor="")
+    assert read_message(write_message(begin)) == begin
