@@ -11,11 +11,22 @@ CLAIM_SHARE: Final = 1 / 8  # of the smallest claim: so much log may wait for an
 REST_S: Final = 10.0  # seconds with hardly any log, after which the log rests
 TRICKLE: Final = MIB  # bytes of log: with less than this in REST_S, the log rests
 EPOCHS: Final = 12  # since the last image that make a new one due, however little log they have
+CROWDED: Final = 64  # epochs in one segment, after which the rest of it is padded
 
 
 def has_many_epochs(history: History, redo: Lsn) -> bool:
     """Return whether an image is due, because an instance that starts from `redo` needs time for each epoch."""
     return sum(entry.start > redo for entry in history[2:]) >= EPOCHS  # the first two are the creation's
+
+
+def measure_padding(history: History, end: Lsn, alignment: int) -> int:
+    """Return the bytes that fill the log's last segment if that has many epochs; otherwise 0.
+
+    Log is dropped by whole segments, and epochs with it. A cluster that only wakes would gather thousands in one.
+    """
+    used = end % alignment
+    is_crowded = len(history) >= CROWDED and history[-CROWDED].start >= end - used
+    return alignment - used if is_crowded else 0
 
 
 def most_log(config: VolumeConfig, replay_rate: float) -> float:

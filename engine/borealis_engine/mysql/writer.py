@@ -11,6 +11,7 @@ from borealis_engine.contract.volume import Epoch, Lsn, Pin
 from borealis_engine.core.messages import HeldImage
 from borealis_engine.host.errors import ConsumersBehind, PromotionFailed, StatementFailed, WritingUnsafe
 from borealis_engine.images.lazy.hot_pages import renew_hot_pages
+from borealis_engine.mysql.formats.records import Kind
 from borealis_engine.mysql.log.comparison import compare_rounds
 from borealis_engine.mysql.log.gate import Gate
 from borealis_engine.mysql.log.throttle import heed_backlog
@@ -93,6 +94,10 @@ class MysqlWriter:
     async def drain_consumers(self, seconds: float) -> None:
         """Raise ConsumersBehind, because nothing tells which transactions the readers of a binlog have."""
         raise ConsumersBehind("MySQL has no major upgrade")
+
+    async def pad_segment(self, size: int) -> None:
+        """Add a record that replicas pass over."""
+        self._gate.add_note(Kind.PADDING, bytes(size))
 
     async def prepare_pause(self) -> str:
         """Look for an event that would not run. InnoDB purges by itself, and stores its statistics."""

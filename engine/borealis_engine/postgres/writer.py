@@ -127,6 +127,12 @@ class PostgresWriter:
         with sql_errors():
             await drain_slots(self._sql_address, self._file, self._slots, self._leadership, seconds)
 
+    async def pad_segment(self, size: int) -> None:
+        """Switch to the next WAL segment."""
+        with sql_errors():
+            async with session(self._sql_address) as connection:
+                await connection.execute("select pg_switch_wal()")
+
     async def prepare_pause(self) -> str:
         """Vacuum the tables that have changed. The commit makes the WAL of that durable."""
         with sql_errors():

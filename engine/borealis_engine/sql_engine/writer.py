@@ -109,6 +109,12 @@ class Writer(Protocol):
         Raise ConsumersBehind if they do not in time. The writer then serves as before.
         """
 
+    async def pad_segment(self, size: int) -> None:
+        """Fill the last `size` bytes of the log's segment with records that change nothing.
+
+        Raise ServerDied or StatementFailed if that fails.
+        """
+
     async def prepare_pause(self) -> str:
         """Do the maintenance that a restart would forget, and commit once. Return what forbids a pause, if anything.
 

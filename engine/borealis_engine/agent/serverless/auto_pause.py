@@ -23,7 +23,7 @@ from borealis_engine.contract.status import InstanceStatus, Role
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.host.errors import InstanceError, ServerDied
 from borealis_engine.host.usage import Usage, measure_usage
-from borealis_engine.images.pace import has_many_epochs
+from borealis_engine.images.pace import has_many_epochs, measure_padding
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import start_task, stop_tasks
@@ -253,9 +253,11 @@ class AutoPause:
 
 async def _prepare(writing: Writing) -> str:
     """Have the writer prepare, and wait for a page image if each resume has added an epoch to replay for long."""
+    history = writing.leadership.elected.result().history
+    if size := measure_padding(history, writing.leadership.durable, writing.keepers.alignment):
+        await writing.writer.pad_segment(size)
     if blocker := await writing.writer.prepare_pause():
         return blocker
-    history = writing.leadership.elected.result().history
     with suppress(TimeoutError):
         async with asyncio.timeout(IMAGE_S):
             while has_many_epochs(history, Lsn(writing.keepers.image_lsn)):  # noqa: ASYNC110 - the keeper polls too
