@@ -1,8 +1,4 @@
-"""A database that is about to run out of transaction IDs or multixact IDs, as after years of work.
-
-The role `app` has forgotten a prepared transaction, which locks a table of its database `app`. No vacuum can freeze
-that table, so nothing moves the limit until the transaction is rolled back.
-"""
+"""Databases whose counters are about to run out or to wrap around, as after years of work."""
 
 import subprocess
 from enum import Enum
@@ -12,7 +8,8 @@ from typing import Final
 from borealis_engine.host.account import Account, choose_account, make_private, own
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.postgres.binaries import Binaries
-from borealis_engine.postgres.initdb import pack_image, run_initdb, run_once
+from borealis_engine.postgres.formats.wal_format import SEGMENT_MIB
+from borealis_engine.postgres.initdb import pack_image, run_initdb, run_once, segment_name
 from borealis_engine.postgres.postmaster import LAUNCHER
 from borealis_engine.postgres.sql.transaction_ids import STOP_AGE
 from borealis_engine.postgres.testing import place
@@ -20,7 +17,10 @@ from borealis_engine.proto.image import Image
 
 FORGOTTEN: Final = "forgotten"  # the name of the prepared transaction
 LEFT: Final = 3000  # IDs until the stop, give or take a few
+OLD_LSN: Final = 4 << 40
+_STEP: Final = 1_430_000_000  # IDs between two vacuums; below STOP_AGE
 _PAGE: Final = 8192
+_PER_PAGE: Final = {"pg_xact": 4 * _PAGE, "pg_multixact/offsets": _PAGE // 4, "pg_multixact/members": 1636}
 _PAGES_PER_SEGMENT: Final = 32
 
 
@@ -38,7 +38,11 @@ class Counter(Enum):
 
 
 def make_old_image(binaries: Binaries, counter: Counter) -> Image:
-    """Return image 0 of a database that has about LEFT values of the counter left."""
+    """Return image 0 of a database that has about LEFT values of the counter left.
+
+    The role `app` has forgotten a prepared transaction, which locks a table of its database `app`. No vacuum can freeze
+    that table, so nothing moves the limit until the transaction is rolled back.
+    """
     account = choose_account()
     with place() as folder:
         make_private(folder / "old", account)
@@ -57,17 +61,52 @@ def make_old_image(binaries: Binaries, counter: Counter) -> Image:
         return pack_image(binaries, data, account)
 
 
+def make_wrapping_image(binaries: Binaries) -> Image:
+    """Return image 0 of a healthy database, one segment before OLD_LSN.
+
+    Its transaction IDs, multixact IDs, multixact members and OIDs each wrap around after LEFT more.
+    """
+    account = choose_account()
+    last = (1 << 32) - LEFT
+    segment = SEGMENT_MIB << 20
+    with place() as folder:
+        make_private(folder / "old", account)
+        data = folder / "old" / "data"
+
+        def reset(*options: str) -> None:
+            own(data, account)
+            LAUNCHER.run([binaries.path("pg_resetwal"), *options, str(data)], account, cwd=data.parent)
+
+        run_initdb(binaries, data, account)
+        run_once(binaries, data, account)
+        for value in (last - 2 * _STEP, last - _STEP, last):
+            for name in _PER_PAGE:
+                _create_segment(data, name, value)
+            reset(f"--next-transaction-id={value}", f"--multixact-ids={value},{value}", f"--multixact-offset={value}")
+            for database in ("template0", "template1", "postgres"):
+                _run_alone(binaries, data, account, database, ("vacuum freeze",))
+        reset(f"--next-oid={last}", f"--next-wal-file={segment_name(1, OLD_LSN - segment, segment)}")
+        run_once(binaries, data, account)
+        return pack_image(binaries, data, account)
+
+
+def _create_segment(data: Path, folder: str, value: int) -> None:
+    """Create the empty SLRU segment that holds the state of a counter's value."""
+    number = value // _PER_PAGE[folder] // _PAGES_PER_SEGMENT
+    (data / folder / f"{number:04X}").write_bytes(bytes(_PAGES_PER_SEGMENT * _PAGE))
+
+
 def _advance(binaries: Binaries, data: Path, account: Account | None, counter: Counter) -> None:
     """Move a counter, and create the segment that holds the state of its next value."""
     value = STOP_AGE - LEFT  # multixacts stop at the same age (multixact.c)
     if counter is Counter.TRANSACTIONS:
         option = f"--next-transaction-id={value}"
-        folder, per_page = data / "pg_xact", 4 * _PAGE
+        folder = "pg_xact"
     else:
         option = f"--multixact-ids={value},1"
-        folder, per_page = data / "pg_multixact" / "offsets", _PAGE // 4
+        folder = "pg_multixact/offsets"
     LAUNCHER.run([binaries.path("pg_resetwal"), option, str(data)], account, cwd=data.parent)
-    (folder / f"{value // per_page // _PAGES_PER_SEGMENT:04X}").write_bytes(bytes(_PAGES_PER_SEGMENT * _PAGE))
+    _create_segment(data, folder, value)
     own(data, account)
 
 

@@ -1,0 +1,121 @@
+"""Gives a new volume the epochs of years, and pauses and resumes its writer as the operator would."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import aclosing, asynccontextmanager, closing
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import Final
+from uuid import UUID
+
+from borealis_engine.client.log.log_source import NearestLogSource
+from borealis_engine.client.members import Members
+from borealis_engine.contract import names
+from borealis_engine.contract.serverless import ENV_SERVERLESS, PAUSE, CapacityRange, PauseOrder, PauseState
+from borealis_engine.contract.status import DatabaseSpec, InstanceStatus, Role
+from borealis_engine.contract.volume import MEMBERS, Epoch, Lsn
+from borealis_engine.core.history_cut import Spared, cut_history
+from borealis_engine.core.journal import DurableState, Entered, Promised, Record, Resigned
+from borealis_engine.core.messages import History
+from borealis_engine.mysql.sql.session import Sessions
+from borealis_engine.store.disk import RealDisk
+from borealis_engine.store.member import open_store
+from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
+from borealis_engine.testing.nodes import StorageNodes
+from borealis_engine.testing.waiting import eventually
+
+SERVERLESS: Final = {ENV_SERVERLESS: CapacityRange().to_json()}
+
+
+def make_nodes(folder: Path, *, count: int = MEMBERS, level: int = names.PROTOCOL, lease_s: float = 8) -> StorageNodes:
+    """Return an encrypted volume whose images are due after little log."""
+    nodes = StorageNodes(folder, count=count, lease_s=lease_s).encrypt()
+    nodes.config = replace(nodes.config, development=count < MEMBERS, level=level, replay_target=0.2)
+    return nodes
+
+
+@asynccontextmanager
+async def started(agent: Agent, extra: Mapping[str, str] | None = None) -> AsyncIterator[Agent]:
+    """Run an agent during the block."""
+    try:
+        await agent.start(extra)
+        yield agent
+    finally:
+        await agent.kill()
+
+
+async def create_aged(nodes: StorageNodes, spec: DatabaseSpec, *, epochs: int, listed: int) -> None:
+    """Create a database on running, empty nodes, as if `epochs` writers had come and gone.
+
+    The history has the last `listed` of them. All but the last one lie below the retention floor, with a byte each.
+    """
+    await _append(nodes, lambda _: [Promised(epoch=Epoch(epochs), owner="past"), Resigned(epoch=Epoch(epochs))])
+    async with started(Agent(nodes, nodes.directory, 0)) as writer:
+        await writer.lead(spec)
+        await ask(writer, spec, writer.dialect.write_filler)
+        maker = Agent(nodes, nodes.directory, 1, program="materializer")
+        async with started(maker, {names.ENV_HASTY_IMAGES: "true"}):
+            await drop_log(writer, maker, spec)
+
+    @cache
+    def invent(history: History) -> History:
+        first, real = history
+        numbers = map(Epoch, range(2, real.epoch + 1))
+        past = (replace(real, epoch=n, timeline=n, start=Lsn(real.start + n - 2)) for n in numbers)
+        return cut_history((first, *past), Lsn(real.start + real.epoch), spared=Spared(epochs=listed))
+
+    await _append(
+        nodes, lambda state: [Entered(history=invent(state.history), end=state.flush), Resigned(epoch=state.promised)]
+    )
+
+
+async def add_uuids(agent: Agent, count: int) -> None:
+    """Give one mysqld the GTIDs of `count` writers of release 0.3.0, each of which had a UUID of its own."""
+    gtids = ",".join(f"{UUID(int=number + 1)}:1-3" for number in range(count))
+    async with aclosing(Sessions(agent.directory / f"run-{agent.number}" / "mysql" / "sql")) as sessions:
+        await sessions.rows("set global gtid_purged = %s", (f"+{gtids}",), seconds=DEADLINE_S)
+
+
+async def drop_log(writer: Agent, maker: Agent, spec: DatabaseSpec) -> None:
+    """Have page images made until all running nodes have dropped the present log."""
+    end = (await writer.status()).durable_lsn
+    await ask(writer, spec, *[writer.dialect.write_filler] * 2)  # more than a segment
+    await maker.make_image(writer, spec)
+    for number in writer.nodes.processes:
+        await writer.nodes.shows(number, lambda status: status.log_start > end, DEADLINE_S)
+
+
+async def read_history(nodes: StorageNodes) -> History:
+    """Return the history that a storage node gives to readers."""
+    members = Members(tls=nodes.tls(names.ROLE_INSTANCE), identity="test", config=nodes.config, keys=nodes.keys)
+    async with asyncio.timeout(DEADLINE_S):
+        return (await NearestLogSource(members, zone="").find_durable())[0]
+
+
+async def pause(writer: Agent) -> None:
+    """Pause a SERVERLESS writer, and wait for its new standby. The next connection resumes it."""
+
+    def is_in(status: InstanceStatus, state: PauseState) -> bool:
+        return status.serverless is not None and status.serverless.state is state
+
+    async def has_paused() -> bool:
+        status = await writer.until(lambda status: bool(status.serverless and status.serverless.idle_since))
+        assert status.serverless is not None
+        await writer.put(PAUSE, PauseOrder(state=PauseState.PAUSED, idle_since=status.serverless.idle_since).to_json())
+        return is_in(await writer.until(lambda status: not is_in(status, PauseState.PREPARING)), PauseState.PAUSED)
+
+    await eventually(has_paused, writer.log, seconds=DEADLINE_S)
+    await writer.ready(Role.READER)
+
+
+async def _append(nodes: StorageNodes, choose: Callable[[DurableState], list[Record]]) -> None:
+    """Stop the nodes, append records to their journals, and start them again."""
+    numbers = list(nodes.processes)
+    await nodes.stop(*numbers)
+    for number in numbers:
+        disk = RealDisk(nodes.data(number))
+        store = open_store(disk, member=nodes.known(number).id, cluster_uid=nodes.cluster_uid, allow_format=False)
+        with closing(store.journal) as journal:
+            journal.append(choose(journal.state))
+    await nodes.start(*numbers, format_disk=False)
