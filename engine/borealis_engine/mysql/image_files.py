@@ -1,7 +1,7 @@
 """MySQL's `FileRules`: which files belong in an image, and InnoDB's checksums.
 
 An image has InnoDB's files, with the redo log unless the server was shut down. It has no binlog, because the volume has
-that, and nothing that names one server: each life has a new UUID.
+that, and nothing that names one server, such as its UUID.
 """
 
 import re
@@ -23,7 +23,7 @@ _LEFT_OUT: Final = re.compile(  # by name, in the data directory itself
     rf"({BINLOG}|{RELAY_LOG})\..*|{re.escape(HOT_PAGES)}.*|{re.escape(PID_FILE)}|{TEMPORARY}"
     r"|#innodb_temp|ibtmp1|.*\.(dblwr|pem|cnf)|server\.(crt|key).*"
 )
-BINLOG_HEAD: Final = 1 << 20  # bytes, which hold the GTIDs of 25,000 writers
+BINLOG_HEAD: Final = 1 << 20  # bytes, which hold the GTIDs of 25,000 UUIDs
 _ENDLESS: Final = 1 << 62
 _BINLOG_FILE: Final = re.compile(rf"{BINLOG}\.(\d+)")
 _REDO_FILE: Final = re.compile(r"#ib_redo\d+")  # the spare ones end in _tmp

@@ -1,6 +1,6 @@
 """One mysqld as a `Server`: a stock replica whose source is the agent's feed, until it is promoted.
 
-Invariant: each object starts mysqld once, with `super_read_only`, and with a server id and a UUID of its own.
+Invariant: each object starts mysqld once, with `super_read_only`, and with a server id of its own.
 """
 
 import asyncio
@@ -47,6 +47,7 @@ from borealis_engine.mysql.log.throttle import tell_backlog
 from borealis_engine.mysql.mysqld import Mysqld, find_complaint, find_crash, find_errors, render_command
 from borealis_engine.mysql.plugin.host import PluginHost
 from borealis_engine.mysql.rules import MysqlRules
+from borealis_engine.mysql.server_uuid import choose_uuid, write_uuid
 from borealis_engine.mysql.sql.active_sessions import observe_sessions
 from borealis_engine.mysql.sql.activity import count_sessions
 from borealis_engine.mysql.sql.checksums import require_intact
@@ -177,6 +178,8 @@ class MysqlServer:
         }
         self._plugin.admit(configuration.admission)
         self._own_binlog = self._binlog.lay_out(has_clients=self._purpose is Purpose.CLIENTS)
+        if self._purpose is Purpose.CLIENTS and configuration.volume:
+            write_uuid(self._data, choose_uuid(configuration.volume, self._feed.records.history, setup.place.name))
         own(self._data, setup.account)
 
     async def start(

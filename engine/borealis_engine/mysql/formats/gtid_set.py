@@ -36,11 +36,11 @@ class GtidSet:
 
     def encode(self) -> bytes:
         """Return the binary form (Gtid_set::encode)."""
-        body = struct.pack("<Q", len(self.spans))
+        body = bytearray(struct.pack("<Q", len(self.spans)))
         for server, spans in sorted(self.spans.items()):
             body += struct.pack("<16sQ", server, len(spans))
             body += b"".join(struct.pack("<QQ", span.start, span.stop) for span in spans)
-        return body
+        return bytes(body)
 
     def __contains__(self, gtid: Gtid) -> bool:
         return any(gtid.number in span for span in self.spans.get(gtid.server, ()))

@@ -10,7 +10,10 @@ from dataclasses import replace
 import pytest
 from borealis_engine.contract.status import Role
 from borealis_engine.contract.volume import Lsn
+from borealis_engine.mysql.formats.binlog_format import BinlogFormat
+from borealis_engine.mysql.formats.gtid_set import GtidSet
 from borealis_engine.testing import StorageNodes
+from borealis_engine.testing.ageing import SERVERLESS, add_uuids, make_nodes, pause, read_history, started
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
 from borealis_engine.testing.clones import revise
 from borealis_engine.testing.forked import ENV_CONSTANTS
@@ -112,6 +115,52 @@ async def test_a_consumer_gets_an_error_if_the_volume_lacks_the_log_or_the_reten
     assert "purged required binary logs" in await read_binlog(mysql_binaries, reader, known)
     assert await ask(reader, SPEC, "select @@binlog_expire_logs_seconds") == [(1,)]
     assert (await reader.status()).consumers.needed_lsn == 0
+
+
+async def test_further_writers_add_no_uuid_and_a_consumer_follows_them(folder, mysql_binaries):
+    nodes = make_nodes(folder, count=1)
+    nodes.config = replace(nodes.config, binlog_retention=3600.0, consumed_from=Lsn(1))
+    crowded = SERVERLESS | {ENV_CONSTANTS: json.dumps(HURRIED | {"images.pace.CROWDED": 4})}
+    async with nodes, started(Agent(nodes, folder, 0), crowded) as first, started(Agent(nodes, folder, 1)) as second:
+        await first.lead(SPEC)
+        await ask(first, SPEC, "create table t (i int primary key)")
+        [(known,)] = await ask(first, SPEC, EXECUTED)
+        await second.ready(Role.READER)
+        await first.kill()
+        await second.take_over()
+        await second.ready(Role.WRITER)
+        await ask(second, SPEC, "insert into t values (0)")
+        await first.start(crowded)
+        await first.ready(Role.READER)
+        await second.kill()
+        await first.take_over()
+        await first.ready(Role.WRITER)
+        for number in (1, 2):
+            await pause(first)
+            await ask(first, SPEC, f"insert into t values ({number})")
+        segments = {entry.start // BinlogFormat().alignment for entry in await read_history(nodes)}
+        assert len(segments) == 2, "the first pause has padded the segment"
+        await second.start()
+        await second.ready(Role.READER)
+        for agent in (first, second):
+            [(executed,)] = await ask(agent, SPEC, EXECUTED)
+            assert [len(spans) for spans in GtidSet.parse(executed).spans.values()] == [1, 1]
+            assert await read_binlog(mysql_binaries, agent, known) == [0, 1, 2]
+
+
+async def test_a_cluster_with_the_uuids_of_many_earlier_writers_fails_over(pods):
+    writer, reader, _ = pods
+    await reader.start(CONSTANTS)
+    await reader.ready(Role.READER)
+    for agent in (writer, reader):
+        await add_uuids(agent, 20_000)
+    await ask(writer, SPEC, "insert into t values (1)")
+    await writer.kill()
+    await reader.take_over()
+    await reader.ready(Role.WRITER)
+    assert await ask(reader, SPEC, "insert into t values (2)", "select i from t order by i") == [(1,), (2,)]
+    [(executed,)] = await ask(reader, SPEC, EXECUTED)
+    assert len(GtidSet.parse(executed).spans) == 20_002
 
 
 async def test_a_reader_logs_no_transaction_of_its_own(pods, dialect):

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final, TypeVar
+from uuid import UUID
 
 from borealis_manage.errors import InvalidState, NotFound
 from borealis_manage.importing.importer import (
@@ -99,7 +100,13 @@ def require_resumable(phase: Phase, plan: MysqlPlan, source: str) -> None:
 
 def identify(source: ImportSession) -> str:
     """Return a name of the server that does not depend on its address. Positions in a binlog hold only for it."""
-    return f"server {source.column('select @@server_id' if source.is_mariadb else 'select @@server_uuid')[0]}"
+    number = source.column("select @@server_id")[0]
+    if source.is_mariadb:
+        return f"server {number}"
+    uuid = source.column("select @@server_uuid")[0]
+    # An instance of Borealis derives its UUID from its name. After a restart it has other binlog files, and another id
+    is_derived = UUID(uuid).version == 5
+    return f"server {uuid} with id {number}" if is_derived else f"server {uuid}"
 
 
 def patiently(step: Callable[[], T], show: Progress) -> T:

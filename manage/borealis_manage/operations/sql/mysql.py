@@ -83,9 +83,9 @@ class MysqlSession:
 
 
 def _identify(connection: pymysql.Connection) -> tuple[str, int]:
-    """Return the UUID of the server, and the id of the session."""
+    """Return a name of the server, and the id of the session. The UUID alone outlives a restart."""
     with connection.cursor() as cursor:
-        cursor.execute("SELECT @@server_uuid, CONNECTION_ID()")
+        cursor.execute("SELECT CONCAT(@@server_uuid, ' ', @@server_id), CONNECTION_ID()")
         [(server, session)] = cursor.fetchall()
     return server, int(session)
 
