@@ -152,6 +152,7 @@ harmless:
     - engine/backup/store/contents.py:put_mark
     - engine/backup/store/key_ring.py:keep_key_ring
     - engine/backup/store/key_ring.py:replace_key_ring
+    - engine/store/blob_references.py:remove_image
     - engine/store/blobs.py:_open
     - engine/store/blobs.py:abandon
     - engine/store/blobs.py:adopt

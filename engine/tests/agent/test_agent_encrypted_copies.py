@@ -1,6 +1,7 @@
 """Marker rows go everywhere that a volume goes. With a key no disk and no bucket has them, and without one all do."""
 
 import asyncio
+import json
 import secrets
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -14,13 +15,16 @@ from borealis_engine.contract.status import BacktrackStage, Role
 from borealis_engine.contract.volume import Lsn, Pin, parse_lsn
 from borealis_engine.encryption.ring import KEY_BYTES
 from borealis_engine.kms.secret_key import CURRENT, PREVIOUS
+from borealis_engine.proto import shards
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask, read_clock, read_lsn
 from borealis_engine.testing.clones import CloneNodes, RestoredNodes, cloning, count_bytes, revise
+from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.prepared_image import prepare_image
 
+from .conftest import HURRIED
 from .markers import find_markers
-from .sources import NEW, SPEC, Backup, ask_to_lead, find_refusal, running, writing
+from .sources import NEW, SHARDED, SPEC, Backup, ask_to_lead, find_refusal, running, writing
 
 pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.mark.long]
 STEPS = ("load", "failover", "undone", "backtrack", "clone", "restore", "new-key")
@@ -207,12 +211,15 @@ async def require_independent(writer: Agent, folder: Path) -> None:
 async def travels(request, shared_folder: Path, hurried: None, engine: str) -> AsyncIterator[Travels]:
     nodes = StorageNodes(shared_folder / request.cls.__name__, cluster="shop")
     prepare_image(nodes.directory, engine)
-    async with travelling(nodes.encrypt() if request.cls.encrypted else nodes) as made:
-        yield made
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv(ENV_CONSTANTS, json.dumps(request.cls.constants))
+        async with travelling(nodes.encrypt() if request.cls.encrypted else nodes) as made:
+            yield made
 
 
 class TestWithoutKey:
     encrypted = False
+    constants = HURRIED
 
     def test_each_kind_of_place_has_the_markers(self, travels: Travels) -> None:
         pages = {CATALOG, marker("load"), marker("failover")}
@@ -236,6 +243,11 @@ class TestWithoutKey:
 
 class TestWithKey:
     encrypted = True
+    constants = HURRIED | SHARDED
+
+    def test_each_kind_of_place_has_shards(self, travels: Travels) -> None:
+        for place, folders in travels.places.items():
+            assert shards.MAGIC in search(folders[0], more=[shards.MAGIC])["blobs"], place
 
     @pytest.mark.core
     def test_no_place_has_a_marker_or_a_key(self, travels: Travels) -> None:

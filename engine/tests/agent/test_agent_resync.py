@@ -18,7 +18,7 @@ from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.waiting import eventually
 
 from .conftest import HURRIED
-from .sources import SPEC, Backup, find_refusal, restore_rows, writing
+from .sources import SHARDED, SPEC, Backup, find_refusal, restore_rows, writing
 from .tables import NOISE, read_numbers, require_equal, sum_large
 from .unreplayable import backtrack_alone, break_replay, resync
 
@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.postgres, pytest.mark.usefixtures("hurried"), pytest.m
 REST_S = 3.0
 RESTS = dict.fromkeys(("agent.travel.resync.REST_S", "agent.travel.resync.LONGEST_REST_S"), REST_S)
 COLD = {"images.lazy.hot_pages.FIRST_S": 3600.0}  # all of this database would be hot, and no instance stay sparse
-RESTING = {ENV_CONSTANTS: json.dumps(HURRIED | RESTS | COLD)}
+RESTING = {ENV_CONSTANTS: json.dumps(HURRIED | RESTS | COLD | SHARDED)}
 
 
 @dataclass
@@ -59,7 +59,7 @@ async def pods(folder, engine, monkeypatch, request):
     With the parameter "sparse", instances fetch only the pages that they read.
     """
     monkeypatch.setenv(names.ENV_HASTY_IMAGES, "true")  # storage nodes drop unused blobs within seconds
-    monkeypatch.setenv(ENV_CONSTANTS, json.dumps(HURRIED | COLD))
+    monkeypatch.setenv(ENV_CONSTANTS, json.dumps(HURRIED | COLD | SHARDED))
     nodes = StorageNodes(folder, cluster="shop", lease_s=6.0).encrypt()
     nodes.config = replace(nodes.config, copy_on_write=getattr(request, "param", "") == "sparse")
     async with writing(nodes) as first:
