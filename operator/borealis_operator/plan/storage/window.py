@@ -6,6 +6,7 @@ shrinks. What a Backtrack has left behind stays all the same, for as long as the
 """
 
 import math
+import statistics
 from collections.abc import Sequence
 from typing import Final
 
@@ -37,8 +38,9 @@ def window_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin, 
     images = _find_images(facts)
     if images is None:
         return present
-    older = [image for image in images if image.made_at <= facts.now - window]
-    kept = [*older[-1:], *thin_out(images[len(older) :], now=facts.now)]
+    now = _confirm_time(facts)
+    older = [image for image in images if image.made_at <= now - window]
+    kept = [*older[-1:], *thin_out(images[len(older) :], now=now)]
     pins = [Pin(name=WINDOW, lsn=Lsn(image.end_lsn)) for image in kept]
     if any(each.is_open or (each.phase == FAILED and facts.now - each.created < RETRY_S) for each in facts.backtracks):
         return tuple(sorted({*present[:1], *pins}, key=lambda pin: pin.lsn))
@@ -49,7 +51,7 @@ def window_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin, 
 
 def undo_pins(facts: Facts) -> tuple[Pin, ...]:
     """Return a pin on the oldest branch that a Backtrack of the window has left. It holds the later ones too."""
-    since = facts.now - facts.cluster.spec.window_s
+    since = _confirm_time(facts) - facts.cluster.spec.window_s
     left = [
         Pin(name=f"Backtrack/{each.name}", lsn=parse_lsn(lsn))
         for each in facts.backtracks
@@ -68,9 +70,17 @@ def version_pins(facts: Facts, config: VolumeConfig, space: Space) -> tuple[Pin,
     if (left := read_left_lsn(change)) is None:
         return ()
     pin = Pin(name=LEFT_VERSION, lsn=left)
-    is_wanted = facts.now - timestamp(change.time) < max(UNDO_S, facts.cluster.spec.window_s) and not is_short(space)
+    is_recent = _confirm_time(facts) - timestamp(change.time) < max(UNDO_S, facts.cluster.spec.window_s)
+    is_unconfirmed = sum(pod.answers for pod in facts.member_pods) < facts.write_quorum
+    is_wanted = (is_recent or is_unconfirmed) and not is_short(space)
     is_used = facts.open_backtracks or any(each.is_due and each.left_behind for each in facts.snapshots)
     return (pin,) if status.epoch <= change.epoch or (pin in (config.pins or ()) and (is_wanted or is_used)) else ()
+
+
+def _confirm_time(facts: Facts) -> float:
+    """Return the operator's time, or the members' if that is earlier. So one clock that jumps ahead discards no pin."""
+    clocks = [status.clock for pod in facts.member_pods if (status := pod.storage_status) and status.clock]
+    return min(facts.now, statistics.median_low(clocks)) if clocks else facts.now
 
 
 def is_short(space: Space) -> bool:

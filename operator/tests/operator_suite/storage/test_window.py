@@ -52,6 +52,17 @@ async def test_neither_silence_nor_a_mistake_ends_the_window_but_full_disks_shor
     assert await pinned(running) == [200]
 
 
+async def test_a_jump_of_the_operators_clock_discards_nothing(running: Stage) -> None:
+    change(running, backtrackWindow=1)
+    images = (image(100, running.now - 2000), image(200, running.now - 1000), image(300, running.now))
+    report_storage(running, log_start=10, images=images, clock=int(running.now))
+    assert await pinned(running) == [100, 200, 300]
+    running.now += 86400
+    assert await pinned(running) == [100, 200, 300]
+    report_storage(running, clock=int(running.now))
+    assert await pinned(running) == [300]
+
+
 def test_three_days_keep_few_images_and_no_gap_is_longer_than_half_its_age() -> None:
     kept = list[ImageStatus]()
     for now in range(0, 72 * 3600, 120):
