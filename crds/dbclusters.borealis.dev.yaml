@@ -2264,6 +2264,32 @@ spec:
                   description: When the operator deletes the cluster because of spec.ttl, unless deletionProtection is true.
                   type: string
                   format: date-time
+                progress:
+                  description: Work that has run for 30 seconds or more, with the slowest pod of each kind; refreshed once a minute.
+                  type: array
+                  items:
+                    description: One kind of work.
+                    type: object
+                    properties:
+                      work:
+                        description: repair, scrub, backup, verification, restore, seeding or snapshot.
+                        type: string
+                      pod:
+                        description: The pod that does it.
+                        type: string
+                      step:
+                        description: The current step.
+                        type: string
+                      percent:
+                        description: The completed share of that step. Absent if its size is unknown.
+                        type: integer
+                      remainingSeconds:
+                        description: An estimate of the time until that step ends. Absent if there is none.
+                        type: integer
+                        format: int64
+                      advancing:
+                        description: Whether the work has made progress in the last ten minutes.
+                        type: boolean
                 storageUsed:
                   description: Disk usage of the fullest storage node, such as 41%.
                   type: string

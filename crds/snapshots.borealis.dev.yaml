@@ -29,7 +29,7 @@ spec:
       schema:
         openAPIV3Schema:
           description: >-
-            A named position in a DBCluster's transaction log. The volume retains the page image and the transaction log for it as
+            A named position in a DBCluster's transaction log. The volume retains its pages for as
             long as the Snapshot exists. If the DBCluster has spec.backup, the Snapshot is also kept in the object store, and
             survives the cluster. To restore it, use spec.source of a new DBCluster.
           type: object
@@ -126,7 +126,7 @@ spec:
                   format: int64
                 image:
                   description: >-
-                    Name of the Snapshot's own page image, with which it survives a rebuild of the volume. It then retains no
+                    Name of the Snapshot's own page image, which is made in the background. With it, the Snapshot retains no
                     transaction log.
                   type: string
                 backup:

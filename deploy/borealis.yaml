@@ -2758,6 +2758,32 @@ spec:
                   description: When the operator deletes the cluster because of spec.ttl, unless deletionProtection is true.
                   type: string
                   format: date-time
+                progress:
+                  description: Work that has run for 30 seconds or more, with the slowest pod of each kind; refreshed once a minute.
+                  type: array
+                  items:
+                    description: One kind of work.
+                    type: object
+                    properties:
+                      work:
+                        description: repair, scrub, backup, verification, restore, seeding or snapshot.
+                        type: string
+                      pod:
+                        description: The pod that does it.
+                        type: string
+                      step:
+                        description: The current step.
+                        type: string
+                      percent:
+                        description: The completed share of that step. Absent if its size is unknown.
+                        type: integer
+                      remainingSeconds:
+                        description: An estimate of the time until that step ends. Absent if there is none.
+                        type: integer
+                        format: int64
+                      advancing:
+                        description: Whether the work has made progress in the last ten minutes.
+                        type: boolean
                 storageUsed:
                   description: Disk usage of the fullest storage node, such as 41%.
                   type: string
@@ -3196,7 +3222,7 @@ spec:
       schema:
         openAPIV3Schema:
           description: >-
-            A named position in a DBCluster's transaction log. The volume retains the page image and the transaction log for it as
+            A named position in a DBCluster's transaction log. The volume retains its pages for as
             long as the Snapshot exists. If the DBCluster has spec.backup, the Snapshot is also kept in the object store, and
             survives the cluster. To restore it, use spec.source of a new DBCluster.
           type: object
@@ -3293,7 +3319,7 @@ spec:
                   format: int64
                 image:
                   description: >-
-                    Name of the Snapshot's own page image, with which it survives a rebuild of the volume. It then retains no
+                    Name of the Snapshot's own page image, which is made in the background. With it, the Snapshot retains no
                     transaction log.
                   type: string
                 backup:

@@ -28,7 +28,7 @@ def status(role: str, replication: str, *more: tuple[str, bool, str], lag: float
     }  # fmt: skip
 
 
-CASES = {  # by name of the cluster: its status for an hour, and the alert that fires then
+CASES = {  # by name of the cluster: its status for three hours, and the alert that fires then
     "primary": (status("primary", "Replicating"), ""),
     "secondary": (status("secondary", "Following"), ""),
     "seeding": (status("secondary", "Seeding", lag=900, status="creating"), ""),
@@ -46,6 +46,24 @@ CASES = {  # by name of the cluster: its status for an hour, and the alert that 
     "spills-no-more": (status("primary", "Replicating", ("CacheSufficient", False, "SpillRefused")), "SpillLimit"),
     "misses": (status("primary", "Replicating"), "CacheTooSmall"),
     **{each: (status("secondary", each), "GlobalRebuildStuck") for each in ("Diverged", "Outdated", "Rebuilding")},
+    "reseeds": (status("secondary", "Rebuilding"), ""),
+    "restores": (status("primary", "Replicating", status="creating"), ""),
+    "restore-hangs": (status("primary", "Replicating", status="creating"), "CreationStuck"),
+    "restore-repeats": (status("primary", "Replicating", status="creating"), "CreationStuck"),
+    "repairs": (status("primary", "Replicating", ("StorageReplacement", True, "Joining")), ""),
+    "repair-hangs": (status("primary", "Replicating", ("StorageReplacement", True, "Joining")), "ReplacementStuck"),
+    "backs-up": (status("primary", "Replicating", status="stopping"), ""),
+    "never-starts": (status("primary", "Replicating", status="starting"), "StopOrStartStuck"),
+}
+WORK = {  # by name of the cluster: its long work, and whether that advances
+    "reseeds": ("seeding", 1),
+    "restores": ("restore", 1),
+    "restore-hangs": ("restore", 0),
+    "restore-repeats": ("restore", 1),
+    "repairs": ("repair", 1),
+    "repair-hangs": ("repair", 0),
+    "backs-up": ("backup", 1),
+    "never-starts": ("backup", 1),
 }
 
 
@@ -54,20 +72,25 @@ def test_each_trouble_between_regions_raises_one_alert_and_a_sound_secondary_non
     for name, (reported, _) in CASES.items():
         gauges.read(ClusterKey(namespace="default", name=name), {"status": reported})
     series = [
-        {"series": name_series(each.name, each.labels), "values": f"{each.value}+0x60"}
+        {"series": name_series(each.name, each.labels), "values": f"{each.value}+0x180"}
         for family in gauges.collect()
         for each in family.samples
     ]
     for name, ratio in (("primary", 0.95), ("misses", 0.5)):
         labels = {"dbcluster_namespace": "default", "dbcluster": name}
-        series.append({"series": name_series(f"{PREFIX}cache_hit_ratio", labels), "values": f"{ratio}+0x60"})
+        series.append({"series": name_series(f"{PREFIX}cache_hit_ratio", labels), "values": f"{ratio}+0x180"})
+    for name, (work, advancing) in WORK.items():
+        labels = {"dbcluster_namespace": "default", "dbcluster": name, "work": work}
+        elapsed = " ".join(["30+60x20"] * 9) if name == "restore-repeats" else "30+60x180"
+        series.append({"series": name_series(f"{PREFIX}work_advancing", labels), "values": f"{advancing}+0x180"})
+        series.append({"series": name_series(f"{PREFIX}work_elapsed_seconds", labels), "values": elapsed})
     firing = [
         {"labels": name_series("", {"dbcluster": name, "alertname": f"Borealis{alert}"}), "value": 1}
         for name, (_, alert) in CASES.items()
         if alert
     ]
     query = 'count by (dbcluster, alertname) (ALERTS{alertstate="firing",dbcluster!=""})'
-    test = {"input_series": series, "promql_expr_test": [{"expr": query, "eval_time": "1h", "exp_samples": firing}]}
+    test = {"input_series": series, "promql_expr_test": [{"expr": query, "eval_time": "3h", "exp_samples": firing}]}
     document = {"rule_files": [str(MONITORING / "alerts.yaml")], "tests": [{"interval": "1m", **test}]}
     (tmp_path / "test.yaml").write_text(yaml.safe_dump(document))
     command = [find_programs("prometheus") / "promtool", "test", "rules", tmp_path / "test.yaml"]

@@ -102,6 +102,7 @@ deletions:
       source:
         - manage/operations/snapshots.py:delete_snapshot
         - operator/plan/storage/pins.py:_find_pins
+        - operator/plan/storage/snapshot_images.py:_list_waiting
         - engine/backup/store/holds.py:release_holds
     - action: "A Snapshot with `deletionPolicy: Delete`"
       cause: Deleting its cluster

@@ -71,6 +71,10 @@ borealis_instance_tokens_accepted_total: rises with IAM logins
 borealis_instance_tls: '1'
 borealis_operator_actions_total: rises when something changes, is constant otherwise
 borealis_operator_cluster_backup_lag_seconds: below 10; absent without a backup, and before the first
+borealis_operator_cluster_work_advancing: 1, or absent without long work
+borealis_operator_cluster_work_progress_ratio: rises to 1 in each step
+borealis_operator_cluster_work_remaining_seconds: falls in each step
+borealis_operator_cluster_work_elapsed_seconds: rises until the work ends
 borealis_operator_cluster_blobs_missing: 0, except for minutes after a loss or a new storage node
 borealis_operator_cluster_cache_hit_ratio: above 0.9
 borealis_operator_cluster_cache_size_bytes: above the size of the frequently read pages

@@ -53,9 +53,7 @@ from borealis_engine.proto.engine_tag import explain_mismatch
 from borealis_engine.proto.image import Image
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.grid import sleep_on_grid, until_next
-from borealis_engine.service.progress import (
-    describe_progress,
-)
+from borealis_engine.service.progress import describe_progress
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose, ServerConfiguration
 from borealis_engine.sql_engine.values import ReplayProgress

@@ -17,6 +17,7 @@ from borealis_engine.backup.store.contents import Contents
 from borealis_engine.client.creation import open_image
 from borealis_engine.client.images import ImageClient, repeat
 from borealis_engine.client.log.log_source import NearestLogSource
+from borealis_engine.contract.progress import Work
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.history import branch_start
 from borealis_engine.core.messages import History
@@ -25,10 +26,12 @@ from borealis_engine.images.piece_reader import each_in_parallel
 from borealis_engine.images.starting_image import InitialImage, LaterImage, StartingImage
 from borealis_engine.proto.backup import BackupImage, name_place
 from borealis_engine.proto.image import Image
+from borealis_engine.service.progress import note_progress, track_work
 from borealis_engine.transport.tasks import expect_within, start_task
 
 log = logging.getLogger(__name__)
 WORK: Final = "the copying of images into the backup"
+COPYING: Final = "copying the page image"
 LOOK_S: Final = 30.0  # seconds between two looks at whether an image is due
 MOST_LOG: Final = 1 << 30  # bytes of log that a restore may have to replay, more or less
 MOST_S: Final = 3600.0  # seconds between two images, if there is a new one
@@ -63,6 +66,7 @@ class ImageCopier:
         self._tidied_at = float("-inf")  # monotonic clock
         self._has_failed = False  # the last copy of blobs has not ended
         self._may_adopt = True  # an unfinished copy, also of another copier, may have left blobs
+        self._due = 0  # bytes that the present image may need to have copied, at most
         self._copied = 0  # bytes of the present image
 
     async def choose(self, history: History) -> StartingImage:
@@ -119,7 +123,8 @@ class ImageCopier:
         holding = start_task(repeat(partial(self._images.list_images, reading=image.name)), "the pin of a copied image")
         self._choice.release()
         try:
-            await self._copy(image)
+            with track_work(Work.BACKUP):
+                await self._copy(image)
         finally:
             holding.cancel()
 
@@ -132,7 +137,11 @@ class ImageCopier:
         young = await self._find_young() if self._may_adopt or not is_large else {}
         self._may_adopt = True
         self._copied = 0
-        copy = ImageCopy(contents, self._name, young, partial(self._copy_blobs, image, is_slow=self._has_failed))
+        self._due = manifest.stored_size if manifest else 0
+        note_progress(COPYING, 0, self._due)
+        copy = ImageCopy(
+            contents, self._name, young, partial(self._copy_blobs, image, is_slow=self._has_failed), self._skip
+        )
         if last is not None:
             await copy.share_with(last, manifest.shards if manifest else ())
         self._has_failed = True
@@ -165,12 +174,16 @@ class ImageCopier:
             data = await self._read_blob(image, blob)
             await self._contents.blobs.put(name_place(blob, self._name), data)
             self._copied += len(data)
+            note_progress(COPYING, self._copied, self._due)
             self._on_blob()
 
         streams = 1
         if not (is_slow or self._contents.store.is_narrow):
             streams = max(1, min(STREAMS, IN_MEMORY // max(sizes.values(), default=1)))
         await each_in_parallel(sizes, copy, streams)
+
+    def _skip(self, size: int) -> None:
+        self._due -= size
 
     async def _read_blob(self, image: StartingImage, blob: str) -> bytes:
         with expect_within(WORK):

@@ -25,8 +25,19 @@ CopyBlobs: TypeAlias = Callable[[Mapping[str, int]], Awaitable[None]]  # gets th
 class ImageCopy:
     """One attempt to copy an image into a `folder` of blobs."""
 
-    def __init__(self, contents: Contents, folder: str, found: Mapping[str, str], copy: CopyBlobs) -> None:
-        """`found` has the folders of blobs that need not be copied again. `copy` writes the others."""
+    def __init__(
+        self,
+        contents: Contents,
+        folder: str,
+        found: Mapping[str, str],
+        copy: CopyBlobs,
+        on_skip: Callable[[int], None] = lambda size: None,
+    ) -> None:
+        """`found` has the folders of blobs that need not be copied again. `copy` writes the others.
+
+        `on_skip` gets the bytes that the backup turns out to have already.
+        """
+        self._on_skip = on_skip
         self._contents = contents
         self._folder = folder
         self._found = dict(found)
@@ -47,6 +58,7 @@ class ImageCopy:
             # After a backtrack, blobs are live that were dead when the index was written
             if index not in lacking and old.name in wanted and not wanted[old.name].live & old.dead:
                 self._shared[old.name] = index
+                self._on_skip(wanted[old.name].size)
         for index in set(last.indexes).difference(self._shared.values()):
             try:
                 folders = await blobs.read_index(index)
@@ -59,6 +71,7 @@ class ImageCopy:
 
     async def copy_blobs(self, sizes: Mapping[str, int]) -> dict[str, str]:
         """Copy those of the blobs that the backup lacks. Return the folders of all."""
+        self._on_skip(sum(size for blob, size in sizes.items() if blob in self._found))
         await self._copy({blob: size for blob, size in sizes.items() if blob not in self._found})
         return {blob: self._found.get(blob, self._folder) for blob in sizes}
 

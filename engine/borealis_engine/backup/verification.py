@@ -28,11 +28,7 @@ from borealis_engine.encryption.ring import KeyRing
 from borealis_engine.images.image_reader import Stretch, read_tree, visit_pages
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.proto.pages import PAGE
-from borealis_engine.service.progress import (
-    Meter,
-    count_progress,
-    track_work,
-)
+from borealis_engine.service.progress import Meter, count_progress, track_work
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import start_task

@@ -6,7 +6,7 @@ The operator ends the loan once the clone's own storage nodes say that they lack
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -19,6 +19,7 @@ from borealis_engine.client.images import ImageClient, gather_lists
 from borealis_engine.client.members import BlobStore, Members
 from borealis_engine.client.page_requests import has_blob, put_blob
 from borealis_engine.client.publication import read_file
+from borealis_engine.contract.progress import Work
 from borealis_engine.contract.volume import LentImage
 from borealis_engine.core.messages import ListImages, Reason
 from borealis_engine.core.placement import places
@@ -26,6 +27,7 @@ from borealis_engine.core.quorum import elects, sixes
 from borealis_engine.proto.manifest import ManifestMalformed, ShardUse, parse_manifest
 from borealis_engine.proto.shards import list_live
 from borealis_engine.service.backoff import Backoff
+from borealis_engine.service.progress import count_progress, track_work
 from borealis_engine.transport.errors import NetError, RequestRefused
 
 log = logging.getLogger(__name__)
@@ -119,11 +121,18 @@ class Borrower:
         with self._noting(LISTING):
             blobs = {} if self._members.config.copy_on_write else await _find_borrowed(self._images)
         self._keep_failures({LOAN, LISTING, *blobs})
+        if blobs:
+            with track_work(Work.RESTORE):
+                await self._copy_all(connections, backup, blobs)
+
+    async def _copy_all(self, connections: Connections, backup: BlobStore | None, blobs: Mapping[str, int]) -> None:
+        add = count_progress("copying the source's pages", sum(blobs.values()))
         for blob in self._with_retries(blobs):
             await self._renew(backup)
             with self._noting(blob):
                 began = time.monotonic()
                 await _copy(connections, self._images, blob, blobs[blob], self._spool)
+                add(blobs[blob])
                 await asyncio.sleep(time.monotonic() - began)  # clients come first
             if blob in self._failures:
                 await asyncio.sleep(AGAIN_S)  # the next blob may be downloaded in vain, too

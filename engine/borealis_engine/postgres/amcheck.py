@@ -17,9 +17,7 @@ import psycopg
 
 from borealis_engine.host.errors import CommandFailed
 from borealis_engine.postgres.sql.session import Session, SqlAddress
-from borealis_engine.service.progress import (
-    count_progress,
-)
+from borealis_engine.service.progress import count_progress
 
 log = logging.getLogger(__name__)
 LONGEST: Final = 500  # characters of a finding

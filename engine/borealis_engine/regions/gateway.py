@@ -23,9 +23,7 @@ from borealis_engine.regions.relay import Relay
 from borealis_engine.regions.server import GatewayServer
 from borealis_engine.regions.trust import GatewayTrust
 from borealis_engine.service.backoff import Backoff
-from borealis_engine.service.progress import (
-    describe_progress,
-)
+from borealis_engine.service.progress import describe_progress
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import describe_faults, start_task, stop_tasks

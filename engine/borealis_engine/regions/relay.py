@@ -31,9 +31,7 @@ from borealis_engine.regions.peers import PeerWatch
 from borealis_engine.regions.relay_leader import RelayLeader
 from borealis_engine.regions.seeding import Seeding
 from borealis_engine.service.backoff import Backoff
-from borealis_engine.service.progress import (
-    track_work,
-)
+from borealis_engine.service.progress import track_work
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import describe_error, keep_trying

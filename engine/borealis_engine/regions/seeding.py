@@ -23,6 +23,7 @@ from borealis_engine.agent.progress import ProgressText
 from borealis_engine.client.blob_stream import BlobStream
 from borealis_engine.client.creation import open_image
 from borealis_engine.client.errors import ImageNotMade, ImageVoid
+from borealis_engine.contract.progress import Work
 from borealis_engine.contract.regions import PeerRegion, Tip
 from borealis_engine.contract.volume import WRITE_QUORUM, Lsn
 from borealis_engine.core.lineage import find_next, find_owner, find_tip
@@ -40,6 +41,7 @@ from borealis_engine.regions.link import PeerLinks
 from borealis_engine.regions.own_volume import OwnVolume
 from borealis_engine.regions.received_image import DISK_FULL, HARMLESS, ReceivedImage
 from borealis_engine.regions.relay_leader import RelayLeader
+from borealis_engine.service.progress import note_progress, track_work
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 
@@ -115,12 +117,14 @@ class Seeding:
         download = self._download
         assert download is not None
         try:
-            await self._copy(peer, download)
+            with track_work(Work.SEEDING):
+                await self._copy(peer, download)
             self._tell("waiting for the log up to the end of the image")
             await leader.await_durable(download.point.end)
             if not find_tip(self._own.history, download.point.end).matches(download.tip):
                 raise ImageWithdrawn(f"the log of region {peer.name} does not lead to the image; a newer one is chosen")
-            await self._publish(download)
+            with track_work(Work.SEEDING, "uploading the page image"):
+                await self._publish(download)
         except Exception as error:
             if download.is_spoiled or isinstance(error, ImageWithdrawn | ImageVoid):
                 await self._drop()
@@ -195,6 +199,7 @@ class Seeding:
                 image = await self._run_job(download, self._take_listing, download, listing)
             while not image.is_complete:
                 await self._run_job(download, image.add_extent, await anext(bodies))
+                note_progress("copying the page image", image.size, download.point.size)
                 done = progress.describe(image.size, download.point.size, time.monotonic())
                 self._tell(f"copying the image of region {peer.name}: {done}")
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -12,6 +13,7 @@ from pathlib import Path
 from borealis_engine.contract.encryption import may_replace
 from borealis_engine.contract.formats import FormatTooNew
 from borealis_engine.contract.names import LOG_PORT, PROTOCOL
+from borealis_engine.contract.progress import Progress
 from borealis_engine.contract.reasons import StatusReason
 from borealis_engine.contract.status import NO_ROOM, Claim, StorageState, StorageStatus
 from borealis_engine.contract.versions import LOG_VERSIONS
@@ -26,6 +28,7 @@ from borealis_engine.storage.metrics import StorageMetrics
 from borealis_engine.storage.offline_repair import OfflineRepair
 from borealis_engine.storage.pages.keeper import PAGE_PACE, PageKeeper, PagePace
 from borealis_engine.storage.pages.survey import PageView
+from borealis_engine.storage.repair_progress import RepairProgress
 from borealis_engine.storage.scrubber import Scrubber
 from borealis_engine.storage.shell import Shell
 from borealis_engine.store.disk import RealDisk
@@ -67,6 +70,7 @@ class StorageNode:
         self._settings = settings
         self._lost = False
         self._watched: object = None  # what `_watch` saw last
+        self._repair_progress = RepairProgress()
         self._began = time.monotonic()
         self._failure: Exception | None = None  # why the disk could not be opened
         self._disk = RealDisk(settings.data)
@@ -225,6 +229,8 @@ class StorageNode:
             claim=self.shell.space.claim,
             scrubbed_at=repair.scrubbed_at if repair else 0.0,
             scrub_progress=repair.scrub_progress if repair else 0.0,
+            progress=self._describe_progress(),
+            clock=math.ceil(time.time() / 60) * 60,
             damaged=len(repair.damaged) if repair else 0,
             repaired=repair.repaired if repair else 0,
             images=self.shell.pages.inventory.describe_images() if self.shell.pages else (),
@@ -243,6 +249,16 @@ class StorageNode:
             reason=StatusReason.DISK_FULL if isinstance(self.shell.failure or self._failure, DiskFull) else "",
             message=node.unfit or "; ".join(filter(None, self._troubles())),
         )
+
+    def _describe_progress(self) -> tuple[Progress, ...]:
+        pages = self._pages
+        repair = self._repair_progress.observe(
+            missing=len(pages.missing) if pages else 0,
+            is_behind=self.state is StorageState.CATCHING_UP,
+            flush=self.node.durable.flush,
+        )
+        scrub = self.repair.describe_round() if isinstance(self.repair, Scrubber) else None
+        return tuple(filter(None, (repair, scrub)))
 
     def _troubles(self) -> tuple[str, ...]:
         """Return the messages about the troubles of a node in service. Some of them may be empty."""

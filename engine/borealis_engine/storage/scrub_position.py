@@ -9,9 +9,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 from borealis_engine.contract.progress import Work
-from borealis_engine.service.progress import (
-    Meter,
-)
+from borealis_engine.service.progress import Meter
 from borealis_engine.storage.damage import StoredBlob, Subject
 from borealis_engine.store.disk import Disk
 from borealis_engine.store.errors import DiskCorrupt, DiskFull, Exhausted, disk_errors

@@ -10,9 +10,7 @@ import pytest
 from borealis_engine.backup import verification
 from borealis_engine.backup.verification import Verification, Verifier
 from borealis_engine.contract.backup import BackupPlace
-from borealis_engine.service.progress import (
-    count_progress,
-)
+from borealis_engine.service.progress import count_progress
 
 MIDNIGHT, HOUR = 1_799_971_200.0, 3600.0
 

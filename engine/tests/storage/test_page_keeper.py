@@ -17,7 +17,10 @@ from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.status import StorageState
 from borealis_engine.contract.volume import Lsn, Member, MemberId
 from borealis_engine.core.retention import Retention
+from borealis_engine.storage import scrub_position
+from borealis_engine.storage.catchup_throttle import RATE
 from borealis_engine.storage.pages import keeper
+from borealis_engine.storage.pages.fetch import URGENCY
 from borealis_engine.storage.pages.keeper import PagePace
 from borealis_engine.store.blobs import file_of
 from borealis_engine.store.errors import DiskFailed
@@ -266,3 +269,40 @@ async def test_a_node_at_rest_asks_no_member_until_the_leader_names_an_image_tha
         inventory.blobs.forget(image.name)
         driver.retain(Retention(revision=nodes.config.revision, images=(image.name,)))
         await eventually(lambda: image.name in inventory.blobs.images, node.status)
+
+
+async def test_a_repair_gets_faster_with_fewer_copies_and_shows_its_progress(
+    nodes: StorageNodes, client: ImageClient, tmp_path: Path
+) -> None:
+    image = fake_image(tmp_path, *[10_000] * 16)
+    await client.publish(image.manifest, image.fresh)
+    lost = min(wanted(nodes, 0, [image]) - {image.name})
+    holders = [number for number in range(1, 6) if lost in files(nodes, number)]
+    await nodes.kill(0, *holders)
+    file(nodes, 0, lost).unlink()
+    async with inside(nodes, 0, RARELY, page_pace=HASTY) as node:
+        fetch = node.shell.pages.fetch
+        await eventually(lambda: fetch.rate == RATE * URGENCY**2 and node.status().pages_missing, node.status)
+        repair = node.status().progress[0]
+        assert (repair.work, repair.ratio, repair.advancing) == ("repair", 0.0, False)
+        await nodes.start(*holders, format_disk=False)
+        await eventually(lambda: fetch.rate == RATE and not node.status().progress, node.status, seconds=60)
+
+
+async def test_a_scrub_continues_after_a_restart_beside_damage_that_no_node_repairs(
+    nodes: StorageNodes, client: ImageClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scrub_position, "SAVE_S", 0.0)
+    image = fake_image(tmp_path, *[100_000] * 80)
+    await client.publish(image.manifest, image.fresh)
+    await nodes.kill(*range(6))
+    first, second, *_ = sorted(files(nodes, 0) - {image.name})
+    rot(file(nodes, 0, first), 1000)
+    async with inside(nodes, 0, replace(RARELY, rate=200_000)) as node:
+        await eventually(lambda: node.status().scrub_progress > 0.2, node.status)
+        scrub = node.status().progress[-1]
+        assert (scrub.work, scrub.advancing, scrub.remaining_s > 0) == ("scrub", True, True)
+    rot(file(nodes, 0, second), 1000)  # only a round that began again would find it
+    async with inside(nodes, 0, RARELY) as node:
+        await eventually(lambda: node.status().scrubbed_at, node.status)
+        assert [each.name for each in node.repair.damaged] == [first]

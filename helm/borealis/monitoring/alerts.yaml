@@ -18,6 +18,8 @@ groups:
       - alert: BorealisCreationStuck
         expr: >-
           borealis_operator_cluster_phase{phase="creating"} == 1
+          unless on (dbcluster_namespace, dbcluster) (borealis_operator_cluster_work_advancing{work="restore"} == 1
+          and resets(borealis_operator_cluster_work_elapsed_seconds[1d]) < 3)
           unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Seeding|Rebuilding"}
         for: 15m
         labels: {severity: warning}
@@ -26,7 +28,10 @@ groups:
           description: The cluster has been creating for 15 minutes.
           runbook_url: RUNBOOKS/BorealisCreationStuck.md
       - alert: BorealisStopOrStartStuck
-        expr: borealis_operator_cluster_phase{phase=~"stopping|starting|pausing|resuming"} == 1
+        expr: >-
+          borealis_operator_cluster_phase{phase=~"starting|resuming"} == 1
+          or borealis_operator_cluster_phase{phase=~"stopping|pausing"} == 1
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_work_advancing{work="backup"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -43,6 +48,8 @@ groups:
       - alert: BorealisReadersMissing
         expr: >-
           borealis_operator_cluster_readers_ready < borealis_operator_cluster_readers_wanted
+          unless on (dbcluster_namespace, dbcluster) (borealis_operator_cluster_work_advancing{work="restore"} == 1
+          and on (dbcluster_namespace, dbcluster) borealis_operator_cluster_epoch == 0)
           unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Seeding|Rebuilding"}
         for: 15m
         labels: {severity: warning}
@@ -270,11 +277,13 @@ groups:
           description: It responds much more slowly than the others, and has not been replaced. Condition StorageHealthy names the node and the reason.
           runbook_url: RUNBOOKS/BorealisMemberSlow.md
       - alert: BorealisReplacementStuck
-        expr: borealis_operator_cluster_storage_replacing == 1
+        expr: >-
+          borealis_operator_cluster_storage_replacing == 1
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_work_advancing{work="repair"} == 1
         for: 2h
         labels: {severity: warning}
         annotations:
-          summary: "A storage node of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has been joining for two hours"
+          summary: "A storage node of {{ $labels.dbcluster_namespace }}/{{ $labels.dbcluster }} has not advanced in joining for two hours"
           description: The volume is available. No other storage node can be replaced until the new one has caught up.
           runbook_url: RUNBOOKS/BorealisReplacementStuck.md
       - alert: BorealisDamagedLog
@@ -326,6 +335,7 @@ groups:
       - alert: BorealisGlobalRebuildStuck
         expr: >-
           min by (dbcluster_namespace, dbcluster) (borealis_operator_cluster_condition{condition="GlobalReplication",reason=~"Diverged|Outdated|Rebuilding"}) == 0
+          unless on (dbcluster_namespace, dbcluster) borealis_operator_cluster_work_advancing{work=~"seeding|snapshot"} == 1
         for: 30m
         labels: {severity: warning}
         annotations:

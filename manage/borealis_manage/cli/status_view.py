@@ -195,6 +195,7 @@ def _list_facts(overview: Overview, canvas: Canvas) -> Iterator[tuple[str, Text]
         return canvas.text(main) + canvas.text(f" ({rest})" if main and rest else rest, "dim")
 
     yield from ((label, fact(*parts)) for label, *parts in _list_operations(overview))
+    yield from ((label, fact(*parts)) for label, *parts in _list_progress(overview))
     if overview.status == Phase.STOPPED:
         yield "Stopped", fact("its disks stay", output.respell(f"`borealis start {overview.name}` starts it"))
     elif overview.writer or overview.status not in (Phase.STOPPING, Phase.DELETING):  # otherwise no commit needs one
@@ -251,6 +252,21 @@ def _list_operations(overview: Overview) -> Iterator[tuple[str, ...]]:
         yield "Operation", operation.kind, step, operation.since and f"since {operation.since}"
     for each in operation.waiting:
         yield "Refused" if each.reason == WaitReason.REFUSED else "Waiting", each.kind, output.respell(each.message)
+
+
+def _list_progress(overview: Overview) -> Iterator[tuple[str, ...]]:
+    """Yield the label, the step and the details of each kind of long work."""
+    for each in overview.progress:
+        percent = "" if each.percent is None else f"{each.percent}%"
+        outlook = _render_remaining(each.remaining_seconds) if each.advancing else "no recent progress"
+        yield "Progress", f"{each.work}: {each.step}", each.pod.removeprefix(f"{overview.name}-"), percent, outlook
+
+
+def _render_remaining(seconds: int | None) -> str:
+    if seconds is None:
+        return ""
+    hours, minutes = divmod(max(1, round(seconds / 60)), 60)
+    return f"about {hours} h {minutes} min left" if hours else f"about {minutes} min left"
 
 
 def _describe_backtrack(overview: Overview) -> tuple[str, str]:

@@ -283,3 +283,11 @@ def test_a_status_that_has_outlived_its_operator_is_not_believed(make_shop):
     assert "✗ storage-0 not-ready" in words(shop)
     assert "5 of 6 copies" in words(shop)
     assert "borealis logs shop operator -n prod" in words(shop)
+
+
+def test_long_work_is_shown_with_its_estimate(shop):
+    repair = {"work": "repair", "pod": "shop-storage-3", "step": "fetching pages", "percent": 40}
+    shop.status["progress"] = [{**repair, "remainingSeconds": 7500, "advancing": True}]
+    assert "Progress repair: fetching pages (storage-3, 40%, about 2 h 5 min left)" in words(shop)
+    shop.status["progress"] = [repair]
+    assert "(storage-3, 40%, no recent progress)" in words(shop)

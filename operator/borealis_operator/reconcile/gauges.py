@@ -9,6 +9,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Final
 
 from borealis_engine.contract.dbcluster.phases import PAUSE_PHASES, STOP_PHASES, Phase
+from borealis_engine.contract.progress import Progress
 from borealis_engine.contract.volume import MEMBERS
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -46,6 +47,12 @@ GAUGES: Final[Mapping[str, str]] = {
     "certificate_expiry_timestamp_seconds": "Time at which the first of the cluster's certificates expires.",
     "last_pass_timestamp_seconds": "Time at which the last complete reconciliation finished.",
 }
+WORK_GAUGES: Final[Mapping[str, tuple[str, str]]] = {  # the field of `Progress`, and its meaning
+    "work_advancing": ("advancing", "1 if long work has made progress in the last ten minutes, else 0."),
+    "work_progress_ratio": ("ratio", "Completed share of the current step of long work."),
+    "work_remaining_seconds": ("remaining_s", "Estimated time until the current step of long work ends."),
+    "work_elapsed_seconds": ("elapsed_s", "Duration of the current attempt at long work."),
+}
 # A stopped cluster has no other gauges, so no alert takes its missing pods for a fault
 WHILE_STOPPED: Final = (
     "epoch",
@@ -64,6 +71,7 @@ class _Seen:
     phase: str = ""
     conditions: dict[str, tuple[str, bool]] = field(default_factory=dict)  # type to (reason, whether it holds)
     numbers: Numbers = field(default_factory=dict)  # by name of the gauge; a missing one has no series
+    work: tuple[Progress, ...] = ()
     failovers: int = 0  # changes of writer that this operator saw; never falls
     members: frozenset[str] = frozenset()  # identities of the six
     replaced: int = 0  # members whose place a new one took; never falls
@@ -132,6 +140,8 @@ class ClusterGauges(Collector):
                 "certificate_expiry_timestamp_seconds": expiry,
                 "last_pass_timestamp_seconds": now,
             }
+            del numbers["work"]
+            seen.work = measures.work
             seen.note(numbers)
 
     def forget(self, key: ClusterKey) -> None:
@@ -141,6 +151,7 @@ class ClusterGauges(Collector):
     def collect(self) -> Iterator[Metric]:
         """Return all series, and the names of the families that have none yet."""
         yield from self._states()
+        yield from self._describe_work()
         counted: dict[str, tuple[str, Callable[[_Seen], int]]] = {
             "failovers": ("Failovers and switchovers that this operator has observed.", lambda seen: seen.failovers),
             "storage_replacements": ("Storage nodes that were replaced.", lambda seen: seen.replaced),
@@ -155,6 +166,15 @@ class ClusterGauges(Collector):
             for key, seen in self._seen.items():
                 if seen.shows(name):
                     family.add_metric(_of(key), seen.numbers[name])
+            yield family
+
+    def _describe_work(self) -> Iterator[Metric]:
+        for name, (attribute, text) in WORK_GAUGES.items():
+            family = GaugeMetricFamily(PREFIX + name, text, labels=[*LABELS, "work"])
+            for key, seen in self._seen.items():
+                for progress in seen.work:
+                    if (value := getattr(progress, attribute)) is not None:
+                        family.add_metric([*_of(key), progress.work], float(value))
             yield family
 
     def _states(self) -> Iterator[Metric]:

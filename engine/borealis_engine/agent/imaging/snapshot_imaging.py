@@ -18,9 +18,7 @@ from borealis_engine.contract.status import SNAPSHOT_IMAGING
 from borealis_engine.contract.volume import Pin, format_lsn
 from borealis_engine.service.backoff import Backoff
 from borealis_engine.service.grid import sleep_on_grid
-from borealis_engine.service.progress import (
-    track_work,
-)
+from borealis_engine.service.progress import track_work
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 from borealis_engine.transport.tasks import describe_error, start_task, stop_tasks

@@ -26,12 +26,14 @@ from borealis_engine.client.errors import ImageNotMade, OtherMajor, RestoreFaile
 from borealis_engine.client.images import ImageClient
 from borealis_engine.client.members import Members
 from borealis_engine.contract.encryption import WrappedRing
+from borealis_engine.contract.progress import Work
 from borealis_engine.contract.reasons import NOT_RESTORED
 from borealis_engine.contract.volume import Epoch, Lsn
 from borealis_engine.core.placement import largest_blob
 from borealis_engine.images.initial_image import encrypt_image
 from borealis_engine.proto.image import Image, ImageDescription, assemble_image
 from borealis_engine.proto.manifest import parse_manifest
+from borealis_engine.service.progress import track_work
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
 
@@ -62,10 +64,13 @@ async def make_first_image(
         return await asyncio.to_thread(lambda: encrypt_image(engine.create(setup, parameters), members.keys))
     began = time.monotonic()
     try:
-        async with aclosing(open_origin(members, zone)) as origin, aclosing(images.open_stream()) as stream:
-            await _unlock(origin, members)
-            async with restore_point(origin, engine, setup, keys=members.keys, stream=stream, tell=tell) as restored:
-                made = await _publish(origin, restored, members, images, tell)
+        with track_work(Work.RESTORE):
+            async with aclosing(open_origin(members, zone)) as origin, aclosing(images.open_stream()) as stream:
+                await _unlock(origin, members)
+                async with restore_point(
+                    origin, engine, setup, keys=members.keys, stream=stream, tell=tell
+                ) as restored:
+                    made = await _publish(origin, restored, members, images, tell)
     except OtherMajor:
         raise
     except FAILURES as error:

@@ -10,7 +10,7 @@ import logging
 import shutil
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import aclosing, asynccontextmanager, nullcontext
+from contextlib import aclosing, asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
@@ -41,6 +41,7 @@ from borealis_engine.images.starting_image import LaterImage, StartingImage
 from borealis_engine.images.write_notes import WriteNotes
 from borealis_engine.proto.engine_tag import describe_engine
 from borealis_engine.proto.manifest import ImagePoint, ManifestMalformed
+from borealis_engine.service.progress import note_activity, note_progress
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import MIB, InstanceSetup, Purpose, ServerConfiguration
 from borealis_engine.sql_engine.values import Wait
@@ -52,6 +53,8 @@ SOURCE_S: Final = 600.0  # seconds for which the source may be away
 BRIEF_S: Final = 5.0  # seconds for which only the pages that replay needs are fetched from a distant origin
 LOOK_S: Final = 0.02
 STEP: Final = 16 * MIB  # bytes between two messages of progress: each message wakes the operator
+ACTIVITY_S: Final = 5.0  # seconds between two looks at whether the server or a capture is at work
+FEW_READS: Final = 1000  # that an idle server may take minutes for
 # Why a restoration may fail
 FAILURES: Final = (InstanceError, VolumeError, ManifestMalformed, EncryptionError, OSError)
 # Worth a second attempt: something may have killed the server, also in a statement, or a program that runs before it
@@ -88,6 +91,7 @@ class Restored:
 
         `on_full` and `timeout_s` are those of `BlobStream.send`.
         """
+        note_progress("making and uploading the page image")
         timeline = epoch or Epoch(1)  # an image of no epoch lies in no history
         relocate = partial(self.engine.relocate, system_identifier=system_identifier, log=self.log, lowest=self.lowest)
         moved = await asyncio.to_thread(relocate, self.data, start, timeline)
@@ -192,6 +196,7 @@ async def recover_point(
             configuration=ServerConfiguration(purpose=Purpose.RECOVERY, leniency=leniency, floor=floor),
             on_progress=partial(_tell_reading, tell),
         )
+        watching = start_task(_watch_activity(replica, scratch / "spool"), "the watch over a restore")
         try:
             for folder in (beside.run, scratch):
                 make_private(folder, setup.account)
@@ -211,11 +216,26 @@ async def recover_point(
             )
             return
         finally:
+            watching.cancel()
             await replica.stop()
             await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
 
 
+async def _watch_activity(replica: Replica, spool: Path) -> None:
+    """Note as progress that the server reads pages or a capture writes blobs. One table may take hours."""
+    before = (0, 0)
+    while True:
+        await asyncio.sleep(ACTIVITY_S)
+        with suppress(FileNotFoundError):  # the directory is not laid out yet
+            reads = replica.cache.usage.reads if replica.cache else 0
+            seen = (reads // FEW_READS, (await asyncio.to_thread(spool.stat)).st_mtime_ns)
+            if seen != before:
+                note_activity()
+            before = seen
+
+
 def _tell_reading(tell: Tell, done: int, size: int) -> None:
+    note_progress("reading the page image", done, size)
     tell(f"reading the source: {done // STEP * STEP // MIB} of {size // MIB} MiB")
 
 
@@ -256,6 +276,7 @@ async def _locate(at: datetime, image: StartingImage, source: LogUntil, log_form
         async with asyncio.timeout(SOURCE_S) as patience, aclosing(records.pieces(image.end)) as pieces:
             async for piece in pieces:
                 scanner.receive_data(piece.data)
+                note_progress("searching the transaction log", piece.end - image.end, source.end - image.end)
                 if scanner.found or (records.scanned >= source.end and piece.end >= records.whole):
                     break
                 if piece.data:
@@ -352,6 +373,8 @@ async def _replay(replica: Replica, end: Lsn, tell: Tell) -> Lsn:
                     f" {format_lsn(records.whole)}, and the disk has {DiskSpace.of(replica.data).free >> 20} MiB left"
                     + ("; replay may wait for pages of the source" if replica.faults and replica.faults.left else "")
                 )
+            start = replica.image.log_start
+            note_progress("replaying the transaction log", max(0, reached - start), end - start)
             left = ((end - reached) // STEP + 1) * STEP
             tell(f"replaying the log: less than {left // MIB} MiB are left")
             await asyncio.sleep(LOOK_S)

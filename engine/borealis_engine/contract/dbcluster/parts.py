@@ -88,6 +88,18 @@ class SecretReference:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ProgressEntry:
+    """One kind of long work. The numbers are those of its present step."""
+
+    work: str = ""
+    pod: str = ""
+    step: str = ""
+    percent: int | None = None
+    remaining_seconds: int | None = None
+    advancing: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class SlotEntry:
     """One of the writer's replication slots."""
 

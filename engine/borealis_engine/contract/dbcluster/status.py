@@ -24,6 +24,7 @@ class DBClusterStatus:
     conditions: tuple[StatusCondition, ...] = ()
     operation: parts.OperationState | None = None  # None if nothing runs or waits, and before release 0.3.0
     pending_maintenance: tuple[parts.MaintenanceEntry, ...] | None = None  # None if the operator does not report it
+    progress: tuple[parts.ProgressEntry, ...] = ()
     expiration_time: str = ""
 
     engine_version: str = ""  # empty until the cluster has a database

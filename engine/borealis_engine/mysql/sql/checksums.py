@@ -14,9 +14,7 @@ from borealis_engine.host.errors import CommandFailed, ServerDied
 from borealis_engine.mysql.sql.blockers import find_blockers
 from borealis_engine.mysql.sql.definitions import KINDS, checksum_definitions
 from borealis_engine.mysql.sql.session import MysqlRefusal, Session, Sessions
-from borealis_engine.service.progress import (
-    note_progress,
-)
+from borealis_engine.service.progress import note_progress
 from borealis_engine.transport.tasks import stop_tasks
 
 SNAPSHOT: Final = "start transaction with consistent snapshot, read only"

@@ -55,6 +55,7 @@ def assemble(seen: Observation) -> Overview:
         status=phase,
         health=_judge(phase, findings),
         operation=status.operation,
+        progress=status.progress,
         engine=ENGINES[engine].title if engine in ENGINES else engine,
         engine_version=status.engine_version or spec.get("engineVersion") or "",
         endpoint=_add_port(seen, status.endpoint),

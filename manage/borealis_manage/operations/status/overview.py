@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any, Final
 
-from borealis_engine.contract.dbcluster.parts import OperationState
+from borealis_engine.contract.dbcluster.parts import OperationState, ProgressEntry
 
 STOPPED: Final = "stopped"  # the state of an instance or storage node that is not meant to run
 
@@ -143,6 +143,7 @@ class Overview:
     status: str  # as in the DBCluster's status; `new` until an operator has written one
     health: Health
     operation: OperationState | None  # None if nothing runs or waits
+    progress: tuple[ProgressEntry, ...] = ()
     engine: str
     engine_version: str
     endpoint: str  # host and port

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from borealis_engine.contract.progress import Progress
 from borealis_engine.contract.status import Role
 
 from borealis_operator.api.autoscaling import MAX_READERS
@@ -9,6 +10,7 @@ from borealis_operator.api.names import INSTANCE
 from borealis_operator.plan.assessment import Assessment
 from borealis_operator.plan.instances.cache import list_caches
 from borealis_operator.plan.instances.instance_set import count_added
+from borealis_operator.plan.progress import find_slowest
 from borealis_operator.plan.storage.disks import read_disks
 
 
@@ -30,6 +32,7 @@ class Measures:
     cache_hit_ratio: float | None  # the lowest of those that evict pages; 1 if none does
     cache_wait_ratio: float | None  # the highest
     spilled_bytes: int | None  # one copy, of all pods
+    work: tuple[Progress, ...] = ()  # one of each kind, for the gauges `work_*`
 
 
 def measure_cluster(a: Assessment) -> Measures:
@@ -53,6 +56,7 @@ def measure_cluster(a: Assessment) -> Measures:
         storage_claimed_bytes=sum(disk.claim.bytes for disk in disks),
         log_kept_bytes=pages.log,
         pages_bytes=pages.copy,
+        work=tuple(progress for _, progress in find_slowest(a.facts).values()),
         blobs_missing=pages.missing,
         image_timestamp_seconds=pages.newest.made_at if pages.newest else None,
         backup_lag_seconds=max(a.facts.now - backup.latest, 0.0) if backup and backup.latest else None,

@@ -55,6 +55,7 @@ from borealis_operator.plan.lifecycle.deletion import clone_conditions, deletion
 from borealis_operator.plan.lifecycle.report import render_operation
 from borealis_operator.plan.lifecycle.stop import STOP, delay_conditions
 from borealis_operator.plan.major_upgrade.progress import VERSION_CURRENT, render_upgrades, version_conditions
+from borealis_operator.plan.progress import PROGRESS, render_progress
 from borealis_operator.plan.regions.report import (
     REPLICATION,
     ROLE,
@@ -171,6 +172,7 @@ def render_status(a: Assessment, *, trouble: OperatorError | None, activity: Act
         "volume": render_volume_status(facts, a.storage.pages),
         "backup": render_backup_status(facts, a.instances.backup),
         **render_restorable_times(a.instances.backup),
+        PROGRESS: render_progress(facts),
         "encryption": render_encryption_status(facts),
         "source": render_source_status(facts),
         "clones": [clone.name for clone in facts.own_clones] or None,
@@ -297,6 +299,7 @@ def status_patch(
     moving += [key for key in RECENT_FIELDS if key not in before]
     moving += [key for key in (UPGRADE, CHECK) if _lacks_only(before.get(key), after.get(key), INPUTS)]
     moving += [SLOTS] if SLOTS not in before or _list_states(before) == _list_states(after) else []
+    moving += [PROGRESS] if after.get(PROGRESS) else []
     changed = {k: v for k, v in after.items() if before.get(k) != v}
     settled = changed.keys() - {*moving, "lsnTime"}
     stale = changed.keys() & set(moving) and now - timestamp(before.get("lsnTime")) >= MOVING_EVERY_S

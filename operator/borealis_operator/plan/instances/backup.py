@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from borealis_engine.contract.backup import allow_for_verification
+from borealis_engine.contract.progress import Work
 from borealis_engine.contract.schedule import last_due
 from borealis_engine.contract.status import BackupStatus
 
@@ -16,6 +17,7 @@ from borealis_operator.api.backup import Backup, read_backup
 from borealis_operator.api.fields import section, timestamp
 from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts
+from borealis_operator.plan.progress import is_advancing
 from borealis_operator.plan.storage.pages import KeptPages
 from borealis_operator.plan.storage.pages_report import describe_maker
 from borealis_operator.render.objects import rfc3339
@@ -117,6 +119,8 @@ def verification_conditions(facts: Facts, reached: BackupStatus | None) -> Itera
 
 def _is_overdue(facts: Facts, reached: BackupStatus, schedule: str) -> bool:
     """Return whether a verification has been due for longer than it may take. The first is due with the backup."""
+    if is_advancing(facts, Work.VERIFICATION):
+        return False
     begun = facts.now - allow_for_verification(reached.size)
     if reached.verified_at:
         return last_due(schedule, begun) > reached.verified_at

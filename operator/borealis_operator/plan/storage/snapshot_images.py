@@ -7,6 +7,7 @@ Invariant: a Snapshot has its pin until every storage node has the image with it
 """
 
 from collections.abc import Iterator
+from typing import Final
 
 from borealis_engine.contract.names import IMAGE_POINT
 from borealis_engine.contract.status import SNAPSHOT_IMAGING, StorageStatus
@@ -22,6 +23,9 @@ from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.storage.level import choose_level
 from borealis_operator.plan.storage.pins import backup_pin_name, pin_name
 
+# Characters. A loan takes more of them than a pin, and Linux starts no process with a variable of 128 KiB
+LARGEST_CONFIG: Final = 96 << 10
+
 
 def choose_snapshot_due(facts: Facts, config: VolumeConfig) -> Pin | None:
     """Return the request for the materializer; None if no image is due. It outlasts pods that fall silent."""
@@ -30,7 +34,7 @@ def choose_snapshot_due(facts: Facts, config: VolumeConfig) -> Pin | None:
     waiting = _list_waiting(facts, config)
     if config.snapshot_due in waiting:
         return config.snapshot_due
-    if not all(pod.answers for pod in facts.storage_pods):
+    if not all(pod.answers for pod in facts.storage_pods) or len(config.to_json()) > LARGEST_CONFIG:
         return None
     oldest = min(waiting, key=lambda pin: pin.lsn, default=None)
     return oldest if oldest and (_retains_log(facts, oldest) or _awaits_upgrade(facts)) else None

@@ -7,6 +7,7 @@ import pytest
 from borealis_engine.contract.status import SNAPSHOT_IMAGING, BacktrackStage
 from borealis_engine.contract.versions import Level
 from borealis_engine.contract.volume import LentImage
+from borealis_operator.plan.storage import snapshot_images
 
 from ..reconcile.test_adoption import elect, restore, start_disks
 from ..stage import KEY, Stage, change, report_storage, volume_of
@@ -86,6 +87,12 @@ async def test_an_image_that_all_nodes_have_lost_is_requested_again(taken: Stage
     report_storage(taken, loans_missing=(IMAGE,))
     await taken.settle()
     assert (is_pinned(taken), volume_of(taken).loans, volume_of(taken).snapshot_due.lsn) == (True, (), LSN)
+
+
+async def test_no_loan_enlarges_a_configuration_that_is_near_its_limit(taken: Stage, monkeypatch) -> None:
+    monkeypatch.setattr(snapshot_images, "LARGEST_CONFIG", 500)
+    await pass_it(taken)
+    assert (is_pinned(taken), volume_of(taken).loans) == (True, ())
 
 
 async def test_the_backup_gets_it_first(taken: Stage) -> None:

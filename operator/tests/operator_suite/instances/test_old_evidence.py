@@ -4,8 +4,11 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from borealis_engine.contract.progress import Progress, Work
 from borealis_engine.contract.status import IMAGING, BackupStatus
+from borealis_operator.reconcile import metrics
 
+from ..schemas import admit, manifest
 from ..stage import Stage, told
 
 NOON = 1_800_014_400.0  # 2027-01-15T12:00:00Z
@@ -83,3 +86,23 @@ async def test_a_materializer_that_repeats_an_error_is_named_across_its_restarts
     assert f"on {name} the making of images fails: no free slot" in condition["message"]
     await report(saving, "materializer", ready=True)
     assert told(saving)["LogTrimmed"]["status"] == "True"
+
+
+async def test_a_verification_that_advances_is_shown_and_is_not_overdue(saving: Stage) -> None:
+    def read_gauges() -> dict[str, float]:
+        samples = (each for family in metrics.CLUSTERS.collect() for each in family.samples)
+        return {each.name.partition("_work_")[2]: each.value for each in samples if "work" in each.labels}
+
+    running = Progress(
+        work=Work.VERIFICATION, step="checking", ratio=0.25, remaining_s=90, elapsed_s=30, advancing=True
+    )
+    pod = await report(saving, "materializer", progress=(running,))
+    assert await reason_after(saving, 9 * HOUR, "BackupVerified", latest=NOON, verified_at=NOON) == "Verified"
+    [entry] = saving.status["progress"]
+    assert list(entry.values()) == ["verification", pod, "checking", 25, 90, True]
+    assert admit({**manifest({}), "status": {"progress": [entry]}}) == []
+    assert read_gauges() == {"advancing": 1, "progress_ratio": 0.25, "remaining_seconds": 90, "elapsed_seconds": 30}
+    await report(saving, "materializer", progress=(replace(running, advancing=False),))
+    assert told(saving)["BackupVerified"]["reason"] == "VerificationOverdue"
+    await report(saving, "materializer", progress=())
+    assert (saving.status.get("progress"), read_gauges()) == (None, {})

@@ -1,0 +1,29 @@
+"""How far a storage node has come in fetching the log and the blobs that it lacks."""
+
+from borealis_engine.contract.progress import Progress, Work
+from borealis_engine.contract.volume import Lsn
+from borealis_engine.service.progress import Meter
+
+
+class RepairProgress:
+    """One repair after the other. Each ends when the node lacks nothing."""
+
+    def __init__(self) -> None:
+        self._meter: Meter | None = None
+        self._fetched = 0  # blobs of this repair
+        self._missing = 0  # at the last observation
+
+    def observe(self, *, missing: int, is_behind: bool, flush: Lsn) -> Progress | None:
+        """Return the progress, given the number of missing blobs and the end of the log; None without a repair."""
+        self._fetched += max(0, self._missing - missing)
+        self._missing = missing
+        if not missing and not is_behind:
+            self._meter = None
+            self._fetched = 0
+            return None
+        self._meter = self._meter or Meter(Work.REPAIR)
+        if missing:
+            self._meter.note_progress("fetching pages", self._fetched, self._fetched + missing)
+        else:
+            self._meter.note_progress("fetching the transaction log", flush)
+        return self._meter.describe()
