@@ -34,7 +34,8 @@ from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 
 ROWS = 131_000  # of each table; one in each page
-CREATE = "create table {} (id int primary key, counter int, filler char(420)) with (fillfactor = 10)"
+CREATE = "create table {0} (id int primary key, counter int, filler char(420)) with (fillfactor = 10)"
+TWIN = CREATE + "; insert into {0} values (1); analyze {0} (id)"  # a major upgrade samples tables without statistics
 FILL = f"insert into model select id, 0, md5(id::text) from generate_series(1, {ROWS}) id"
 PATHS = r"""
     select pg_relation_filepath(oid), pg_relation_filepath(regexp_replace(relname, 'twin_\d+', 'model')::regclass)
@@ -47,10 +48,10 @@ AT_ONCE = 64  # tables that one transaction creates
 async def create_twins(writer: Agent, maker: Agent, spec: DatabaseSpec, count: int) -> Mapping[str, str]:
     """Create the tables twin_0, twin_1 and so on. Return the model of each of their files, by path.
 
-    Both agents are killed, since they have the empty tables.
+    Both agents are killed, since they have the tables as they were.
     """
     await ask(writer, spec, CREATE.format("model"), FILL, "vacuum (freeze, analyze) model")
-    for batch in in_batches((CREATE.format(f"twin_{number}") for number in range(count)), AT_ONCE):
+    for batch in in_batches((TWIN.format(f"twin_{number}") for number in range(count)), AT_ONCE):
         await ask(writer, spec, ";".join(batch))
     models = {str(path): str(model) for path, model in await ask(writer, spec, PATHS)}
     await stop_after_image(writer, maker, spec)

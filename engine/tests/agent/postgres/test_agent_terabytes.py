@@ -3,17 +3,21 @@
 import asyncio
 import os
 import random
+import signal
 from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import pytest
+from borealis_engine.contract import names
 from borealis_engine.contract.status import BacktrackStage, Role
+from borealis_engine.contract.upgrade import CutoverRequest, UpgraderStage, UpgraderTask
 from borealis_engine.contract.volume import Pin
 from borealis_engine.images.lazy.missing_pages import FOLDER
 from borealis_engine.sql_engine.setup import MIB
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask, read_lsn
 from borealis_engine.testing.clones import CloneNodes, cloning, revise
+from borealis_engine.testing.programs import find_programs
 
 from tests.terabytes import ROWS, create_twins
 
@@ -26,6 +30,8 @@ TERABYTES = int(os.environ.get("TERABYTES", "1"))
 TWINS = 1024 * TERABYTES
 DISK = max(512, 128 * TERABYTES) * MIB
 SCANNED = 1 + DISK // (1024 * MIB)  # tables that together exceed the disk
+LATEST = 18
+UPGRADE_S = 300 + 60 * TERABYTES  # pg_upgrade recreates each table
 CHANCE = random.Random(0)
 CHANGED = {twin: CHANCE.sample(range(1, ROWS), 10) for twin in CHANCE.sample(range(TWINS), 50)}
 UPDATES = [f"update twin_{twin} set counter = counter + 1 where id = any(array{ids})" for twin, ids in CHANGED.items()]
@@ -36,13 +42,15 @@ SCAN = RIGHT_ROWS.format(" union all ".join(f"select * from twin_{twin}" for twi
 
 
 @pytest.mark.usefixtures("hurried")
-async def test_updates_a_scan_a_failover_a_backtrack_and_a_clone_have_the_right_rows(folder):
+async def test_updates_a_scan_a_failover_a_clone_a_backtrack_and_an_upgrade_have_the_right_rows(folder, binaries):
     nodes = StorageNodes(folder, lease_s=20.0)
     nodes.config = replace(nodes.config, replay_target=1.0)
     writer, reader = (Agent(nodes, folder, number) for number in range(2))
     maker = Agent(nodes, folder, 2, program="materializer")
+    upgrader = Agent(nodes, folder, 3, program="upgrader")
+    later = {names.ENV_PG_BIN: str(find_programs(f"postgresql-{LATEST}"))}
     async with nodes, AsyncExitStack() as stack:
-        for agent in (writer, reader, maker):
+        for agent in (writer, reader, maker, upgrader):
             stack.enter_context(mount_small_disk(folder / f"data-{agent.number}", DISK))
             stack.push_async_callback(agent.kill)
         await asyncio.gather(writer.start(), maker.start())
@@ -79,3 +87,32 @@ async def test_updates_a_scan_a_failover_a_backtrack_and_a_clone_have_the_right_
 
         assert (await reader.backtrack("back", point)).stage is BacktrackStage.DONE
         await shows(reader, BY_KEY, [(500, 500)])
+
+        if binaries.major < LATEST:
+            await maker.kill()
+            await upgrade(upgrader, reader, binaries, later)
+            await writer.start(later)
+            await writer.ready(Role.READER)
+            await writer.take_over()
+            await writer.ready(Role.WRITER)
+            assert await ask(writer, SPEC, "select current_setting('server_version_num')::int / 10000") == [(LATEST,)]
+            assert await ask(writer, SPEC, *UPDATES, BY_KEY) == [(500, 1000)]
+
+
+async def upgrade(upgrader, writer, binaries, later):
+    async def reach(stage):
+        ends = (stage, UpgraderStage.FAILED)
+        status = await upgrader.until(lambda status: status.upgrader and status.upgrader.stage in ends, UPGRADE_S)
+        assert status.upgrader.stage is stage, status.upgrader.obstacles
+        return status.upgrader
+
+    task = UpgraderTask(name="upgrade", source=str(binaries.major), master_username=SPEC.master_username)
+    await upgrader.start(
+        {**later, names.ENV_OLD_PG_BIN: str(binaries.directory), names.ENV_UPGRADER_TASK: task.to_json()}
+    )
+    rehearsed = await reach(UpgraderStage.READY)
+    request = CutoverRequest(attempt=rehearsed.attempt, epoch=(await writer.status()).epoch)
+    writer.process.send_signal(signal.SIGTERM)
+    await writer.ended()
+    assert await upgrader.post(names.CUTOVER, request.to_json()) == 202
+    await reach(UpgraderStage.DONE)
