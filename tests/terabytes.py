@@ -18,6 +18,7 @@ from borealis_engine.client.images import ImageClient
 from borealis_engine.client.members import Members
 from borealis_engine.contract.names import ROLE_INSTANCE
 from borealis_engine.contract.status import DatabaseSpec
+from borealis_engine.contract.volume import WRITE_QUORUM
 from borealis_engine.core.attachable import by_age, find_attachable
 from borealis_engine.core.messages import HeldImage
 from borealis_engine.core.placement import LEAST_BLOB
@@ -32,6 +33,7 @@ from borealis_engine.postgres.image_files import FILES
 from borealis_engine.proto.manifest import Manifest, parse_manifest, render_manifest
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
+from borealis_engine.testing.waiting import eventually
 
 ROWS = 131_000  # of each table; one in each page
 CREATE = "create table {0} (id int primary key, counter int, filler char(420)) with (fillfactor = 10)"
@@ -114,4 +116,8 @@ def _open_images(nodes: StorageNodes) -> aclosing[ImageClient]:
 
 
 async def _find_newest(images: ImageClient) -> HeldImage:
-    return max(find_attachable((await images.list_images()).values()), key=by_age)
+    async def find() -> HeldImage | None:
+        lists = await images.list_images()
+        return max(find_attachable(lists.values()), key=by_age) if len(lists) >= WRITE_QUORUM else None
+
+    return await eventually(find)

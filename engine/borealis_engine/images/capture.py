@@ -219,7 +219,7 @@ class Capture:
         moving: Mapping[str, Collection[int]]
         if emptied or image_format != last.format:
             editor = edit_tree(make_empty_tree(image_format, last.nodes), blobs, self._rules, list_sizes)
-            changes = self._baseline.find_changes(())
+            changes = self._baseline.find_changes(last, ())
             sizes = last.nodes.wait_for(last.list_sizes())
             moving = {path: range(count_extents(size)) for path, size in sizes.items()}
         else:
@@ -228,7 +228,7 @@ class Capture:
                 budget = EMPTY_AT_LEAST + self._written
                 emptied = choose_emptied(editor.list_sparse(), budget=budget, largest=blobs.largest)
             moving = editor.vacate(emptied)
-            changes = self._baseline.find_changes(moving)
+            changes = self._baseline.find_changes(last, moving)
             sizes = last.nodes.wait_for(last.find_sizes(moving))
         sizes |= {path: changes.seen.files[path].size for path in changes.changed}
         edits = {

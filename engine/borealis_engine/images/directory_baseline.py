@@ -52,12 +52,14 @@ class DirectoryBaseline:
         self._inodes = dict(inodes)
         self._expected = set[str]()
         self._created = dict[str, FileTimes]()  # deferred files that were created since the last listing began
+        self._began_deferred = False
         self._quiet = QuietFiles()
         self._frozen: ImageFiles | None = None  # see `freeze`
 
     def begin(self, base: FileTree) -> None:
         """Learn which files the first image's predecessor has."""
         deleted = self._lazy.list_deleted()
+        self._began_deferred = deleted is not None
         self._expect(take_created(self._lazy))
         if deleted is None:
             known = base.nodes.wait_for(base.list_sizes())
@@ -79,7 +81,7 @@ class DirectoryBaseline:
             if self._frozen is not None and path in self._frozen.files:
                 self._frozen.files[path] = FileTimes.of(os.stat(self.data / path))
 
-    def find_changes(self, needed: Collection[str]) -> DirectoryChanges:
+    def find_changes(self, last: FileTree, needed: Collection[str]) -> DirectoryChanges:
         """Compare the directory with the last image. The `needed` files are examined even if they are unchanged."""
         self._lazy.create_files(needed)
         self._expect(self._quiet.wake(needed))
@@ -91,6 +93,9 @@ class DirectoryBaseline:
             if (inode := seen.files[path].inode) == self._inodes.get(path):
                 changed[path] = dict(self._without_unchanged(inode, pages))
         deleted = self._expected - seen.files.keys()
+        if self._began_deferred and (gone := last.directories - seen.directories):
+            # After a re-base, the image may have files there that this server never had, such as a map of free space
+            deleted |= {path for path in last.nodes.wait_for(last.list_sizes()) if os.path.dirname(path) in gone}
         return DirectoryChanges(seen=seen, changed=changed, deleted=deleted, times=times, written=written)
 
     def require_same(self, changes: DirectoryChanges) -> None:

@@ -147,13 +147,14 @@ async def test_a_file_that_is_created_during_a_rebase_keeps_its_pages(cached, tm
     cached.cache._rules = type("NoneRebases", (), {"may_rebase": lambda self, path: False})()
     fetch_pages = cached.faults.fetch_pages
 
-    async def create_and_fetch(*arguments):
-        await cached.faults.deferred.create(["tables/5/1"])
-        await fetch_pages(*arguments)
+    async def create_and_fetch(file, *arguments):
+        if not cached.faults.deferred.lock.locked():
+            await cached.faults.deferred.create([f"tables/5/{int(file.path[-1]) + 1}"])
+        await fetch_pages(file, *arguments)
 
     cached.faults.fetch_pages = create_and_fetch
     await cached.cache.rebase(fence, image)
-    assert list_present(cached) == ["0", "1"]
+    assert list_present(cached) == ["0", "1", "2"]
     drop_other_images(cached, image)
     await assert_same_files(cached)
 
@@ -177,3 +178,18 @@ async def test_a_whole_directory_makes_an_image_after_its_tree_is_lost(cached, m
     assert await cached.faults.leave_image()
     cached.images.blobs = {}
     await assert_captured(cached, capture)
+
+
+async def test_a_dropped_folder_takes_the_files_along_that_only_a_newer_image_had(cached, tmp_path):
+    await cached.run("os.listdir('tables/5')")
+    fence = await cached.cache.begin_fence()
+    (cached.complete / "tables/5/0.map").write_bytes(bytes(8192))
+    await cached.cache.rebase(fence, await publish(Capture(cached.complete, tmp_path / "other", TOY), cached.images))
+    drop = "[os.unlink('tables/5/' + name) for name in os.listdir('tables/5')]; os.rmdir('tables/5')"
+    await cached.run(drop, on_both=True)
+    await assert_captured(cached, begin_capture(cached).renew())
+
+
+async def test_a_restore_that_fetches_all_pages_includes_deferred_files(cached):
+    await cached.faults.fetch_all()
+    assert cached.faults.left == 0

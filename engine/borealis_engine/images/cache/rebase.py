@@ -57,8 +57,9 @@ class Rebase:
         new = ImagePages(image, tree)
         present = await tree.nodes.load_large(tree.find_sizes(list(deferred.deleted)))
         await self._prepare(new)
+        await self._prepare(new)  # for the files that were created meanwhile, so that few are left for the lock
         async with deferred.lock:
-            await self._prepare(new)  # for the files that were created meanwhile
+            await self._prepare(new)
             await self._change(new)
             deferred.end_fence(present)
 

@@ -13,7 +13,8 @@ import asyncio
 import os
 import threading
 import time
-from collections.abc import Collection, Mapping
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from borealis_engine.images.lazy.missing_pages import FOLDER, MAP
@@ -36,7 +37,8 @@ class DeferredFiles:
         self._files = files
         self._sources = sources
         self._deleted_before = set[str]()  # the fence
-        self._complete = set[str]()  # folders without deferred files
+        self._unlisted: dict[str, str] | None = None  # see `_group_by_folder`; None until the server lists a folder
+        self._listing = asyncio.Lock()
         self._created = dict[str, tuple[int, int]]()  # see `take_created`
         self._size = 0  # bytes of all deferred files; an estimate after a re-base
         self._count_size()
@@ -62,17 +64,33 @@ class DeferredFiles:
         """Create those of some files that are deferred."""
         for batch in in_batches(paths, AT_ONCE):
             await self._create_batch(batch)
+            if len(batch) == AT_ONCE:
+                await asyncio.sleep(0)
 
     async def create_folder(self, folder: str) -> None:
         """Create the deferred files in a folder, which the server is about to list."""
-        if folder not in self._complete and self.is_active and folder in self._image.tree.directories:
-            await self._create_below(f"{folder}/")
-            self._complete.add(folder)
+        async with self._listing:
+            if self._unlisted is None and self.is_active:
+                self._unlisted = await asyncio.to_thread(_group_by_folder, await self._image.tree.read_sizes())
+        if self._unlisted and folder in self._unlisted:
+            await self.create(self._unlisted[folder].split("\0"))
+            self._unlisted.pop(folder, None)
 
     async def create_all(self, *, in_background: bool = False) -> None:
         """Create all files. `in_background`, rest half of the time, and stop if the disk turns out too small."""
-        if self.is_active and await self._create_below("", in_background=in_background):
-            self._files.map.head.defers = False
+        if not self.is_active:
+            return
+        image = self._image
+        head = self._files.map.head
+        for batch in in_batches((await image.tree.read_sizes()).items(), AT_ONCE):
+            began = time.monotonic()
+            if in_background and head.evicts:
+                return
+            if not await self._create_from(image, dict(batch)):
+                await self._create_batch(dict(batch))
+            await asyncio.sleep(time.monotonic() - began if in_background else 0)
+        head.defers = False
+        self._unlisted = None
 
     async def prepare_deletion(self, path: str) -> None:
         """Create a file that the server is about to delete, rename or replace, and never create it again."""
@@ -110,7 +128,6 @@ class DeferredFiles:
     def end_fence(self, present: Collection[str]) -> None:
         """Forget the deletions that the new image reflects. Of the deleted files, it has those that are `present`."""
         self.deleted -= self._deleted_before.difference(present)
-        self._complete &= self._image.tree.directories
         self.since_fence = None
         self._count_size()
 
@@ -133,19 +150,6 @@ class DeferredFiles:
             if await self._create_from(image, sizes):
                 return bool(sizes)
         return False
-
-    async def _create_below(self, prefix: str, *, in_background: bool = False) -> bool:
-        """Create the files whose paths have a prefix. Return False if that was stopped."""
-        image = self._image
-        sizes = await image.tree.nodes.load_large(image.tree.list_sizes(prefix))
-        for batch in in_batches(sizes.items(), AT_ONCE):
-            began = time.monotonic()
-            if in_background and self._files.map.head.evicts:
-                return False
-            if not await self._create_from(image, dict(batch)):
-                await self._create_batch(dict(batch))
-            await asyncio.sleep(time.monotonic() - began if in_background else 0)
-        return True
 
     async def _create_from(self, image: ImagePages, sizes: Mapping[str, int]) -> bool:
         """Create those of an image's files that are deferred. Return False if the directory has another image now."""
@@ -172,3 +176,11 @@ class DeferredFiles:
         self._size -= size
         if self.since_fence is not None:
             self.since_fence[file] = (path, size)
+
+
+def _group_by_folder(paths: Iterable[str]) -> dict[str, str]:
+    """Return the paths in each folder, separated by zero bytes. That takes a fraction of the memory of a list."""
+    folders = defaultdict[str, list[str]](list)
+    for path in paths:
+        folders[path.rpartition("/")[0]].append(path)
+    return {folder: "\0".join(inside) for folder, inside in folders.items()}

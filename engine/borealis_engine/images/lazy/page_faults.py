@@ -130,6 +130,10 @@ class PageFaults:
             if not self.evicts:
                 await self._try(file, number * EXTENT_PAGES, EXTENT_PAGES)
 
+        try:
+            await self.deferred.create_all()
+        except (BlobUnavailable, ManifestMalformed, OSError) as error:
+            log.warning("not all files can be created now: %s", error)
         await each_in_parallel(self.sources.image.extents if self.sources.image else (), fetch, AT_ONCE)
 
     async def fetch_hot(self, hot: Iterable[tuple[str, int, int]]) -> None:

@@ -35,8 +35,8 @@ class FileTree(ABC):
         """Return the sizes of those of the files that exist."""
 
     @abstractmethod
-    def list_sizes(self, prefix: str = "") -> Lookup[dict[str, int]]:
-        """Return the sizes of all files whose paths begin with `prefix`. This reads every bucket."""
+    def list_sizes(self) -> Lookup[dict[str, int]]:
+        """Return the sizes of all files. This reads every bucket."""
 
     @abstractmethod
     def find_extents(self, keys: Collection[ExtentKey]) -> Lookup[dict[ExtentKey, Extent]]:

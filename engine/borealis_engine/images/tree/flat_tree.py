@@ -77,10 +77,10 @@ class FlatTree(FileTree):
         yield from ()
         return {path: self.files[path].size for path in paths if path in self.files}
 
-    def list_sizes(self, prefix: str = "") -> Lookup[dict[str, int]]:
-        """Return the sizes of all files whose paths begin with `prefix`."""
+    def list_sizes(self) -> Lookup[dict[str, int]]:
+        """Return the sizes of all files."""
         yield from ()
-        return {path: file.size for path, file in self.files.items() if path.startswith(prefix)}
+        return dict(self.startup_files)
 
     def find_extents(self, keys: Collection[ExtentKey]) -> Lookup[dict[ExtentKey, Extent]]:
         """Return the layers of those of the extents that exist."""

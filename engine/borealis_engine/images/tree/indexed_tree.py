@@ -102,11 +102,11 @@ class IndexedTree(FileTree):
         """Return the sizes of those of the files that exist."""
         return _parse_sizes((yield from self._find_entries({render_key(path, 0) for path in paths})))
 
-    def list_sizes(self, prefix: str = "") -> Lookup[dict[str, int]]:
-        """Return the sizes of all files whose paths begin with `prefix`."""
-        sizes = _parse_sizes(self.startup, prefix.encode())
+    def list_sizes(self) -> Lookup[dict[str, int]]:
+        """Return the sizes of all files."""
+        sizes = _parse_sizes(self.startup)
         for page in range(len(self.tables[FILES].index)):
-            sizes |= _parse_sizes((yield from self.tables[FILES].read_page(self.nodes.codec, page)), prefix.encode())
+            sizes |= _parse_sizes((yield from self.tables[FILES].read_page(self.nodes.codec, page)))
         return sizes
 
     def find_extents(self, keys: Collection[ExtentKey]) -> Lookup[dict[ExtentKey, Extent]]:
@@ -188,12 +188,12 @@ def list_numbers(size: int, section: int) -> range:
     return range(count_extents(size))[section * SECTION_EXTENTS : (section + 1) * SECTION_EXTENTS]
 
 
-def _parse_sizes(entries: Entries, prefix: bytes = b"") -> dict[str, int]:
+def _parse_sizes(entries: Entries) -> dict[str, int]:
     with refusing("entry of a file"):
         sizes = {
             key.decode(): SIZE.unpack_from(value)[0]
             for key, value in entries.items()
-            if key.startswith(prefix) and value != DIRECTORY and b"\0" not in key
+            if value != DIRECTORY and b"\0" not in key
         }
     for path in sizes:
         require_inside(path)
