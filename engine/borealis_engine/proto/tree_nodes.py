@@ -8,6 +8,7 @@ name, which stands at its beginning, and which the reader replaces.
 """
 
 import struct
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, MutableMapping, Sequence
 from itertools import accumulate
 from typing import Final
@@ -50,6 +51,15 @@ class TreeNode:
     def __iter__(self) -> Iterator[bytes]:
         bounds = struct.unpack_from(f"<{self._count + 1}I", self._text, _HEAD.size)
         return map(self._text[self._start :].__getitem__, map(slice, bounds, bounds[1:]))
+
+    def search(self, name: bytes) -> Iterator[int]:
+        """Yield the number of each item that has the binary name of a blob."""
+        if (at := self._text.find(name, self._start)) < 0:
+            return
+        bounds = struct.unpack_from(f"<{self._count + 1}I", self._text, _HEAD.size)
+        while at >= 0:
+            yield bisect_right(bounds, at - self._start) - 1
+            at = self._text.find(name, at + len(name))
 
     def get(self, number: int) -> bytes:
         """Return an item. Those behind the last one are empty."""

@@ -72,10 +72,9 @@ class IndexedEditor:
                 numbers = list_numbers(section.file_size, at)
                 if any(piece.blob in blobs for piece in section.lists):
                     moving[path].add(numbers[0])
-                for number in numbers:
-                    if any(map(section.find_record(number).__contains__, names[path, at])):
-                        moving[path].add(number)
-        return moving
+                for name in names[path, at]:
+                    moving[path].update(section.search(name, numbers))
+        return {path: numbers for path, numbers in moving.items() if numbers}
 
     def put_file(self, path: str, size: int, extents: Mapping[int, Extent]) -> None:
         """Add or change a file. Only the sections with `extents` get new lists."""

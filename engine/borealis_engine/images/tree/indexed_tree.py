@@ -50,6 +50,11 @@ class FileSection(NamedTuple):
                 return record
         return self.inline
 
+    def search(self, name: bytes, numbers: range) -> list[int]:
+        """Return those of its extents, which have these `numbers`, that refer to the binary name of a blob."""
+        items = {item for node in self.nodes for item in node.search(name)} if self.nodes else {0}
+        return [numbers[item] for item in items if item < len(numbers) and name in self.find_record(item)]
+
 
 @dataclass(kw_only=True, eq=False)
 class IndexedTree(FileTree):
