@@ -6,6 +6,7 @@ from typing import Final, TypeAlias
 
 from benchmarks.course import Course, Group
 from benchmarks.parts import (
+    age,
     cache_cost,
     console,
     failover,
@@ -46,6 +47,7 @@ _PLAN: Final[Sequence[Entry]] = (
     _alone("size", starting.measure_size, 500),
     _alone("development", serverless.measure_development, 600),
     _alone("resume", serverless.measure_postgresql, 150),
+    _alone("age", age.measure, 150),
     _alone("upgrade", upgrade.measure, 900),
     _alone("mysql-production", mysql.measure, 1200),
     _alone("mysql-failover", failover.measure_mysql, 120),

@@ -60,7 +60,7 @@ async def create_aged(nodes: StorageNodes, spec: DatabaseSpec, *, epochs: int, l
 
     @cache
     def invent(history: History) -> History:
-        first, real = history
+        first, *_, real = history
         numbers = map(Epoch, range(2, real.epoch + 1))
         past = (replace(real, epoch=n, timeline=n, start=Lsn(real.start + n - 2)) for n in numbers)
         return cut_history((first, *past), Lsn(real.start + real.epoch), spared=Spared(epochs=listed))

@@ -1,0 +1,64 @@
+"""Whether a resume costs more after 200,000 epochs than on a new volume."""
+
+import asyncio
+import statistics
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Final
+
+from borealis_engine.contract.status import DatabaseSpec, Role
+from borealis_engine.testing.ageing import SERVERLESS, create_aged, make_nodes, pause, started
+from borealis_engine.testing.agents import Agent, ask
+
+from benchmarks.rounds import Results
+from benchmarks.run import Run
+from benchmarks.usage import Meter
+
+EPOCHS: Final = 200_000
+LISTED: Final = 1000  # of them are in the history at first; the first election cuts it
+SPEC: Final = DatabaseSpec(master_username="app", master_password="a password", database_name="app", digest="d")
+
+
+def measure(run: Run) -> Results:
+    """Return the CPU seconds of a resume on both volumes, and the median of their ratios."""
+    return asyncio.run(_compare(run))
+
+
+async def _compare(run: Run) -> Results:
+    new_s = list[float]()
+    old_s = list[float]()
+    async with _serving(run, "new", 1) as new, _serving(run, "old", EPOCHS) as old:
+        for _ in range(run.size.rounds):  # fewer than make a page image due
+            new_s.append(await _measure_resume(new))
+            old_s.append(await _measure_resume(old))
+            run.say(f"age.resume: {old_s[-1]:.2f} against {new_s[-1]:.2f} CPU s")
+    ratios = [old / new for old, new in zip(old_s, new_s, strict=True)]
+    return {
+        "age.resume.ratio": round(statistics.median(ratios), 2),
+        "age.resume.cpu_s": round(statistics.median(old_s), 2),
+        "age.resume.first.cpu_s": round(statistics.median(new_s), 2),
+    }
+
+
+@asynccontextmanager
+async def _serving(run: Run, name: str, epochs: int) -> AsyncIterator[Agent]:
+    """Run six storage nodes of an encrypted volume and its writer during the block."""
+    run.say(f"creating the {name} volume")
+    with run.folder(name) as folder:
+        async with make_nodes(folder) as nodes:
+            await create_aged(nodes, SPEC, epochs=epochs, listed=LISTED)
+            async with started(Agent(nodes, folder, 2), SERVERLESS) as writer:
+                await writer.ready(Role.READER)
+                await writer.take_over()
+                await writer.ready(Role.WRITER)
+                await ask(writer, SPEC, "create table visits (at timestamptz)")
+                yield writer
+
+
+async def _measure_resume(writer: Agent) -> float:
+    """Return the CPU seconds of instance and storage nodes. The pause counts too, because it starts the next server."""
+    assert writer.process is not None
+    meter = Meter({program.pid: "all" for program in (writer.process, *writer.nodes.processes.values())})
+    await pause(writer)
+    await ask(writer, SPEC, "insert into visits values (now())")
+    return meter.read()["all"]
