@@ -300,13 +300,18 @@ class Contents:
         except (TypeError, ValueError) as error:
             raise ObjectMalformed(f"{name} is damaged: {error}") from error
 
-    async def _read_histories(self) -> None:
+    async def _read_histories(self, *, may_repeat: bool = True) -> None:
         """List the histories, and read the newest one unless it is known."""
         old = frozenset(self.epochs)
         names = await self._list(HISTORIES)
         self.epochs = {_parse_epoch(self.folder + name) for name in names} | (self.epochs - old)
         if max(self.epochs, default=0) > epoch_of(self._history):
-            self._history = max(await self.history(), self._history, key=epoch_of)
+            try:
+                self._history = max(await self.history(), self._history, key=epoch_of)
+            except ObjectMissing:  # the maker has just replaced it
+                if not may_repeat:
+                    raise
+                await self._read_histories(may_repeat=False)
 
     async def _list(self, folder: str) -> list[str]:
         listed = await self.store.list(f"{self.folder}{folder}")

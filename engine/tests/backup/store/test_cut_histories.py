@@ -51,3 +51,19 @@ async def test_older_histories_are_deleted_before_any_image_expires(tmp_path):
     backup = await fill(tmp_path)
     await expire(backup.contents, days=100)
     assert len(backup.names("history")) == 1
+
+
+async def test_a_history_that_is_replaced_after_the_listing_is_looked_for_again(tmp_path, monkeypatch):
+    backup = await fill(tmp_path)
+    store = backup.contents.store
+    get = store.get
+
+    async def get_late(name):
+        if "/history/" in name:
+            monkeypatch.undo()
+            await backup.contents.put_history(cut_volume(6))
+            await backup.contents.delete_histories()
+        return await get(name)
+
+    monkeypatch.setattr(store, "get", get_late)
+    assert await read_starts(backup) == list(range(7 * SIZE))
