@@ -1,6 +1,7 @@
 """Gives a new volume the epochs of years, and pauses and resumes its writer as the operator would."""
 
 import asyncio
+import json
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager, closing
 from dataclasses import replace
@@ -22,10 +23,14 @@ from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.member import open_store
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
+from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.nodes import StorageNodes
 from borealis_engine.testing.waiting import eventually
 
 SERVERLESS: Final = {ENV_SERVERLESS: CapacityRange().to_json()}
+_DROPPING_SOON: Final = {
+    ENV_CONSTANTS: json.dumps({"core.retention.ATTACH_S": 4.0, "client.log.retention.LOOK_S": 0.5})
+}
 
 
 def make_nodes(folder: Path, *, count: int = MEMBERS, level: int = names.PROTOCOL, lease_s: float = 8) -> StorageNodes:
@@ -51,7 +56,7 @@ async def create_aged(nodes: StorageNodes, spec: DatabaseSpec, *, epochs: int, l
     The history has the last `listed` of them. All but the last one lie below the retention floor, with a byte each.
     """
     await _append(nodes, lambda _: [Promised(epoch=Epoch(epochs), owner="past"), Resigned(epoch=Epoch(epochs))])
-    async with started(Agent(nodes, nodes.directory, 0)) as writer:
+    async with started(Agent(nodes, nodes.directory, 0), _DROPPING_SOON) as writer:
         await writer.lead(spec)
         await ask(writer, spec, writer.dialect.write_filler)
         maker = Agent(nodes, nodes.directory, 1, program="materializer")
@@ -99,11 +104,12 @@ async def pause(writer: Agent) -> None:
     def is_in(status: InstanceStatus, state: PauseState) -> bool:
         return status.serverless is not None and status.serverless.state is state
 
-    async def has_paused() -> bool:
+    async def has_paused() -> InstanceStatus | None:
         status = await writer.until(lambda status: bool(status.serverless and status.serverless.idle_since))
         assert status.serverless is not None
         await writer.put(PAUSE, PauseOrder(state=PauseState.PAUSED, idle_since=status.serverless.idle_since).to_json())
-        return is_in(await writer.until(lambda status: not is_in(status, PauseState.PREPARING)), PauseState.PAUSED)
+        status = await writer.until(lambda status: not is_in(status, PauseState.PREPARING))
+        return status if is_in(status, PauseState.PAUSED) else None
 
     await eventually(has_paused, writer.log, seconds=DEADLINE_S)
     await writer.ready(Role.READER)
