@@ -310,7 +310,9 @@ class PostgresServer:
         if not is_current:
             with sql_errors():
                 await recovery.disable_subscriptions(self.sql_address)
-        return await recovery.shut_down(self.process, self._data)
+        checkpoint = await recovery.shut_down(self.process, self._data)
+        await stop_tasks(*self._watches)  # pg_upgrade renames files that they read
+        return checkpoint
 
     def _spawn(self, arguments: Sequence[str], variables: Mapping[str, str], on_text: Callable[[str], object]) -> None:
         """Start the postmaster. One that has a lease may become the writer, so it gets a writer's rules."""

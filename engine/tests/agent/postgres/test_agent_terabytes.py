@@ -92,7 +92,7 @@ async def test_updates_a_scan_a_failover_a_clone_a_backtrack_and_an_upgrade_have
             await maker.kill()
             await upgrade(upgrader, reader, binaries, later)
             await writer.start(later)
-            await writer.ready(Role.READER)
+            await writer.until(lambda status: status.data_version is not None)
             await writer.take_over()
             await writer.ready(Role.WRITER)
             assert await ask(writer, SPEC, "select current_setting('server_version_num')::int / 10000") == [(LATEST,)]
@@ -104,6 +104,7 @@ async def upgrade(upgrader, writer, binaries, later):
         ends = (stage, UpgraderStage.FAILED)
         status = await upgrader.until(lambda status: status.upgrader and status.upgrader.stage in ends, UPGRADE_S)
         assert status.upgrader.stage is stage, status.upgrader.obstacles
+        assert not status.faults
         return status.upgrader
 
     task = UpgraderTask(name="upgrade", source=str(binaries.major), master_username=SPEC.master_username)
