@@ -19,6 +19,7 @@ ROOT: Final = Path(__file__).resolve().parent.parent
 LATEST: Final = ROOT / "benchmarks/results/latest.json"
 SCENARIOS: Final = ROOT / "e2e/reports/scenarios.json"
 PAGE: Final = ROOT / "docs/reference/performance.md"
+SCALE_PAGE: Final = ROOT / "docs/reference/scale.md"
 CHART: Final = ROOT / "docs/reference/ratios.svg"
 README: Final = ROOT / "README.md"
 
@@ -50,7 +51,9 @@ def render_files(results: Results) -> dict[Path, str]:
     """Return the text of each file that shows the results. Raise ValueError if a page lacks a block."""
     scenarios = json.loads(SCENARIOS.read_text())
     blocks = {**tables.render_blocks(results), "scenarios": tables.render_scenarios(scenarios)}
+    of_scale = {name: blocks.pop(name) for name in ("growth", "upgrade", "synthetic")}
     return {
+        SCALE_PAGE: fill_blocks(SCALE_PAGE.read_text(), of_scale),
         PAGE: fill_blocks(PAGE.read_text(), blocks),
         README: fill_blocks(README.read_text(), {"figures": tables.render_headlines(results, scenarios)}),
         CHART: chart.render_ratios(results),

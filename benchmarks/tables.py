@@ -34,6 +34,18 @@ COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = { 
         "size.reader_s": "8 GB and a tenth of that: a new reader, s",
         "size.backtrack_s": "the same: a backtrack, s",
     }),
+    "synthetic": (("large or old", "small or new"), {
+        "scale.reader": "a new reader of 16 TiB: CPU time, s",
+        "scale.reader.memory": "the same: memory, MiB",
+        "scale.files": "a new reader of 200,000 files: CPU time, s",
+        "scale.files.memory": "the same: memory, MiB",
+        "scale.read": "a cold read across 1 TiB: CPU time of the agent, ms",
+        "scale.read.page": "the same for each missing page",
+        "scale.read.instance": "the same read: CPU time of agent and PostgreSQL, ms",
+        "scale.image": "a page image of 10,000 scattered pages, in 1 TiB and in 10 GiB: CPU time, s",
+        "scale.image.bytes": "the same: its size, MB",
+        "age.resume": "a resume after 200,000 epochs: CPU time, s",
+    }),
     "costs": (("with", "without"), {
         "features.encryption.cpu_ms": "encryption at rest: CPU time for a commit, ms",
         "features.audit.cpu_ms": "audit log of DDL and roles",
@@ -52,6 +64,7 @@ COMPARISONS: Final[Mapping[str, tuple[tuple[str, str], Mapping[str, str]]]] = { 
 }  # fmt: skip
 SENTENCES: Final[Mapping[str, Mapping[str, str]]] = {  # by block: figures that have no peer
     "reads": {"cold.scan_mb_s": "A new reader's first sequential scan reads {} MB/s."},
+    "synthetic": {"scale.storage.mib": "The peak memory of a storage node with 10 TB is {} MiB."},
     "costs": {
         "repair.mb_s": "Under those commits, a storage node catches up at {} MB/s.",
         "idle.cpu_percent": "An idle cluster uses {} % of a core.",

@@ -17,6 +17,7 @@ from borealis_engine.contract.status import DatabaseSpec, Role
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import Agent, ask
 
+from benchmarks import blob_names
 from benchmarks.processes import BenchmarkFailed
 from benchmarks.rounds import Results, Turn
 from benchmarks.run import Run
@@ -128,6 +129,12 @@ def measure(run: Run) -> Results:
             runner.run(large.add_files(table, count))
             found |= run.compare(f"scale.{key}", large, small, lambda side: runner.run(side.start_reader()))
         return found
+
+
+def measure_storage_node(run: Run) -> Results:
+    """Return the peak memory of a storage node with the blobs of 10 TB."""
+    with run.folder("blob-names") as folder:
+        return {"scale.storage.mib": max(asyncio.run(blob_names.measure(folder, 10)).values()) >> 20}
 
 
 async def _create_both(small: Volume, large: Volume) -> None:
