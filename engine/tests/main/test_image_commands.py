@@ -3,6 +3,7 @@
 import argparse
 import asyncio
 import sys
+from contextlib import aclosing
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
@@ -22,6 +23,8 @@ from borealis_engine.proto.pages import PAGE
 from borealis_engine.store.blobs import file_of, stored_blobs
 from borealis_engine.store.disk import ReadOnlyDisk
 from borealis_engine.testing import StorageNodes
+
+from ..storage.test_sharded_pages import publish
 
 pytestmark = pytest.mark.long
 
@@ -104,6 +107,16 @@ async def test_people_list_compare_and_verify_images(tmp_path: Path, run_here) -
         assert await run(nodes, "show", "xyz") == (
             2, f"borealis-storage: there is no image xyz; there are {new[:12]}, {old[:12]}\n"
         )  # fmt: skip
+
+
+async def test_the_blobs_in_shards_are_verified_too(tmp_path: Path, run_here, synthetic) -> None:
+    image = synthetic.make(10)
+    async with StorageNodes(tmp_path) as nodes:
+        members = Members(tls=nodes.tls(names.ROLE_INSTANCE), identity="maker", config=nodes.config)
+        async with aclosing(ImageClient(members, zone="zone-a")) as client:
+            await publish(client, image, tmp_path)
+        status, text = await run_here(nodes, names.ROLE_STORAGE, "verify")
+        assert (status, "blobs: 12," in text, "good copies: 36" in text) == (0, True, True), text
 
 
 async def check_what_needs_the_key(nodes, old, run_here):
