@@ -150,7 +150,7 @@ async def _write_image(
         later = await asyncio.to_thread(_choose_later, sizes, data, rules, least=least, evicts=evicts)
     await write_files(tree, sizes, data, image.read, progress, later)
     if not later and not defers:  # so the volume need not keep the image
-        await tree.nodes.load_large(tree.visit_nodes())
+        await tree.load_metadata()
     return later
 
 

@@ -6,7 +6,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.encryption.ring import KeyRing
+from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.blob_cipher import BlobDecryptor
 from borealis_engine.images.piece_reader import PARALLEL, RUN, Read, each_in_parallel, read_pieces, split_run
 from borealis_engine.images.tree.file_tree import ExtentKey, FileTree, in_batches, list_keys
@@ -37,7 +39,12 @@ async def read_tree(manifest: Manifest, read: Read, keys: KeyRing | None = None)
     loop = asyncio.get_running_loop()
 
     def read_from_thread(piece: Piece) -> bytes:
-        return asyncio.run_coroutine_threadsafe(read_pieces([piece], read), loop).result()[piece]
+        try:
+            return asyncio.run_coroutine_threadsafe(read_pieces([piece], read), loop).result()[piece]
+        except BlobAbsent:
+            raise
+        except BlobUnavailable as error:
+            raise CaptureFailed(f"the blob names of the last page image cannot be read: {error}") from error
 
     nodes = NodeStore(read, decryptor)
     tree = await nodes.load_large(open_tree(manifest, nodes))

@@ -182,5 +182,5 @@ class ManifestWriter:
     def _read(self, use: ShardUse) -> Shard:
         if use.name not in self._shards:
             assert self._base is not None
-            self._shards[use.name] = Shard(use, self._base.read(use.piece))
+            self._shards[use.name] = Shard(use, self._base.kept.get(use.piece) or self._base.read(use.piece))
         return self._shards[use.name]

@@ -150,6 +150,7 @@ class BaseImage:
 
     manifest: Manifest
     read: Callable[[Piece], bytes]
+    kept: dict[Piece, bytes] = field(default_factory=dict, repr=False)  # its shards, once the volume may drop them
 
 
 def render_manifest(manifest: Manifest) -> bytes:

@@ -1,16 +1,27 @@
 """Manifests name exactly the blobs of their images, inline or in shards."""
 
+import asyncio
 import random
 from dataclasses import replace
 from unittest import mock
 
 import pytest
 from borealis_engine.client.blob_names import read_names
+from borealis_engine.client.errors import BlobUnavailable
 from borealis_engine.encryption.ring import KeyRing
+from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.blob_cipher import BlobDecryptor, ImageUndecryptable
+from borealis_engine.images.capture import Capture
+from borealis_engine.images.image_reader import read_tree
+from borealis_engine.images.manifest_writer import ManifestWriter
 from borealis_engine.images.spool import Spool
+from borealis_engine.images.starting_image import LaterImage
+from borealis_engine.images.testing import MemoryImages
 from borealis_engine.proto.manifest import ManifestMalformed, parse_manifest, render_manifest
 from borealis_engine.testing.synthetic_images import CONTENT, SyntheticImages
+
+from .caches import POINT, TOY
+from .test_file_rules import extract
 
 
 @pytest.mark.usefixtures("synthetic")
@@ -94,6 +105,27 @@ def test_the_tag_covers_the_shards(tmp_path):
     for shards in (others, [replace(first, dead=1), *others]):
         with pytest.raises(ImageUndecryptable, match="has changed"):
             BlobDecryptor(replace(manifest, shards=tuple(shards)), keys)
+
+
+@pytest.mark.usefixtures("synthetic")
+async def test_a_directory_that_needs_its_image_no_more_keeps_the_shards(tmp_path):
+    (data := tmp_path / "data").mkdir()
+    for number in range(8):
+        (data / str(number)).write_bytes(b"content")
+    images = MemoryImages()
+    captured = Capture(data, tmp_path / "spool", TOY).capture(POINT, largest_blob=1)
+    name = await images.publish(captured.manifest, captured.blobs)
+    manifest = parse_manifest(captured.manifest)
+    directory = await extract(LaterImage(name, manifest, images.read), tmp_path / "copy")
+    read = mock.AsyncMock(side_effect=images.read)
+    opened = await read_tree(manifest, read)
+    read.side_effect = BlobUnavailable
+    images.blobs.clear()
+    spool = Spool(tmp_path / "spool")
+    with pytest.raises(CaptureFailed, match="blob names"):
+        await asyncio.to_thread(ManifestWriter(opened.image, spool, None).spool_shards)
+    await asyncio.to_thread(ManifestWriter(directory.tree.image, spool, None).spool_shards)
+    assert spool.files.keys() == {use.name for use in manifest.shards}
 
 
 def test_shards_are_never_written_in_format_1(synthetic):

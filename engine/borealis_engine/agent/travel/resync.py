@@ -23,7 +23,7 @@ from borealis_engine.agent.travel.branching import Branching, Overtaken
 from borealis_engine.agent.travel.restoration import FAILURES, Restored
 from borealis_engine.client.blob_names import read_names
 from borealis_engine.client.blob_stream import BlobStream
-from borealis_engine.client.errors import BlobsLost, BlobUnavailable
+from borealis_engine.client.errors import BlobAbsent, BlobsLost
 from borealis_engine.contract.formats import JsonValue
 from borealis_engine.contract.status import InstanceStatus, ResyncStatus, Role
 from borealis_engine.contract.volume import Epoch, Lsn
@@ -218,7 +218,7 @@ class Resync:
         if directory.tree is not None and not directory.needs_image:  # no pin holds its image any more
             try:
                 await asyncio.to_thread(capture.manifests.spool_shards)
-            except BlobUnavailable as error:
+            except BlobAbsent as error:
                 log.warning("all pages are copied, because the image of this directory cannot be read: %s", error)
                 return await asyncio.to_thread(capture.renew)
             capture.keep_only(await self._list_kept_blobs(history))

@@ -224,7 +224,7 @@ class PageFaults:
         """Stop tracking the image's files if all pages are here. Return whether the image is needed no more."""
         if (image := self.sources.image) is not None and not self.left and not self.evicts:
             try:
-                await image.tree.nodes.load_large(image.tree.visit_nodes())
+                await image.tree.load_metadata()
             except (BlobUnavailable, ManifestMalformed) as error:
                 log.warning("a page image of this directory may have to copy all pages: %s", error)
         async with self.files.lock:

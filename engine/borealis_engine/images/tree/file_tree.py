@@ -46,6 +46,12 @@ class FileTree(ABC):
     def visit_nodes(self) -> Lookup[None]:
         """Bring all nodes into the cache, so that a capture can use the tree after the volume has dropped it."""
 
+    async def load_metadata(self) -> None:
+        """Read the nodes and the shards, so that a capture can follow the image after the volume has dropped it."""
+        await self.nodes.load_large(self.visit_nodes())
+        if self.image is not None:
+            await self.nodes.keep_shards(self.image)
+
     async def read_sizes(self) -> dict[str, int]:
         """Return the sizes of all files."""
         return await self.nodes.load_large(self.list_sizes())

@@ -17,7 +17,7 @@ from borealis_engine.core.messages import MAX_RANGES
 from borealis_engine.host.errors import CaptureFailed
 from borealis_engine.images.blob_cipher import BlobDecryptor
 from borealis_engine.images.piece_reader import Read, read_pieces
-from borealis_engine.proto.manifest import Piece
+from borealis_engine.proto.manifest import BaseImage, Piece
 from borealis_engine.proto.tree_nodes import RecordCodec, TreeNode
 
 T = TypeVar("T")
@@ -123,6 +123,12 @@ class NodeStore:
         while not results:
             places = await asyncio.to_thread(advance, await self._fetch(places))
         return results[0]
+
+    async def keep_shards(self, image: BaseImage) -> None:
+        """Read the shards of the image into `image.kept`. Raise the errors of `read`."""
+        assert self._read is not None
+        pieces = {use.piece for use in image.manifest.shards}
+        image.kept.update(await read_pieces(pieces - image.kept.keys(), self._read))
 
     def wait_for(self, lookup: Lookup[T], new: Texts | None = None) -> T:
         """Do what `load` does in a capture's thread, also with `new` nodes that the store does not have yet.
