@@ -2996,7 +2996,8 @@ spec:
                 conditions:
                   description: >-
                     Ready, WriterAvailable, PagesAvailable, TasksRunning, StorageHealthy, StorageSpace, LogTrimmed,
-                    CacheSufficient, ThreeZones, PodsRunning, ParametersApplied, InstancesUpToDate, StorageUpToDate, PodsCompatible,
+                    CacheSufficient, WritesUnthrottled,
+                    ThreeZones, PodsRunning, ParametersApplied, InstancesUpToDate, StorageUpToDate, PodsCompatible,
                     DisruptionBudgetsReady, MasterUserSecretReady, Reconciled; AutoscalingActive with
                     spec.readerAutoscaling; LoginsReady with spec.enableIAMDatabaseAuthentication or spec.tls.required;
                     KeyAvailable and InstanceDisksEncrypted with spec.storageEncrypted; AuditReady with spec.audit;

@@ -342,6 +342,13 @@ conditions:
         SpillRefused: An instance has reached its spill limit, or the storage nodes have no space for spilled pages. Statements that go on enlarging tables or temporary files fail.
         SpillNearLimit: An instance has spilled 80 % of its limit. End the statement that writes most, or raise `spec.storage.spillLimit`.
         DiskTooSmall: An instance has less than 512 MiB of disk space. The message says whether its volume, its Kubernetes node or a limit is the cause.
+    WritesUnthrottled:
+      means: The writer slows no session down for the materializer. It is absent while there is no writer.
+      true:
+        Unthrottled: No session has paused in the last 15 seconds.
+        BackPressureOff: The field `spec.storage.backPressure` is false.
+      false:
+        MaterializerBehind: The materializer is far behind, so the sessions that write most are slowed down. This is normal during a bulk load.
     StorageSpace:
       means: The storage nodes have free space.
       true:

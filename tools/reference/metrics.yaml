@@ -63,6 +63,8 @@ borealis_instance_slot_lag_bytes: near 0 while the consumer runs
 borealis_instance_slot_limit_bytes: three quarters of the space that the log could take, or `max_slot_wal_keep_size` if that is less
 borealis_instance_slot_retained_bytes: far below `slot_limit_bytes`
 borealis_instance_slots_lost: '0'
+borealis_instance_throttled_seconds_total: grows only during bulk loads
+borealis_instance_write_limit_bytes_per_second: absent
 borealis_instance_spill_limit_bytes: far above `spilled_bytes`
 borealis_instance_spill_refused: '0'
 borealis_instance_spilled_bytes: 0 if the database fits on the disk; otherwise it rises with writes and falls again

@@ -356,6 +356,7 @@ class Attachment:
         self.choice.release()
         await self.stop_companions()
         if self.replica is not None:
+            _note_refusal(self, self.replica)
             await self.replica.aclose()
             _note_end(self, self.replica)
             await self.repair.note_end(self.replica)
@@ -398,6 +399,7 @@ class Attachment:
         try:
             await launch(replica)
         except (InstanceError, VolumeError):
+            _note_refusal(self, replica)
             await replica.aclose()
             _note_end(self, replica)
             await replica.stop()
@@ -430,6 +432,7 @@ class Attachment:
     def _note_ready(self) -> None:
         self.serving.set()
         self.crashes.forget()
+        self.cache_report.ended_by = ""
         self.trash.begin_deleting()
         self._release_log()
 
@@ -448,7 +451,14 @@ async def _watch_for_branch(attachment: Attachment, replica: Replica) -> None:
 
 def _has_own_fault(attachment: Attachment, replica: Replica | None) -> bool:
     """Return whether this instance's disk or a missing page would explain a failure of replay."""
-    return attachment.is_disk_full or bool(replica and replica.faults and replica.faults.error)
+    lacks_space = attachment.is_disk_full or bool(attachment.cache_report.ended_by)
+    return lacks_space or bool(replica and replica.faults and replica.faults.error)
+
+
+def _note_refusal(attachment: Attachment, replica: Replica) -> None:
+    """Keep it in the status if a server ends before it has served, and could not spill its pages."""
+    if replica.cache is not None and not attachment.serving.is_set():
+        attachment.cache_report.ended_by = replica.cache.usage.refusal
 
 
 def _note_end(attachment: Attachment, replica: Replica) -> None:

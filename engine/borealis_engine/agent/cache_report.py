@@ -45,6 +45,7 @@ class CacheReport:
         self._data = data
         self._spill_limit = spill_limit
         self._read: Callable[[], CacheUsage] | None = None  # None while there is no replica
+        self.ended_by = ""  # the refusal under which a server ended before it served; reset once one serves
         self._samples: deque[tuple[float, CacheUsage]] = deque(maxlen=int(WINDOW_S / SAMPLE_S) + 1)
 
     @property
@@ -57,6 +58,7 @@ class CacheReport:
         node_disk = find_node_disk()
         return replace(
             status,
+            refusal=status.refusal or self.ended_by,
             spill_limit=self._spill_limit(),
             shortage=DiskSpace.of(self._data).shortage,
             claim=node_disk.size_limit if node_disk else 0,

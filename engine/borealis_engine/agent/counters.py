@@ -45,6 +45,8 @@ class Counters:
         self.promotions = 0  # leaderships in which this instance became the writer
         self.leaderships_ended: Counter[Cause] = Counter()
         self.latency = Latency()
+        self.throttled_s = 0.0  # for which sessions have paused for the materializer, all together
+        self.write_limit: float | None = None  # the present one, in bytes of log a second
         self.images = ImageCounters()
         self.logins = LoginCounters()
         self.sessions = SessionCounts()  # of the running server, as counted last; empty while there is none

@@ -4,6 +4,8 @@ Log that the server has written cannot be undone, and it waits on the instance's
 more. So writing stops while there is still space for the log that comes after the decision; the recent growth says how
 much that is. New transactions become read-only, and running statements that write are cancelled.
 
+Space also stays free for the next page image. Only an image frees log and dropped tables (decision 135).
+
 `Brake` decides and is pure; `SpaceKeeper` acts.
 """
 
@@ -16,10 +18,12 @@ from dataclasses import dataclass
 from itertools import islice, takewhile
 from typing import Final
 
+from borealis_engine.agent.write_limit import find_smallest_claim
 from borealis_engine.client.errors import Cause
 from borealis_engine.client.log.leadership import Leadership
-from borealis_engine.contract.volume import Lsn
+from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.core.room import ALLOWANCE, MIB
+from borealis_engine.core.spill import choose_refusal_mark
 from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.writer import RunningWrites, Writer
 
@@ -35,6 +39,19 @@ BACK: Final = 1.5  # writing starts again with this multiple of the needed space
 OLD_S: Final = 1.0  # seconds; at first only older transactions are cancelled, since shorter ones end by themselves
 BEYOND_S: Final = 5.0  # seconds with log beyond the available space until the leadership ends
 FULL: Final = "the storage nodes have no room for more log: enlarge their claims"
+IMAGE_SHARE: Final = 1 / 6  # of a claim that stays free for the next image, at most; claims grow before that matters
+
+
+def choose_image_space(config: VolumeConfig, log: int) -> int:
+    """Return the bytes that a member needs for its part of an image that is as large as `log`."""
+    zones = len({member.zone for member in config.members})
+    part = min(1.0, config.zone_copies * zones / len(config.page_keepers))
+    return int(part * min(log, IMAGE_SHARE * find_smallest_claim(config)))
+
+
+def refuses_spill(config: VolumeConfig, left: int) -> bool:
+    """Return whether members with space for `left` bytes of log refuse a writer's spilled pages, or are about to."""
+    return left < choose_refusal_mark(find_smallest_claim(config), 0.0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,13 +141,20 @@ class SpaceKeeper:
     """Watches the storage nodes' space during one leadership."""
 
     def __init__(
-        self, writer: Writer, leadership: Leadership, start: Lsn, hold: Callable[[str], Awaitable[None]]
+        self,
+        writer: Writer,
+        leadership: Leadership,
+        start: Lsn,
+        hold: Callable[[str], Awaitable[None]],
+        image_space: Callable[[Lsn], int] = lambda end: 0,
     ) -> None:
         """`start` is the LSN at which the leadership's log begins.
 
         `hold` makes the database read-only for the reason that it gets, and writable for an empty string.
+        `image_space` returns the bytes that have to stay free for an image of the log up to an LSN.
         """
         self._writer, self._leadership, self._start, self._hold = writer, leadership, start, hold
+        self._image_space = image_space
         self._brake = Brake()
         self._held = False  # whether `_hold` has made the database read-only
         self._beyond: float | None = None  # since when there is log beyond the available space; None if there is none
@@ -149,7 +173,8 @@ class SpaceKeeper:
     async def _look(self, writes: RunningWrites) -> None:
         now, end, brake = asyncio.get_running_loop().time(), writes.log_end, self._brake
         horizon = self._leadership.horizon
-        stopped = brake.observe(now, end, horizon)
+        usable = None if horizon is None else Lsn(horizon - self._image_space(end))
+        stopped = brake.observe(now, end, usable)
         if stopped:
             # After OLD_S, a transaction that writes has begun since the stop, and has overridden the read-only default
             older_than = OLD_S if now - brake.stopped_at < OLD_S else 0.0
@@ -162,7 +187,7 @@ class SpaceKeeper:
         # The horizon may have fallen below log that is durable already
         beyond = stopped and horizon is not None and end > horizon and end > self._leadership.durable
         self._end_leadership(now, beyond)
-        await sleep_on_grid(brake.choose_rest(horizon))  # `watch_writes` waits only for what is left of LOOK_S
+        await sleep_on_grid(brake.choose_rest(usable))  # `watch_writes` waits only for what is left of LOOK_S
 
     def _end_leadership(self, now: float, beyond: bool) -> None:
         """End the leadership if its log does not fit.

@@ -354,7 +354,7 @@ class Instance:
     async def _launch(self, replica: Replica) -> None:
         """Start a server that, once it is the writer, answers only while it has the lease."""
         await replica.lay_out()
-        environment = {**self._libraries.create_lease(), **await replica.note_changes()}
+        environment = {**self._libraries.create_tables(), **await replica.note_changes()}
         environment |= self.auto_pause.listener.environment if self.auto_pause else {}
         await replica.start(environment=environment, while_closed=partial(self._while_closed, replica))
         self._libraries.check_loaded()
@@ -416,7 +416,9 @@ class Instance:
             resumed=self._state.paused,
         )
         self._wanted.clear()
-        keepers = Keepers(self.attachment, replica, leadership, self._members, self._on_change)
+        keepers = Keepers(
+            self.attachment, replica, leadership, self._members, self._libraries.pressure, self._on_change
+        )
         if self._failures.suspension_s:
             self._optional.suspend()
         self.attachment.accompany(outlast_failures(self._failures, self._optional, self._on_change))

@@ -4,7 +4,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from borealis_engine.agent.attachment import Attachment
-from borealis_engine.agent.free_space import SpaceKeeper
+from borealis_engine.agent.back_pressure import BackPressure
+from borealis_engine.agent.free_space import REST_S, SpaceKeeper, choose_image_space, refuses_spill
 from borealis_engine.agent.optional_tasks import OptionalTasks
 from borealis_engine.agent.recovery_point import RecoveryPoint
 from borealis_engine.agent.replica import Replica
@@ -12,11 +13,14 @@ from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.client.log.retention import RetentionKeeper
 from borealis_engine.client.members import Members
 from borealis_engine.contract.status import InstanceStatus
+from borealis_engine.contract.volume import Lsn
+from borealis_engine.host.shared_pressure import SharedPressure
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.writer import Writer
 
 
 class Keepers:
-    """Keeps free space, retention, checkpoints and the recovery point of one elected leadership."""
+    """Keeps free space, back-pressure, retention, checkpoints and the recovery point of one elected leadership."""
 
     def __init__(
         self,
@@ -24,11 +28,14 @@ class Keepers:
         replica: Replica,
         leadership: Leadership,
         members: Members,
+        pressure: SharedPressure | None,
         on_change: Callable[[], None],
     ) -> None:
         self._attachment, self._replica, self._leadership = attachment, replica, leadership
         self._members, self._on_change = members, on_change
         self._full = ""  # why the database is read-only, or empty
+        self._pressure = pressure
+        self._back_pressure = BackPressure(pressure, members, attachment.counters, on_change)
         self._recovery_point = RecoveryPoint(leadership, members, on_change)
         self._retention = RetentionKeeper(
             leadership,
@@ -42,7 +49,11 @@ class Keepers:
     def start(self, writer: Writer, optional: OptionalTasks) -> None:
         """Start the tasks. Those of the leadership end it if they fail."""
         leadership, members = self._leadership, self._members
-        space = SpaceKeeper(writer, leadership, leadership.elected.result().end, self._hold_writing)
+        space = SpaceKeeper(
+            writer, leadership, leadership.elected.result().end, self._hold_writing, self._find_image_space
+        )
+        throttling = self._back_pressure.run(lambda: leadership.durable, lambda: self._retention.newest, self._is_full)
+        self._attachment.accompany(throttling, self._spare_pages())
         self._attachment.accompany(space.run(), *writer.chores(members))
         self._attachment.accompany(*map(optional.defer, writer.optional_chores(members)))
         self._retention.consumed = lambda: writer.pin
@@ -63,7 +74,28 @@ class Keepers:
     def describe(self, status: InstanceStatus) -> InstanceStatus:
         """Return the status with what these tasks have found."""
         status = replace(status, image_lsn=self.image_lsn, retained=self._retention.plan.held_by)
-        return replace(status, full=self._full, held=self._recovery_point.held)
+        return replace(
+            status, full=self._full, held=self._recovery_point.held, throttled=self._back_pressure.is_throttled
+        )
+
+    def _is_full(self) -> bool:
+        """Return whether this writer or the operator has made the database read-only."""
+        return self._replica.server.configuration.read_only
+
+    def _find_image_space(self, end: Lsn) -> int:
+        """Return the bytes that a member needs for an image of the log up to `end`; 0 without a materializer."""
+        if not self._back_pressure.replayed:
+            return 0
+        newest = self._retention.newest or self._replica.image
+        return choose_image_space(self._members.config, max(0, end - newest.end))
+
+    async def _spare_pages(self) -> None:
+        """Tell the server whether it has changed pages that may not be spilled, until cancelled."""
+        while self._pressure is not None and (faults := self._replica.faults) is not None:
+            if faults.evicts and (horizon := self._leadership.horizon) is not None:
+                left = horizon - self._leadership.durable
+                self._pressure.spare_pages(is_short=refuses_spill(self._members.config, left))
+            await sleep_on_grid(REST_S)
 
     async def _hold_writing(self, full: str) -> None:
         """Make the database read-only for the reason `full`, or writable if that is empty."""

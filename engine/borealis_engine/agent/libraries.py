@@ -7,6 +7,7 @@ from pathlib import Path
 from borealis_engine import fastpath, preload
 from borealis_engine.client.log.leadership import Leadership
 from borealis_engine.host.shared_lease import SharedLease
+from borealis_engine.host.shared_pressure import SharedPressure
 from borealis_engine.images.lazy.missing_pages import is_available
 from borealis_engine.sql_engine.engine import SqlEngine
 
@@ -20,11 +21,15 @@ class Libraries:
         self.missing: tuple[str, ...] = ()  # file names, as of the last start of a server
         self._engine, self._folder = engine, folder
         self._lease: SharedLease | None = None  # of the present server; None if no library is preloaded
+        self.pressure: SharedPressure | None = None  # likewise
 
-    def create_lease(self) -> Mapping[str, str]:
-        """Create the lease's table for a new server, and return the environment variables that name it."""
-        self._lease = SharedLease(self._folder, is_starting=True) if is_available() else None
-        return self._lease.environment if self._lease else {}
+    def create_tables(self) -> Mapping[str, str]:
+        """Create the shared tables for a new server, and return the environment variables that name them."""
+        if not is_available():
+            return {}
+        self._lease = SharedLease(self._folder, is_starting=True)
+        self.pressure = SharedPressure(self._folder)
+        return {**self._lease.environment, **self.pressure.environment}
 
     def check_loaded(self) -> None:
         """Update `missing`, once the server has started."""

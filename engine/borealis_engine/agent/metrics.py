@@ -131,6 +131,10 @@ def _of_counters(counters: Counters) -> Iterator[Metric]:
     )
     yield _counter("promotions", "Leaderships begun by this process.", counters.promotions)
     yield _counter("log_bytes", "Bytes of transaction log sent to the volume as the writer.", counters.latency.bytes)
+    text = "Seconds for which sessions have paused because the materializer was behind, all together."
+    yield _counter("throttled_seconds", text, counters.throttled_s)
+    text = "Rate of transaction log to which the writer is throttled for the materializer; absent without a limit."
+    yield _gauge("write_limit_bytes_per_second", text, counters.write_limit)
     yield from _of_images(counters.images)
     yield from _of_logins(counters.logins)
     for name, text in (

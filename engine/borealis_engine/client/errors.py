@@ -9,6 +9,7 @@ VolumeError
 ├── BlobUnavailable    no storage node gives a blob now
 │   └── BlobAbsent     because all of them say that they do not have it
 ├── SpillRefused       the storage nodes take no spilled pages: they are short of space, or of an older release
+├── VolumeFull         the storage nodes have no space for an image, which has not become complete on any of them
 ├── ImageVoid          an image cannot be published any more: its maker has to begin anew from the newest one
 │   └── BlobsLost      because the storage nodes have lost older or streamed blobs: only the maker has those pages now
 └── LeadershipEnded    fenced, lease lost or resigned: this instance is the writer no longer
@@ -71,6 +72,10 @@ class BlobAbsent(BlobUnavailable):
 
 class SpillRefused(VolumeError):
     """The storage nodes take no spilled pages: they are short of space, or of an older release."""
+
+
+class VolumeFull(VolumeError):
+    """An image does not fit. It may be published again, or be replaced by a later one."""
 
 
 class ImageVoid(VolumeError):

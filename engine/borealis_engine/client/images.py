@@ -25,6 +25,7 @@ from borealis_engine.client.blob_stream import BlobStream
 from borealis_engine.client.connections import KEPT, Connections
 from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.client.hedging import Hearing, ask_in_turn
+from borealis_engine.client.image_feedback import release_blobs
 from borealis_engine.client.members import BlobStore, Members
 from borealis_engine.client.page_requests import get_blob, get_ranges, list_images, verify_blob
 from borealis_engine.client.publication import Publication
@@ -206,6 +207,24 @@ class ImageClient:
         """
         publication = Publication(self._connections, manifest, blobs, read=self.read, away=self._away, on_full=on_full)
         return await publication.run()
+
+    async def publish_if_space(
+        self, manifest: bytes, blobs: Mapping[str, Path], on_stored: Callable[[str], None]
+    ) -> str:
+        """Do what `publish` does, but raise VolumeFull if the image does not fit. `on_stored` gets each stored blob."""
+        return await Publication(
+            self._connections,
+            manifest,
+            blobs,
+            read=self.read,
+            away=self._away,
+            on_stored=on_stored,
+            waits_for_space=False,
+        ).run()
+
+    async def release(self, blobs: Sequence[str]) -> None:
+        """Free the space of blobs and manifests of images that were given up before they became complete."""
+        await release_blobs(self._connections, blobs)
 
     async def upload(self, manifest: bytes, blobs: Mapping[str, Path]) -> None:
         """Do the slow part of `publish`. The image never counts, and its blobs stay for some minutes."""

@@ -21,7 +21,7 @@ from typing import IO, Final, Self
 
 from borealis_engine.client.blob_names import ReadPiece, scan_names
 from borealis_engine.client.connections import Connections
-from borealis_engine.client.errors import BlobsLost, BlobUnavailable, ImageVoid
+from borealis_engine.client.errors import BlobsLost, BlobUnavailable, ImageVoid, VolumeFull
 from borealis_engine.client.page_requests import has_blob, publish, put_blob
 from borealis_engine.contract.volume import Member, MemberId, VolumeConfig
 from borealis_engine.core.messages import Reason
@@ -54,6 +54,7 @@ class Delivery:
     missing: int | None = None  # blobs that the node lacks; None while it has not said so
     told: bool = False  # the node knows durably that the image is complete
     trouble: str = ""  # why the last attempt failed
+    is_full: bool = False  # the last attempt that failed did so for lack of space
     task: asyncio.Task[None] | None = field(default=None, repr=False)
     _most: dict[str, int] = field(default_factory=dict, repr=False)  # see `advance`
 
@@ -90,16 +91,21 @@ class Publication:
         read: ReadPiece,
         away: set[MemberId],
         on_full: Callable[[], None] = lambda: None,
+        on_stored: Callable[[str], None] = lambda blob: None,
+        waits_for_space: bool = True,
     ) -> None:
         """`blobs` has the files of the new blobs that were not streamed. `read` reads from the volume.
 
         `away` has the nodes that the last publication has not waited for. This one does not wait for them either, and
         stores in `away` which nodes are away now.
-        `on_full` is called whenever a node has no room for a blob.
+        `on_full` is called whenever a node has no room for a blob, and `on_stored` whenever one has a new blob.
+        Unless it `waits_for_space`, the publication raises VolumeFull once full nodes have held it up for PATIENCE_S.
         """
         self.name = hashlib.sha256(manifest).hexdigest()
         self._connections, self._manifest, self._files, self._away = connections, manifest, blobs, away
         self._on_full = on_full
+        self._on_stored = on_stored
+        self._waits_for_space = waits_for_space
         parsed = parse_manifest(manifest)
         if connections.config.encrypted and parsed.encryption is None:
             raise ImageVoid(NO_PLAIN_IMAGE)
@@ -139,6 +145,10 @@ class Publication:
 
     async def _distribute(self) -> None:
         while not self._everywhere():
+            late = self._late()
+            is_refused = any(each.is_full for each in late) and all(each.is_stalled for each in late)
+            if is_refused and not self._waits_for_space:
+                raise VolumeFull(f"the storage nodes have no space for image {self.name[:12]}")
             await self._wait()
             await self._look_for_lost_blobs()
 
@@ -260,7 +270,8 @@ class Publication:
         delivery.missing, delivery.trouble = None, str(error)
         if isinstance(error, RequestRefused) and error.refused.reason is Reason.STALE:
             self._void = f"{delivery.member.name}: {error}"
-        if isinstance(error, RequestRefused) and error.refused.reason is Reason.FULL:
+        delivery.is_full = isinstance(error, RequestRefused) and error.refused.reason is Reason.FULL
+        if delivery.is_full:
             self._on_full()
 
     async def _bring(self, delivery: Delivery) -> None:
@@ -272,6 +283,7 @@ class Publication:
                     self._sizes[blob] = os.fstat(file.fileno()).st_size
                     await self._put(delivery, blob, self._sizes[blob], partial(read_file, file))
                 brought.append(blob)
+                self._on_stored(blob)
             if time.monotonic() - spoken_at >= REMIND_S:
                 await remind(self._connections, delivery.member, brought)
                 spoken_at = time.monotonic()

@@ -340,6 +340,24 @@ class StandbyFeedback:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ImageFeedback:
+    """What materializer and writer tell each other. The node answers with what it has heard lately from both."""
+
+    replayed: Lsn = _NO_LSN  # by the materializer; 0 from the writer, and if none was heard
+    is_full: bool = False  # the writer is read-only for lack of space
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReleaseBlobs:
+    """The maker of these blobs and manifests has given them up, so they may go unless a complete image names them.
+
+    The node answers with an empty list.
+    """
+
+    blobs: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BeginSpill:
     """Ask for the space of a private blob of `lease`, which has `size` bytes. `SpillRenewed` grants it.
 
@@ -400,7 +418,16 @@ class EndSpill:
 
 SpillRequest: TypeAlias = BeginSpill | PutSpill | GetSpill | RenewSpill | ListSpill | EndSpill
 PageRequest: TypeAlias = (  # what concerns pages and no log
-    PutBlob | GetBlob | GetRanges | Publish | ListImages | HotPages | StandbyFeedback | SpillRequest
+    PutBlob
+    | GetBlob
+    | GetRanges
+    | Publish
+    | ListImages
+    | HotPages
+    | StandbyFeedback
+    | ImageFeedback
+    | ReleaseBlobs
+    | SpillRequest
 )
 
 
@@ -612,6 +639,8 @@ Message: TypeAlias = (
     | ListImages
     | HotPages
     | StandbyFeedback
+    | ImageFeedback
+    | ReleaseBlobs
     | SpillRequest
     | PreVoteReply
     | Promise

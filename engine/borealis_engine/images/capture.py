@@ -110,6 +110,7 @@ class Capture:
         *,
         largest_blob: int,
         tidy: bool = True,
+        tidy_limit: int | None = None,
         send: SendBlob | None = None,
         image_format: int = 2,
     ) -> Captured:
@@ -118,10 +119,12 @@ class Capture:
         `point.size` is replaced by the size of the files. `largest_blob` comes from `core.placement`. If a capture or
         a publication fails, replay may go on: the next image has all that changed since, and `Captured.blobs` names
         again what was not published. Raise CaptureFailed if the directory changes meanwhile. With `tidy`, what is left
-        in half-empty blobs is written anew. `send` is that of `BlobWriter`.
+        in half-empty blobs is written anew, about `tidy_limit` bytes if that is given.
+        `send` is that of `BlobWriter`.
         """
         largest_blob = self._spool.limit_blob(largest_blob)
-        make = partial(self._make_image, point, largest_blob, tidy=tidy, send=send, image_format=image_format)
+        budget = (tidy_limit or EMPTY_AT_LEAST + self._written) if tidy else 0
+        make = partial(self._make_image, point, largest_blob, budget=budget, send=send, image_format=image_format)
         try:
             return make()
         except BlobAbsent as error:
@@ -187,14 +190,14 @@ class Capture:
             self._has_begun = True
 
     def _make_image(
-        self, point: ImagePoint, largest_blob: int, *, tidy: bool, send: SendBlob | None, image_format: int
+        self, point: ImagePoint, largest_blob: int, *, budget: int, send: SendBlob | None, image_format: int
     ) -> Captured:
         self._begin()
         self._baseline.distrust(self._distrusted)
         encryptor = None if self._keys is None else BlobEncryptor(self._keys)
         blobs = BlobWriter(self._spool, largest_blob, encryptor, send)
         try:
-            edited, changes = self._write_tree(blobs, tidy=tidy, image_format=image_format)
+            edited, changes = self._write_tree(blobs, budget=budget, image_format=image_format)
             self._baseline.require_same(changes)
         except BaseException:
             blobs.abandon()
@@ -211,7 +214,7 @@ class Capture:
         )
         return Captured(manifest=manifest, blobs=dict(self._spool.files), sizes=dict(self._spool.sizes))
 
-    def _write_tree(self, blobs: BlobWriter, *, tidy: bool, image_format: int) -> tuple[EditedTree, DirectoryChanges]:
+    def _write_tree(self, blobs: BlobWriter, *, budget: int, image_format: int) -> tuple[EditedTree, DirectoryChanges]:
         """Write the changed pages and the tree. For another format, or after `keep_only`, all of the tree is new."""
         last = self._tree
         list_sizes = self.manifests.list_sizes
@@ -224,8 +227,7 @@ class Capture:
             moving = {path: range(count_extents(size)) for path, size in sizes.items()}
         else:
             editor = edit_tree(last, blobs, self._rules, list_sizes)
-            if tidy:
-                budget = EMPTY_AT_LEAST + self._written
+            if budget:
                 emptied = choose_emptied(editor.list_sparse(), budget=budget, largest=blobs.largest)
             moving = editor.vacate(emptied)
             changes = self._baseline.find_changes(last, moving)

@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 import json
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Final
@@ -92,6 +92,17 @@ class MemoryImages:
     def open_stream(self) -> MemoryStream:
         """Return the one stream."""
         return self.stream
+
+    async def publish_if_space(
+        self, manifest: bytes, blobs: Mapping[str, Path], on_stored: Callable[[str], None]
+    ) -> str:
+        """Publish an image: there is always space."""
+        return await self.publish(manifest, blobs)
+
+    async def release(self, blobs: Sequence[str]) -> None:
+        """Drop blobs at once."""
+        for blob in blobs:
+            self.blobs.pop(blob, None)
 
     async def publish(self, manifest: bytes, blobs: Mapping[str, Path]) -> str:
         """Keep an image. All blobs that it names have to be here, or lost."""

@@ -1,6 +1,7 @@
 """A promoted mysqld as a `Writer`. This module only connects the parts; `log.gate` passes the commits."""
 
-import asyncio
+import logging
+import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from pathlib import Path
@@ -9,7 +10,8 @@ from typing import Any, Final
 from borealis_engine.client.members import Members
 from borealis_engine.contract.volume import Epoch, Lsn, Pin
 from borealis_engine.core.messages import HeldImage
-from borealis_engine.host.errors import ConsumersBehind, PromotionFailed, StatementFailed, WritingUnsafe
+from borealis_engine.host.errors import ConsumersBehind, PromotionFailed, ServerDied, StatementFailed, WritingUnsafe
+from borealis_engine.images.full_volume import FullVolume
 from borealis_engine.images.lazy.hot_pages import renew_hot_pages
 from borealis_engine.mysql.formats.records import Kind
 from borealis_engine.mysql.log.comparison import compare_rounds
@@ -23,8 +25,11 @@ from borealis_engine.mysql.sql.provisioner import MysqlProvisioner
 from borealis_engine.mysql.sql.schema import STATE
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.mysql.sql.variables import Variables
+from borealis_engine.service.grid import sleep_on_grid
 from borealis_engine.sql_engine.writer import RunningWrites
 
+log = logging.getLogger(__name__)
+LOOK_S: Final = 5.0  # seconds between two looks whether the volume is full
 IN_THE_WAY: Final = "it is in the way of the promotion"
 _SCHEDULED: Final = """
     select event_schema, event_name from information_schema.events
@@ -76,8 +81,17 @@ class MysqlWriter:
         )
 
     async def keep_checkpoints(self, members: Members, newest: Callable[[], HeldImage | None]) -> None:
-        """Only wait: an image can begin behind any transaction."""
-        await asyncio.Event().wait()
+        """Commit now and then while the volume is full: an image can begin behind any transaction, but needs one."""
+        full = FullVolume()
+        while True:
+            await sleep_on_grid(LOOK_S)
+            statements = self._gate.tail.statements if self._variables.configuration.read_only else None
+            if full.is_due(time.monotonic(), statements):
+                try:
+                    async with self._sessions.open(logged=True) as session:
+                        await session.rows(f"replace into {STATE} values ('image', uuid())")
+                except (ServerDied, StatementFailed) as error:
+                    log.warning("no page image could be requested: %s", error)
 
     async def watch_writes(self, look: Callable[[RunningWrites], Awaitable[None]], every_s: float) -> None:
         """Look at the binlog, and at the transactions that have not reached it yet."""

@@ -68,11 +68,12 @@ class Space:
         free = self.free
         return self._store is not None and free - size >= LOG_STAYS_OFF * choose_reserve(self._store.bytes_used + free)
 
-    def takes_pages(self, size: int, *, urgent: bool = False) -> bool:
+    def takes_pages(self, size: int, *, urgent: bool = False, is_read_only: bool = False) -> bool:
         """Return whether `size` more bytes of pages leave the log its room.
 
         Log in finished files counts as such room. An image frees it, and a disk full of log takes nothing else.
         `urgent` are the few bytes by which a node learns what it may drop: they may use the reserve.
+        While the database `is_read_only`, the log needs no more than the reserve, and only an image can free space.
         """
         store = self._store
         if store is None:
@@ -81,5 +82,7 @@ class Space:
         if urgent:
             return free - size >= LAST
         reserve = choose_reserve(store.bytes_used + free)
+        if is_read_only:
+            return free - size >= reserve
         *finished, _ = store.journal.files.values()
         return free - size >= PAGES_STAY_OFF * reserve - min(sum(file.filled for file in finished), reserve)

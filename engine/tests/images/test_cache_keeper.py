@@ -212,3 +212,13 @@ async def test_a_process_that_writes_little_does_not_wait_behind_a_load(cached):
     assert find_free(cached) < find_limits(cached).reserve
     cached.store.failure = None
     await loading
+
+
+async def test_once_nothing_can_be_freed_a_write_that_fits_waits_for_no_round(cached, monkeypatch):
+    monkeypatch.setattr(cache_keeper, "REFUSED_S", 0.5)
+    cached.store.failure = SpillRefused("the storage nodes are full")
+    assert await cached.run(FILL + f"print(attempt(opened('tables/new'), {2 * DISK}))") == "ENOSPC"
+    await cached.run(FILL + "fill(opened('journal/1'), 8)")
+    before = cached.cache._keeper._rounds
+    await cached.run("for page in range(500): write('tables/new', page, 7)")
+    assert cached.cache._keeper._rounds - before < 500

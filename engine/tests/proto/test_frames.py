@@ -60,6 +60,8 @@ SAMPLES: list[m.Message] = [
     m.RenewSpill(lease="l", released=("aa", "bb"), spare=("cc",), needed=("dd",)),
     m.ListSpill(lease="l", after="aa"),
     m.EndSpill(lease="l"),
+    m.ImageFeedback(replayed=1 << 40, is_full=True),
+    m.ReleaseBlobs(blobs=("a", "b")),
     m.SpillRenewed(stamp=2**62),
     m.SpillList(blobs=("aa", "bb")),
     m.BlobStored(blob="ff"),

@@ -2,12 +2,15 @@
 
 Invariant: an image is captured while the server is quiesced, and only published images are used. So whatever
 fails or dies on the way costs the work on one image, and the next one contains all that changed since the last.
+
+An image that does not fit on the volume is replaced by a later one, which lacks the tables that were dropped meanwhile.
 """
 
 import asyncio
+import hashlib
 import logging
 import time
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
@@ -17,8 +20,10 @@ from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from borealis_engine.agent.counters import ImageCounters
 from borealis_engine.agent.imaging.image_comparison import ComparisonPolicy, ImageComparison
+from borealis_engine.agent.imaging.image_space import ImageSpace
 from borealis_engine.agent.imaging.own_rebase import OwnRebase
-from borealis_engine.client.errors import BlobsLost, BlobUnavailable
+from borealis_engine.agent.write_limit import find_smallest_claim
+from borealis_engine.client.errors import BlobsLost, BlobUnavailable, VolumeFull
 from borealis_engine.contract.volume import Epoch, Lsn, MemberId, VolumeConfig, format_lsn
 from borealis_engine.core.messages import HeldImage, History, ImageList
 from borealis_engine.core.placement import largest_blob
@@ -27,7 +32,7 @@ from borealis_engine.images.cache.rebase import Fence
 from borealis_engine.images.capture import Capture, Captured
 from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.image_choice import newest_usable
-from borealis_engine.images.pace import Rest, has_many_epochs, most_log
+from borealis_engine.images.pace import CLAIM_SHARE, Rest, has_many_epochs, most_log
 from borealis_engine.images.replay_rate import MIB, ReplayRate
 from borealis_engine.images.starting_image import LaterImage
 from borealis_engine.images.still_point import StillPoint
@@ -42,6 +47,8 @@ LONG_STATEMENT_S: Final = 5.0  # seconds of such statements that make no image d
 LEAST_REPLAY_S: Final = 3.0  # seconds of replay that are worth an image which frees no log
 # After an image, fetches make no further one due for so many times its pause. Otherwise replay could fall behind
 RESPITE: Final = 8
+FULL_S: Final = 10.0  # seconds between two images of a full volume, and for which a streamed blob waits there at least
+FULL_TIDY_SHARE: Final = 1 / 128  # of a claim that one image of a full volume compacts
 NAMED: Final = 10  # differences that are logged one by one
 NO_SPACE: Final = (
     "the storage nodes have no space for the page image: raise spec.storage.maxSize, or enlarge the claims"
@@ -73,8 +80,13 @@ class ImageVolume(Protocol):
     def open_stream(self) -> ImageStream:
         """Return what uploads blobs before their image is complete."""
 
-    async def publish(self, manifest: bytes, blobs: Mapping[str, Path]) -> str:
-        """Upload an image to the storage nodes, and return its name once it is committed."""
+    async def publish_if_space(
+        self, manifest: bytes, blobs: Mapping[str, Path], on_stored: Callable[[str], None]
+    ) -> str:
+        """Upload an image to the storage nodes, and return its name once it is committed; or raise VolumeFull."""
+
+    async def release(self, blobs: Sequence[str]) -> None:
+        """Free the space of blobs and manifests of images that were given up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +114,7 @@ class Imaging:
         policy: ComparisonPolicy,
         history: Callable[[], History],
         rebase: OwnRebase | None = None,
+        is_full: Callable[[], bool] = lambda: False,
     ) -> None:
         """`capture` and `rebase` are those of `directory`. `config` and `history` return the volume's present ones."""
         self.newest: HeldImage | None = None  # the newest image that is known to be complete
@@ -118,6 +131,12 @@ class Imaging:
         self._config, self._history, self._counters = config, history, counters
         self._capture = capture
         self._rebase = rebase
+        self._is_full = is_full  # returns whether the writer is read-only for lack of space
+        self._space = ImageSpace(image.manifest if isinstance(image, LaterImage) else None)
+        self._refused: CapturedImage | None = None  # did not fit; None again once the next capture begins
+        self._captured = image.end  # the end of the last capture
+        self._captured_at = 0.0  # when the last capture began
+        self._sent_at = 0.0  # when it began to stream its last blob
         self._stream = images.open_stream()
         self._comparison = ImageComparison(directory, images, policy)
         self._rest, self._rests = Rest(), False  # whether the log rests
@@ -136,6 +155,24 @@ class Imaging:
         """Return whether an image is being published."""
         return self._publishing is not None
 
+    @property
+    def is_refused(self) -> bool:
+        """Return whether the storage nodes had no space for the last image."""
+        return self.trouble == NO_SPACE
+
+    @property
+    def next_image(self) -> int:
+        """Return the bytes that the next image is expected to upload."""
+        return self._space.expect(self._largest_image)
+
+    @property
+    def _largest_image(self) -> int:
+        return int(CLAIM_SHARE * find_smallest_claim(self._config()))
+
+    def note_written(self, size: int, replayed: Lsn) -> None:
+        """Take the bytes of files that the server has written since the last capture."""
+        self._space.note_changes(written=size, logged=max(0, replayed - self._captured))
+
     async def make_if_due(self, quiesced: Quiesced, replayed: Lsn, *, repeated_s: float = 0.0) -> None:
         """Capture an image if one is due. It is published in the background.
 
@@ -151,8 +188,12 @@ class Imaging:
                 publishing, self._publishing = self._publishing, None
                 await self._finish_publishing(publishing)
             return
-        if time.monotonic() < self._again_at or not self._is_due(replayed):
-            return
+        if time.monotonic() >= self._again_at and self._is_due(replayed):
+            await self._attempt(quiesced, replayed)
+        if self._refused is not None:  # there is no later image, and the volume may have grown
+            self._publishing = asyncio.create_task(self._publish(self._refused))
+
+    async def _attempt(self, quiesced: Quiesced, replayed: Lsn) -> None:
         self._again_at = time.monotonic() + RETRY_S
         await self.learn_newest()
         if self._is_due(replayed):  # otherwise another maker has published one
@@ -161,6 +202,10 @@ class Imaging:
             except DirectoryDamaged:
                 self._counters.failed += 1
                 raise
+            except VolumeFull:
+                self._counters.failed += 1
+                self._again_at = time.monotonic() + FAILED_S
+                log.warning("%s", NO_SPACE)
             except (CaptureFailed, OSError, TimeoutError) as error:
                 self._counters.failed += 1
                 self._again_at = time.monotonic() + FAILED_S
@@ -178,6 +223,10 @@ class Imaging:
         try:
             publishing.result()
             self.saved, self._lost = True, False
+        except VolumeFull:
+            if not self.is_refused:
+                log.warning("%s", NO_SPACE)
+            self.trouble = NO_SPACE
         except BlobsLost as error:
             self._counters.failed += 1
             if self._lost and self.newest is not None and self.newest.manifest != self._own:
@@ -211,6 +260,12 @@ class Imaging:
 
         An image that begins less than one alignment after the last one frees no log. Only slow replay is worth it.
         """
+        if self._refused is not None:
+            return replayed > self._captured
+        may_free_space = self._is_full() and time.monotonic() - self._captured_at > FULL_S
+        is_large = self._space.rewritten > self._largest_image
+        if (may_free_space or is_large or self.is_refused) and replayed > self._captured:
+            return True
         has_long_statements = self._repeated_s - self._imaged_s > max(self._config().replay_target, LONG_STATEMENT_S)
         if has_long_statements or (self._rebase is not None and self._rebase.wants_image(log_rests=self._rests)):
             return replayed > self.redo + 1  # the replay of a logical log begins one byte before the image's end
@@ -233,15 +288,31 @@ class Imaging:
                 if still is None:
                     return  # the server can hold still only after more log, such as a checkpoint of the writer
                 point = self._describe(still)
+                self._refused = None
+                self._captured_at = time.monotonic()
                 captured = await self._capture_checked(point)
-                self._database = parse_manifest(captured.manifest).point.size
+                await self._note_capture(captured)
                 fence = await self._rebase.begin_fence() if self._rebase else None
                 image = CapturedImage(point=point, captured=captured, fence=fence, paused=time.monotonic() - began)
-                self._publishing, self.trouble = asyncio.create_task(self._publish(image)), ""
+                self._publishing = asyncio.create_task(self._publish(image))
+                self.trouble = NO_SPACE if self.is_refused else ""
                 self.saved = False
                 self._imaged_s, self._respite_until = self._repeated_s, time.monotonic() + RESPITE * image.paused
         finally:
             self._rate.interrupt()
+
+    async def _note_capture(self, captured: Captured) -> None:
+        """Take the sizes of a new image, and free what only earlier attempts have needed."""
+        manifest = parse_manifest(captured.manifest)
+        name = hashlib.sha256(captured.manifest).hexdigest()
+        self._database = manifest.point.size
+        self._captured = manifest.point.end
+        self._space.note_capture(name, manifest, {blob: captured.sizes[blob] for blob in captured.blobs})
+        await self._release_except({name, *captured.sizes})
+
+    async def _release_except(self, needed: Set[str]) -> None:
+        self._stream.keep_only(needed)
+        await self._images.release(self._space.take_garbage(needed))
 
     def _describe(self, still: StillPoint) -> ImagePoint:
         image = self._image
@@ -275,20 +346,36 @@ class Imaging:
         return captured
 
     async def _capture_once(self, point: ImagePoint) -> Captured:
-        send = partial(self._stream.send, on_full=self._note_full)
+        loop = asyncio.get_running_loop()
+
+        def send(blob: str, path: Path, *, is_encrypted: bool) -> Future[None]:
+            self._sent_at = time.monotonic()
+            loop.call_soon_threadsafe(self._space.note_streamed, blob, path.stat().st_size)
+            return self._stream.send(blob, path, is_encrypted=is_encrypted, on_full=self._note_full)
+
         config = self._config()
         capture = partial(
-            self._capture.capture, point, largest_blob=largest_blob(config), image_format=config.image_format, send=send
+            self._capture.capture,
+            point,
+            largest_blob=largest_blob(config),
+            image_format=config.image_format,
+            tidy=not self.is_refused,  # compaction needs space before it frees any
+            tidy_limit=int(FULL_TIDY_SHARE * find_smallest_claim(config)) if self._is_full() else None,
+            send=send,
         )
         self._stream.keep_only(self._capture.streamed)
         try:
             return await self._in_thread(capture)
-        except (CaptureFailed, OSError):
-            self._stream.keep_only(self._capture.streamed)
+        except (CaptureFailed, OSError, VolumeFull):
+            await self._release_except(self._capture.streamed)
             raise
 
     def _note_full(self) -> None:
+        """Raise VolumeFull to end a capture that has waited for as long as it has worked: replay may reach a DROP."""
         self.trouble = NO_SPACE
+        patience_s = max(FULL_S, self._sent_at - self._captured_at)
+        if self._is_full() and time.monotonic() - self._sent_at > patience_s:
+            raise VolumeFull(NO_SPACE)
 
     async def _differs(self, captured: Captured, *, whole: bool) -> bool:
         """Compare an image with the directory, and report every difference.
@@ -317,7 +404,17 @@ class Imaging:
     async def _publish(self, image: CapturedImage) -> None:
         """Publish an image, whatever becomes of replay meanwhile."""
         began, point = time.monotonic(), image.point
-        name = self._own = await self._images.publish(image.captured.manifest, image.captured.blobs)
+        self._refused = None
+        try:
+            name = await self._images.publish_if_space(
+                image.captured.manifest, image.captured.blobs, self._space.note_stored
+            )
+        except VolumeFull:
+            self._refused = image
+            raise
+        self._own = name
+        self.trouble = ""
+        self._space.note_published()
         await asyncio.to_thread(self._capture.published, image.captured)
         self._stream.keep_only(frozenset())
         size = sum(image.captured.sizes.values())

@@ -19,6 +19,7 @@ from borealis_engine.agent.attachment import OBSERVE_S, OTHER_VERSION_S, Attachm
 from borealis_engine.agent.imaging.image_comparison import IN_PARTS, ComparisonPolicy
 from borealis_engine.agent.imaging.imaging import Imaging
 from borealis_engine.agent.imaging.own_rebase import OwnRebase
+from borealis_engine.agent.imaging.replay_report import ReplayReport
 from borealis_engine.agent.imaging.snapshot_imaging import SnapshotImaging
 from borealis_engine.agent.replica import Replica
 from borealis_engine.agent.supervisor import Supervisor
@@ -27,6 +28,7 @@ from borealis_engine.client.members import Members
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import IMAGING, BackupStatus, InstanceStatus, Role
 from borealis_engine.contract.volume import Lsn, VolumeConfig
+from borealis_engine.core.journal import NOWHERE
 from borealis_engine.core.leading.fault_detection import MemberHealth
 from borealis_engine.host.account import make_private
 from borealis_engine.host.disk_space import DiskSpace
@@ -36,6 +38,7 @@ from borealis_engine.images.data_directory import DataDirectory
 from borealis_engine.images.lazy.page_filling import fill_pages, stays_sparse
 from borealis_engine.images.replay_rate import ReplayRate, ReplayWork
 from borealis_engine.images.write_notes import WriteNotes
+from borealis_engine.proto.pages import PAGE
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup, Purpose
 from borealis_engine.sql_engine.values import ReplayProgress
@@ -43,6 +46,8 @@ from borealis_engine.transport.tasks import expect_within, start_task, stop_task
 
 log = logging.getLogger(__name__)
 WATCH_S: Final = 1.0  # seconds between two checks of whether an image is due
+COUNT_EVERY: Final = 64 << 10  # bytes of log after which the written pages are counted again
+COUNT_SHARE: Final = 0.02  # of the time that counting may take
 REPEATED: Final = 3  # after so many failed incarnations in a row, the status names the error
 STEADY_S: Final = 60.0  # seconds after which an incarnation that is ready resets the count of failures
 BEHIND_S: Final = 30.0  # seconds after which it makes images before it has caught up, so that a restart loses little
@@ -104,6 +109,11 @@ class Materializer:
         self._rate = rate or ReplayRate()  # outlives each replica: the machine stays the same
         self._scratch: Path | None = None  # holds the notes of what the server writes, and new blobs
         self._imaging: Imaging | None = None  # None until the directory is extracted
+        self._notes: WriteNotes | None = None  # likewise
+        self._report = ReplayReport()  # of the present replica
+        self._counted = NOWHERE  # the position at which the written pages were last counted
+        self._told = (0, "")  # what the operator knows of the next image
+        self._count_at = 0.0  # not again before this time
         self._began = 0.0  # when the directory was extracted
         self._disk_needed = 0  # bytes, if the disk is too small; outlives each replica, until an image is published
         self._failures, self._failure = 0, ""  # incarnations in a row that have failed, and why the last one did
@@ -122,7 +132,7 @@ class Materializer:
         if imaging is None:
             return status
         redo = imaging.newest.redo if imaging.newest else 0
-        return replace(status, image_lsn=redo, message=status.message or imaging.trouble)
+        return replace(status, image_lsn=redo, next_image=imaging.next_image, message=status.message or imaging.trouble)
 
     @property
     def where(self) -> tuple[int, Lsn]:
@@ -154,6 +164,8 @@ class Materializer:
                 await attachment.attach(*await attachment.find_volume(), self._launch)
             except OtherVersion:
                 await attachment.pause(seconds=OTHER_VERSION_S)
+        self._report = ReplayReport()
+        attachment.accompany(self._report.run(self._members, lambda: bool(self._imaging and self._imaging.is_refused)))
         async with aclosing(attachment.observe_replay(replica)) as reports:
             async for progress in reports:
                 self._measure_rate(replica, progress)
@@ -180,7 +192,7 @@ class Materializer:
         await self._clear()
         scratch = self._scratch = self._setup.fresh("maker")
         make_private(scratch, self._setup.account)
-        notes = WriteNotes(scratch / "notes")
+        notes = self._notes = WriteNotes(scratch / "notes")
         capture = await asyncio.to_thread(
             Capture,
             files.path,
@@ -210,6 +222,7 @@ class Materializer:
             policy=self._policy,
             history=lambda: replica.records.history,
             rebase=rebase,
+            is_full=lambda: self._report.is_full,
         )
         return notes
 
@@ -228,10 +241,24 @@ class Materializer:
         if imaging.saved:
             state.mark_served()
             self._disk_needed = 0
+        self._report.observe(progress.replay, makes_images=not imaging.trouble and self._failures < REPEATED)
+        await self._count_written(imaging, progress.replay)
         is_behind = time.monotonic() - self._began > BEHIND_S
-        if state.fit or is_behind or imaging.is_publishing:
+        if state.fit or is_behind or imaging.is_publishing or self._report.is_full:
             with expect_within(IMAGING, IMAGE_S):
                 await imaging.make_if_due(replica.server.quiesced, progress.replay, repeated_s=progress.repeated_s)
+
+    async def _count_written(self, imaging: Imaging, replayed: Lsn) -> None:
+        """Update the expected size of the next image, for which the operator lets the volume grow."""
+        began = time.monotonic()
+        if self._notes is not None and abs(replayed - self._counted) >= COUNT_EVERY and began >= self._count_at:
+            written = await asyncio.to_thread(self._notes.read)
+            imaging.note_written(PAGE * await asyncio.to_thread(written.count), replayed)
+            self._counted = replayed
+            self._count_at = began + (time.monotonic() - began) / COUNT_SHARE
+        if (told := (imaging.next_image >> 24, imaging.trouble)) != self._told:
+            self._told = told
+            self._on_change()
 
     def _measure_rate(self, replica: Replica, progress: ReplayProgress) -> None:
         """Note the work of replay. While pages are missing, only its CPU time counts.
@@ -268,4 +295,4 @@ class Materializer:
             await self._imaging.aclose()
         if self._scratch is not None:
             await asyncio.to_thread(shutil.rmtree, self._scratch, ignore_errors=True)
-        self._imaging = self._scratch = None
+        self._imaging = self._scratch = self._notes = None

@@ -116,7 +116,8 @@ class CacheKeeper:
 
         Raise OSError if the disk stays full.
         """
-        if not await self._wait(size, lambda: self._limits.fetches) and self._disk.free < self._limits.least + size:
+        has_space = await self._wait(size, lambda: self._limits.fetches, lowest=self._limits.least)
+        if not has_space and self._disk.free < self._limits.least + size:
             raise OSError(errno.ENOSPC, self.refusal or os.strerror(errno.ENOSPC), str(self._faults.map.data))
         return max(0, self._disk.free - self._limits.fetches)
 
@@ -139,19 +140,22 @@ class CacheKeeper:
         """Without space, the statements that enlarge files fail first. The log may take all that the disk has."""
         if request.reason is SpaceReason.WAITS_FOR_RESERVE:
             if self._can_free_space or request.descriptor is not None:  # that file may bring pages to spill
-                await self._wait(request.size, lambda: self._limits.least)
-            return True
-        if await self._wait(request.size, lambda: self._limits.reserve):
+                await self._wait(request.size, lambda: self._limits.least, lowest=self._limits.least)
             return True
         lowest = self._limits.own_reserve if request.reason is SpaceReason.WAITS_TO_ENLARGE else self._limits.least // 2
+        if await self._wait(request.size, lambda: self._limits.reserve, lowest=lowest):
+            return True
         if self._disk.free < lowest + request.size:
             return False
         if self._disk.free > self._limits.own_reserve + 2 * GRANT:
             self._head.credit = GRANT
         return True
 
-    async def _wait(self, size: int, level: Callable[[], int]) -> bool:
-        """Wait until `size` bytes are free beyond a level. Return False if no more space can be freed."""
+    async def _wait(self, size: int, level: Callable[[], int], *, lowest: int) -> bool:
+        """Wait until `size` bytes are free beyond a level. Return False if no more space can be freed.
+
+        The caller fails below `lowest` then. Only in that case does a new round have to confirm the last one's result.
+        """
         self._look()
         if self._disk.free < self._limits.ample + size:
             self._call()
@@ -159,7 +163,7 @@ class CacheKeeper:
         fresh = self._rounds + 2  # the first round that begins after this call
         try:
             while self._disk.free < level() + size:
-                is_harmless = self._disk.free >= self._limits.own_reserve + size
+                is_harmless = self._disk.free >= lowest + size
                 if not self._can_free_space and (is_harmless or self._rounds >= fresh):
                     return False
                 for keeper in self._sharers:

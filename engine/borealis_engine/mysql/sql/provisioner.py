@@ -15,6 +15,7 @@ from borealis_engine.contract.names import SUPERUSER
 from borealis_engine.contract.status import DatabaseSpec
 from borealis_engine.host.errors import SpecInvalid
 from borealis_engine.mysql.sql.declared import MysqlCatalog
+from borealis_engine.mysql.sql.dropping import CREATE_PROCEDURE, LACKS_PROCEDURE
 from borealis_engine.mysql.sql.keyless import watch_keyless
 from borealis_engine.mysql.sql.schema import MASTER_RIGHTS, STATE, TEMPLATE
 from borealis_engine.mysql.sql.session import LOCK_TIMEOUT, MysqlRefusal, Row, Session, Sessions
@@ -65,6 +66,9 @@ class MysqlProvisioner:
             )
             async with self._changing() as session:
                 await self._set_master(session, spec)
+        if await self._sessions.rows(LACKS_PROCEDURE):
+            async with self._changing() as session:
+                await session.rows(CREATE_PROCEDURE, (spec.master_username,))
         there = "select 1 from information_schema.schemata where schema_name = %s"
         if spec.database_name and not await self._sessions.rows(there, (spec.database_name,)):
             raise SpecInvalid(

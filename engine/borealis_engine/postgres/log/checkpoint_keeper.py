@@ -12,11 +12,12 @@ from borealis_engine.contract.engines import POSTGRESQL
 from borealis_engine.contract.volume import Lsn, VolumeConfig
 from borealis_engine.core.messages import HeldImage
 from borealis_engine.host.errors import ServerDied
+from borealis_engine.images.full_volume import FullVolume
 from borealis_engine.images.pace import Rest
 from borealis_engine.images.replay_rate import ASSUMED
 from borealis_engine.postgres.configuration_file import ConfigurationFile
 from borealis_engine.postgres.log.checkpoints import choose_log_limit, is_other, is_overdue
-from borealis_engine.postgres.sql.session import SqlAddress, session
+from borealis_engine.postgres.sql.session import SqlAddress, rows, session
 from borealis_engine.service.grid import sleep_on_grid
 
 log = logging.getLogger(__name__)
@@ -39,6 +40,7 @@ class CheckpointKeeper:
         self._sql_address, self._file = sql_address, file
         self._durable, self._newest, self._config = durable, newest, config
         self._rest = Rest()
+        self._full = FullVolume()
         self._made = Lsn(0)  # the end of the log at the last checkpoint that was made because the log rested
         self._last: tuple[float, Lsn] | None = None  # when the last checkpoint is known to have begun, and where
 
@@ -58,15 +60,21 @@ class CheckpointKeeper:
         limit = choose_log_limit(self._config(), newest.replay_rate if newest else ASSUMED)
         if is_other(limit, self._file.current.log_limit):
             await self._file.change(lambda current: replace(current, log_limit=limit))
+        frees_space = self._full.is_due(now, await self._count_transactions() if self._file.current.read_only else None)
         covered = max(self._made, newest.redo if newest else self._made)
         has_lowered = not self._made and not self._file.current.is_hot  # readers follow once there is an image
         if (self._rest.observe(now, durable) and durable - covered > POSTGRESQL.worthwhile_log) or has_lowered:
             self._made = durable
-        elif not self._is_overdue(now, durable):
+        elif not (self._is_overdue(now, durable) or frees_space):
             return
         self._last = now, durable
         async with session(self._sql_address) as connection:
             await connection.execute("checkpoint")
+
+    async def _count_transactions(self) -> int:
+        async with session(self._sql_address) as connection:
+            [(ended,)] = await rows(connection, "select pg_snapshot_xmax(pg_current_snapshot())::text")
+        return int(str(ended))
 
     def _is_overdue(self, now: float, durable: Lsn) -> bool:
         # After half of max_wal_size, PostgreSQL has begun a checkpoint by itself

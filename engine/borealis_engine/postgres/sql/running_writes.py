@@ -20,7 +20,7 @@ PATIENCE_S: Final = 2.0  # seconds after its cancellation until a session that s
 # statements that have only just begun, which may be a COMMIT. `everybody` also selects sessions without an xid; it is
 # needed when the log still grows although all writers have ended (messages, hint bits). Selecting and cancelling are
 # one statement: otherwise a backend could reach its commit in between, and the cancellation would make that commit
-# visible.
+# visible. DROP and TRUNCATE free space, so they go on unless the log still grows.
 _END_WRITERS: Final = """
     select key, case when key = any(%(spared)s) then 'spared'
         when key = any(%(stubborn)s) then 'terminated ' || pg_terminate_backend(pid)
@@ -33,6 +33,7 @@ _END_WRITERS: Final = """
           and xact_start < clock_timestamp() - %(old)s * interval '1 s'
           and query_start < clock_timestamp() - interval '0.3 s'
           and (%(everybody)s or backend_xid is not null or pid in (select pid from pg_stat_progress_vacuum))
+          and (%(everybody)s or query !~* '(^|;)[[:space:]]*(drop|truncate)[[:space:]]')
     ) writers
 """
 

@@ -19,17 +19,20 @@ from borealis_engine.core.messages import (
     GetBlob,
     GetRanges,
     HotPages,
+    ImageFeedback,
     ImageList,
     ListImages,
     Publish,
     Published,
     PutBlob,
     Reason,
+    ReleaseBlobs,
     StandbyFeedback,
 )
 from borealis_engine.proto.frames import PIECE
 from borealis_engine.storage.catchup_throttle import BULK, CatchupThrottle
 from borealis_engine.storage.damage import DamageReport, StoredBlob
+from borealis_engine.storage.image_feedback import ImageBoard
 from borealis_engine.storage.inputs import NodeLock, refusal
 from borealis_engine.storage.pages.fetch import PageFetch, PagePeers
 from borealis_engine.storage.pages.inventory import ImageOutdated, PageInventory
@@ -68,6 +71,7 @@ class Pages:
         self._throttle = CatchupThrottle()  # for other storage nodes; instances wait for what they read
         self._hot = threading.Lock()  # of the list of hot pages
         self._feedback = FeedbackBoard()
+        self._board = ImageBoard()
         self._spill = spill
         self._spill_answers = SpillAnswers(store.spill, spill, shell.metrics)
         self._native = NativeRanges(store.disk.root / FOLDER) if isinstance(store.disk, RealDisk) else None
@@ -117,6 +121,11 @@ class Pages:
                 stream.send_bulk(self._keep_hot_pages(pages))
             case StandbyFeedback() as told:
                 stream.send_bulk(self._feedback.note(told))
+            case ImageFeedback() as report:
+                stream.send_bulk(self._board.note(report))
+            case ReleaseBlobs(blobs=blobs):
+                self.inventory.release(blobs)
+                stream.send_bulk(ReleaseBlobs())
             case other:
                 self._spill_answers.answer(effect.conn, other, stream)
         return None
@@ -172,7 +181,7 @@ class Pages:
 
     def _check_room(self, size: int) -> None:
         self._spill.yield_space(size)
-        if not self._shell.space.takes_pages(size):
+        if not self._shell.space.takes_pages(size, is_read_only=self._board.is_full):
             raise DiskFull(FOR_LOG)
 
     # --- reads -----------------------------------------------------------------------------------------------------

@@ -12,6 +12,7 @@ from borealis_operator.plan.cluster.encryption import KEY_AVAILABLE, KEY_CREDENT
 from borealis_operator.plan.cluster.tasks import TASKS_RUNNING
 from borealis_operator.plan.compatibility import COMPATIBLE
 from borealis_operator.plan.conditions import NO_EVIDENCE, Condition
+from borealis_operator.plan.instances.back_pressure import WRITES_UNTHROTTLED
 from borealis_operator.plan.instances.backup import PENDING, READY, UNVERIFIED, VERIFIED
 from borealis_operator.plan.instances.cache import CACHE_SUFFICIENT
 from borealis_operator.plan.instances.copies import COPIES_EQUAL, NOT_COMPARED, REPLAY_RUNNING
@@ -28,6 +29,7 @@ GOOD: Final[Mapping[str, str]] = {
     UPGRADE_HEALTHY: "True",
     TASKS_RUNNING: "True",
     CACHE_SUFFICIENT: "True",
+    WRITES_UNTHROTTLED: "True",
     KEY_AVAILABLE: "True",
     KEY_CREDENTIALS: "True",
     PAGES_AVAILABLE: "True",
@@ -52,6 +54,7 @@ WELL_AGAIN: Final[Mapping[str, str]] = {
     COMPATIBLE: COMPATIBLE,
     TASKS_RUNNING: TASKS_RUNNING,
     CACHE_SUFFICIENT: CACHE_SUFFICIENT,
+    WRITES_UNTHROTTLED: WRITES_UNTHROTTLED,
     KEY_AVAILABLE: KEY_AVAILABLE,
     PAGES_AVAILABLE: PAGES_AVAILABLE,
     REPLAY_RUNNING: REPLAY_RUNNING,

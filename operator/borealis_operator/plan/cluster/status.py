@@ -36,6 +36,7 @@ from borealis_operator.plan.compatibility import COMPATIBLE, compatibility_condi
 from borealis_operator.plan.conditions import Condition, condition, stamp_conditions
 from borealis_operator.plan.facts import Facts
 from borealis_operator.plan.instances.architecture import render_architecture
+from borealis_operator.plan.instances.back_pressure import WRITES_UNTHROTTLED
 from borealis_operator.plan.instances.backup import (
     EARLIEST,
     LATEST,
@@ -116,6 +117,7 @@ ORDER: Final = (  # of the conditions in the status: those that matter most to a
     BUDGETS_READY,
     TASKS_RUNNING,
     CACHE_SUFFICIENT,
+    WRITES_UNTHROTTLED,
     "StorageSpace",
     "LogTrimmed",
     READY,

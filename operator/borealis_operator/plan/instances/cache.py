@@ -46,6 +46,17 @@ def cache_conditions(facts: Facts) -> Iterator[Condition]:
         )
 
 
+def describe_refused_start(facts: Facts) -> str:
+    """Say which instance cannot start for lack of space, and what to do; empty if there is none."""
+    for pod in sorted(facts.instance_pods, key=lambda pod: pod.name):
+        if (status := pod.instance_status) and not status.ready and status.cache and status.cache.refusal:
+            return (
+                f"{pod.name} has no space to replay the transaction log: {status.cache.refusal}; "
+                "raise spec.storage.maxSize or spec.instance.scratch.size, or enlarge the claims"
+            )
+    return ""
+
+
 def _join(problems: list[str]) -> str:
     more = [f"and {len(problems) - SHOWN} more"] if len(problems) > SHOWN else []
     return "; ".join([*problems[:SHOWN], *more])

@@ -10,7 +10,9 @@ from borealis_operator.plan.conditions import Condition, condition
 from borealis_operator.plan.facts import Facts, Pod
 from borealis_operator.plan.instances.assessment import InstancesAssessment
 from borealis_operator.plan.instances.autoscaling import autoscaling_conditions
+from borealis_operator.plan.instances.back_pressure import throttle_conditions
 from borealis_operator.plan.instances.backup import backup_conditions, verification_conditions
+from borealis_operator.plan.instances.cache import describe_refused_start
 from borealis_operator.plan.instances.copies import copy_conditions
 from borealis_operator.plan.instances.first_writer import describe_creation
 from borealis_operator.plan.instances.keyless import keyless_conditions
@@ -34,6 +36,7 @@ def instance_conditions(a: InstancesAssessment) -> Iterator[Condition]:
         yield a.switchover.condition
     yield _pages_condition(a.facts)
     yield from copy_conditions(a.facts)
+    yield from throttle_conditions(a.facts)
     yield from keyless_conditions(a.facts)
     yield from slot_conditions(a.facts)
     yield parameters_condition(a.facts, a.settings, waits=a.rollout.waits)
@@ -81,6 +84,8 @@ def _writer_condition(a: InstancesAssessment) -> Condition:
     if a.facts.cluster.spec.origin and (copying := _copy_condition(a.facts)):
         return copying
     message = describe_creation(a.facts) or a.vacancy or "no instance is the writer"
+    if refused := describe_refused_start(a.facts):
+        message += f"; {refused}"
     return condition(WRITER_AVAILABLE, False, "NoWriter", message)
 
 

@@ -1,5 +1,6 @@
 """The disks of a volume: the claim of each storage node, what fills it, and whether Kubernetes enlarges it."""
 
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
@@ -22,6 +23,7 @@ class Disk:
     claim: Claim
     status: StorageStatus | None  # None: it does not answer
     failure: str  # why its expansion has come to nothing, with the remedy; empty if it has not
+    incoming: int = 0  # bytes of the next page image that the node is going to get
 
     @property
     def used(self) -> int:
@@ -32,7 +34,7 @@ class Disk:
     def demand(self) -> int:
         """Bytes by which growth is decided. A small claim refuses spilled pages before `used` would make it grow."""
         headroom = self.status.spill_headroom if self.status else 0
-        return max(self.used, int((self.used + headroom) * HEADROOM_WEIGHT))
+        return max(self.used + self.incoming, int((self.used + headroom) * HEADROOM_WEIGHT))
 
     @property
     def growing(self) -> bool:
@@ -44,8 +46,19 @@ def read_disks(facts: Facts, config: VolumeConfig) -> tuple[Disk, ...]:
     """Return the disks of all storage nodes whose claim exists and stays."""
     pods = {pod.name: pod.storage_status for pod in facts.storage_pods}
     claims = [(node, facts.claim(node.name)) for node in config.storage_nodes]
+    makers = [status for pod in facts.materializer_pods if (status := pod.instance_status)]
+    next_image = max((status.next_image for status in makers), default=0)
+    weights = Counter[str]()
+    for node in config.page_keepers:
+        weights[node.zone] += node.weight
     return tuple(
-        Disk(node=node, claim=claim, status=pods.get(node.name), failure=_describe_failure(node.name, claim, facts.now))
+        Disk(
+            node=node,
+            claim=claim,
+            status=pods.get(node.name),
+            failure=_describe_failure(node.name, claim, facts.now),
+            incoming=min(next_image, next_image * config.zone_copies * node.weight // max(1, weights[node.zone])),
+        )
         for node, claim in claims
         if claim and not claim.deleting
     )

@@ -67,6 +67,8 @@ def decide_growth(facts: Facts) -> Growth:
     if fullest.demand < GROW_AT * asked:
         return Growth(size=asked, failure=failure, under_way=any(disk.growing for disk in disks))
     reason = f"{fullest.node.name} has used {fullest.used / asked:.0%} of {format_bytes(asked)}"
+    if fullest.incoming >= MIB:
+        reason += f", and needs {format_bytes(fullest.incoming // MIB * MIB)} for the next page image"
     if fullest.status and fullest.status.spill_headroom:
         reason += ", and instances spill pages to it"
     size = choose_size(asked, fullest.demand, limit=limit)
@@ -151,7 +153,7 @@ def _describe_few_nodes(facts: Facts, config: VolumeConfig, disks: Sequence[Disk
     backlog = judge_pages(facts).backlog  # the next image frees it, but needs space for its pages first
     logs = (disk.used - disk.status.page_bytes - disk.status.spilled_bytes for disk in disks if disk.status)
     retained = sum(max(0, log - backlog) for log in logs)
-    if 2 * retained > sum(disk.used for disk in disks):
+    if 2 * retained > sum(disk.used + disk.incoming for disk in disks):
         return "the transaction log fills them, not pages (status.volume shows what retains it)"
     return ""
 

@@ -112,15 +112,15 @@ def _choose_leaving(facts: Facts, config: VolumeConfig, unwanted: set[MemberId])
 def has_room_without(facts: Facts, config: VolumeConfig, node: Member) -> bool:
     """Whether the other storage nodes of its zone can take the pages of a page node, and need not grow for that.
 
-    They also need space for the next page image, which is assumed to be as large as the log that it replaces.
+    They also need space for the next page image, which is assumed to be at least as large as the log that it replaces.
     """
     disks = [disk for disk in read_disks(facts, config) if disk.node.zone == node.zone]
     own = next((disk.status for disk in disks if disk.node.id == node.id), None)
     others = [disk for disk in disks if disk.node.id != node.id and disk.node.weight]
     if own is None or any(disk.status is None for disk in others):
         return False
-    next_image = judge_pages(facts).backlog * config.zone_copies
-    needed = sum(disk.demand for disk in others) + own.page_bytes + own.spilled_bytes + next_image
+    next_image = max(judge_pages(facts).backlog * config.zone_copies, sum(disk.incoming for disk in disks))
+    needed = sum(replace(disk, incoming=0).demand for disk in others) + own.page_bytes + own.spilled_bytes + next_image
     return needed < GROW_AT * sum(disk.claim.bytes for disk in others)
 
 

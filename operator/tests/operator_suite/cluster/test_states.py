@@ -59,6 +59,7 @@ PodsRunning            T       T         T       T         T           T      - 
 DisruptionBudgetsReady T       T         T       T         T           T      -       -       -
 TasksRunning           T       T         T       T         T           ?      -       T       -
 CacheSufficient        -       -         -       -         -           -      -       -       -
+WritesUnthrottled      -       -         -       -         -           -      -       -       -
 StorageSpace           T       T         T       T         T           ?      -       -       -
 LogTrimmed             T       T         T       T         T           ?      -       -       -
 BackupReady            T       T         T       T         T           T      -       T       -

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from borealis_engine.contract.status import CacheStatus
+from borealis_engine.contract.status import CacheStatus, Role
 
-from ..stage import Stage, told
+from ..stage import KEY, Stage, told
 from .test_old_evidence import report
 
 GIB = 1 << 30
@@ -53,3 +53,13 @@ async def test_a_pod_learns_the_size_limit_that_admission_gave_its_empty_dir(run
     await running.settle()
     assert running.world.statuses[uid].cache.claim == 2 * GIB
     assert running.pod(name)["metadata"]["uid"] == uid
+
+
+async def test_ready_names_the_instance_that_has_no_space_to_replay(running: Stage) -> None:
+    cache = replace(WELL, refusal="changed pages cannot be spilled")
+    statuses = running.world.statuses
+    for uid, status in statuses.items():
+        if "instance" in status.name:
+            statuses[uid] = replace(status, role=Role.ATTACHING, ready=False, cache=cache)
+    await running.reconciler.once(KEY)
+    assert f"{cache.refusal}; raise spec.storage.maxSize" in told(running)["Ready"]["message"]

@@ -1,0 +1,27 @@
+"""Condition `WritesUnthrottled`: whether the writer slows its sessions down for the materializer."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from borealis_operator.plan.conditions import Condition, condition
+from borealis_operator.plan.facts import Facts
+
+WRITES_UNTHROTTLED: Final = "WritesUnthrottled"
+
+
+def throttle_conditions(facts: Facts) -> Iterator[Condition]:
+    """Yield the condition; nothing without a writer, or if its release has no back-pressure."""
+    status = facts.writer.instance_status if facts.writer else None
+    if status is None or status.throttled is None:
+        return
+    if not facts.cluster.spec.storage.back_pressure:
+        yield condition(WRITES_UNTHROTTLED, True, "BackPressureOff", "spec.storage.backPressure is false")
+    elif status.throttled:
+        message = (
+            "the sessions that write most are slowed down, because the materializer is far behind; this is normal in "
+            "a bulk load; otherwise check that its node has spare CPU, raise spec.storage.replayTarget, or set "
+            "spec.storage.backPressure to false"
+        )
+        yield condition(WRITES_UNTHROTTLED, False, "MaterializerBehind", message)
+    else:
+        yield condition(WRITES_UNTHROTTLED, True, "Unthrottled", "no session is slowed down for the materializer")
