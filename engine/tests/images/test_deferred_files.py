@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from unittest.mock import Mock
 
 import pytest
 from borealis_engine.images.capture import Capture
@@ -193,3 +194,16 @@ async def test_a_dropped_folder_takes_the_files_along_that_only_a_newer_image_ha
 async def test_a_restore_that_fetches_all_pages_includes_deferred_files(cached):
     await cached.faults.fetch_all()
     assert cached.faults.left == 0
+
+
+async def test_the_hot_pages_of_many_files_come_with_one_fetch(cached):
+    cached.faults.sources.read = reads = Mock(wraps=cached.faults.sources.read)
+    await cached.faults.fetch_hot((f"tables/5/{number}", 0, 255) for number in (1, 2, 3, 99))
+    assert (list_present(cached), reads.call_count) == (["1", "2", "3"], 1)
+    assert not cached.missing("tables/5/3") & 255
+
+
+async def test_a_folder_is_listed_while_the_background_creates_the_last_file(cached):
+    deferred = cached.faults.deferred
+    deferred.create = lambda paths: deferred.create_all()
+    assert await cached.run("print(len(os.listdir('tables/5')))") == "7"

@@ -87,7 +87,7 @@ async def test_hot_pages_come_first_and_no_others(cached):
     hot = 1 << 7 | 1 << 900
     faults.await_space = AsyncMock()
     await faults.fetch_hot([(FIRST, 0, hot), (FIRST, 7, hot), ("tables/5/99", 0, hot)])
-    assert faults.await_space.await_count == 2
+    faults.await_space.assert_awaited_once_with(2 * PAGE)
     assert cached.missing() & hot == 0
     assert 2 <= before - faults.left <= 2 * 3 * 8  # whole chunks come, of each of the three images
 

@@ -72,9 +72,10 @@ class DeferredFiles:
         async with self._listing:
             if self._unlisted is None and self.is_active:
                 self._unlisted = await asyncio.to_thread(_group_by_folder, await self._image.tree.read_sizes())
-        if self._unlisted and folder in self._unlisted:
-            await self.create(self._unlisted[folder].split("\0"))
-            self._unlisted.pop(folder, None)
+        unlisted = self._unlisted or {}  # `create_all` may end meanwhile
+        if folder in unlisted:
+            await self.create(unlisted[folder].split("\0"))
+            unlisted.pop(folder, None)
 
     async def create_all(self, *, in_background: bool = False) -> None:
         """Create all files. `in_background`, rest half of the time, and stop if the disk turns out too small."""

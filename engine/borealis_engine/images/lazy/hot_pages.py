@@ -6,7 +6,7 @@ the file, and 128 binary digits: one for each group of eight pages, the last gro
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Final
 
 from borealis_engine.client.hot_pages import recall_hot_pages, remember_hot_pages
@@ -24,6 +24,21 @@ def parse_hot_pages(text: str) -> Iterator[tuple[str, int, int]]:
     for entry in filter(None, map(_EXTENT.fullmatch, text.split(";"))):
         file, extent, groups = entry.groups()
         yield file, int(extent), int("".join(GROUP_PAGES * group for group in groups), 2)
+
+
+def plan_hot_steps(hot: Iterable[tuple[str, int, int]], size: int) -> Iterator[dict[tuple[str, int], int]]:
+    """Yield parsed entries by file and extent, about `size` pages at a time. Small files share a step."""
+    step = dict[tuple[str, int], int]()
+    count = 0
+    for path, extent, pages in hot:
+        for part in filter(None, (pages & ((1 << size) - 1) << first for first in range(0, pages.bit_length(), size))):
+            step[path, extent] = step.get((path, extent), 0) | part
+            count += part.bit_count()
+            if count >= size:
+                yield step
+                step = {}
+                count = 0
+    yield step
 
 
 async def renew_hot_pages(list_pages: Callable[[], Awaitable[str | None]], volume: Members) -> None:

@@ -20,6 +20,7 @@ from borealis_engine.client.errors import BlobAbsent, BlobUnavailable
 from borealis_engine.images.lazy.deferred_files import DeferredFiles
 from borealis_engine.images.lazy.fetch_budget import FetchBudget
 from borealis_engine.images.lazy.file_requests import answer_file_requests
+from borealis_engine.images.lazy.hot_pages import plan_hot_steps
 from borealis_engine.images.lazy.missing_pages import ALL
 from borealis_engine.images.lazy.native_pages import NativePages
 from borealis_engine.images.lazy.page_admission import ONE_IN, PageAdmission
@@ -143,17 +144,17 @@ class PageFaults:
         """
         began = time.monotonic()
         fetched = 0
-        for path, extent, pages in hot:
-            await self.deferred.create([path])
-            if self.sources.image is None or (file := self.sources.image.files.get(path)) is None:
-                continue
-            for first in range(0, EXTENT_PAGES, STEP):
-                at = time.monotonic()
-                step = pages & split_range(first, STEP)[0] & self.files.missing(file, extent)
-                if step and not self._admission.is_full:
-                    await self.fetch_pages(file, extent, step)
-                    fetched += step.bit_count()
-                await asyncio.sleep(time.monotonic() - at)
+        for step in plan_hot_steps(hot, STEP):
+            at = time.monotonic()
+            if self._admission.is_full:
+                break
+            await self.deferred.create({path for path, _ in step})
+            files = self.sources.image.files if self.sources.image else {}
+            known = {(files[path], extent): pages for (path, extent), pages in step.items() if path in files}
+            missing = self._find_missing(known)
+            await self._fetch_together(missing)
+            fetched += sum(pages.bit_count() for pages in missing.values())
+            await asyncio.sleep(time.monotonic() - at)
         log.info("fetched %d hot pages after %.1f s", fetched, time.monotonic() - began)
 
     async def fetch_pages(self, file: TrackedFile, extent: int, pages: int) -> None:
