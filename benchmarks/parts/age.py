@@ -48,7 +48,7 @@ async def _serving(run: Run, name: str, epochs: int) -> AsyncIterator[Agent]:
         async with make_nodes(folder) as nodes:
             await create_aged(nodes, SPEC, epochs=epochs, listed=LISTED)
             async with started(Agent(nodes, folder, 2), SERVERLESS) as writer:
-                await writer.ready(Role.READER)
+                await writer.until(lambda status: status.role is Role.READER)
                 await writer.take_over()
                 await writer.ready(Role.WRITER)
                 await ask(writer, SPEC, "create table visits (at timestamptz)")

@@ -1,4 +1,4 @@
-"""Gives a new volume the epochs of years, and pauses and resumes its writer as the operator would."""
+"""Creates a volume with the epochs of years, and pauses and resumes its writer as the operator would."""
 
 import asyncio
 import json
@@ -22,10 +22,9 @@ from borealis_engine.core.messages import History
 from borealis_engine.mysql.sql.session import Sessions
 from borealis_engine.store.disk import RealDisk
 from borealis_engine.store.member import open_store
-from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
+from borealis_engine.testing.agents import DEADLINE_S, POLL_S, Agent, ask
 from borealis_engine.testing.forked import ENV_CONSTANTS
 from borealis_engine.testing.nodes import StorageNodes
-from borealis_engine.testing.waiting import eventually
 
 SERVERLESS: Final = {ENV_SERVERLESS: CapacityRange().to_json()}
 _DROPPING_SOON: Final = {
@@ -76,7 +75,7 @@ async def create_aged(nodes: StorageNodes, spec: DatabaseSpec, *, epochs: int, l
 
 
 async def add_uuids(agent: Agent, count: int) -> None:
-    """Give one mysqld the GTIDs of `count` writers of release 0.3.0, each of which had a UUID of its own."""
+    """Add to one mysqld the GTIDs of `count` writers of release 0.3.0, each of which had a UUID of its own."""
     gtids = ",".join(f"{UUID(int=number + 1)}:1-3" for number in range(count))
     async with aclosing(Sessions(agent.directory / f"run-{agent.number}" / "mysql" / "sql")) as sessions:
         await sessions.rows("set global gtid_purged = %s", (f"+{gtids}",), seconds=DEADLINE_S)
@@ -104,15 +103,17 @@ async def pause(writer: Agent) -> None:
     def is_in(status: InstanceStatus, state: PauseState) -> bool:
         return status.serverless is not None and status.serverless.state is state
 
-    async def has_paused() -> InstanceStatus | None:
+    async def has_paused() -> bool:
         status = await writer.until(lambda status: bool(status.serverless and status.serverless.idle_since))
         assert status.serverless is not None
         await writer.put(PAUSE, PauseOrder(state=PauseState.PAUSED, idle_since=status.serverless.idle_since).to_json())
         status = await writer.until(lambda status: not is_in(status, PauseState.PREPARING))
-        return status if is_in(status, PauseState.PAUSED) else None
+        return is_in(status, PauseState.PAUSED)
 
-    await eventually(has_paused, writer.log, seconds=DEADLINE_S)
-    await writer.ready(Role.READER)
+    async with asyncio.timeout(DEADLINE_S):
+        while not await has_paused():  # noqa: ASYNC110 - the last session may not have ended yet
+            await asyncio.sleep(POLL_S)
+    await writer.until(lambda status: status.role is Role.READER)  # readiness may wait two leases for the last D
 
 
 async def _append(nodes: StorageNodes, choose: Callable[[DurableState], list[Record]]) -> None:
