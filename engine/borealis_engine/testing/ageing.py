@@ -113,7 +113,7 @@ async def pause(writer: Agent) -> None:
     async with asyncio.timeout(DEADLINE_S):
         while not await has_paused():  # noqa: ASYNC110 - the last session may not have ended yet
             await asyncio.sleep(POLL_S)
-    await writer.until(lambda status: status.role is Role.READER)  # readiness may wait two leases for the last D
+    await writer.until(lambda status: status.role is Role.READER)
 
 
 async def _append(nodes: StorageNodes, choose: Callable[[DurableState], list[Record]]) -> None:

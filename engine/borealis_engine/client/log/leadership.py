@@ -223,6 +223,7 @@ class Leadership(LeadershipState):
             self._lender.close()
             self._lender = None
         if resign:
+            self._core.announce(to_all=True)  # a new replica would otherwise wait for an election to learn D
             self._core.resign(self._loop.time())
             self._carry_on()
             is_ousted = self._office.kind is LeaderKind.RELAY and not self.members.config.is_secondary

@@ -288,15 +288,15 @@ class Leader:
             if peer.next != self.window.end:
                 self.pump(peer, now)
 
-    def announce(self) -> None:
+    def announce(self, *, to_all: bool = False) -> None:
         """Send D alone to the members in step that feed readers and do not know it yet.
 
-        Others learn it with the next append.
+        Others learn it with the next append, or now with `to_all`.
         """
         self.announce_at = None
         for peer in self.electorate.peers:
             if (
-                peer.feeding
+                (to_all or peer.feeding)
                 and peer.stage is PeerStage.STREAMING
                 and peer.durable_sent < self.durable
                 and peer.next == self.window.end

@@ -258,10 +258,10 @@ class Proposer(ProposerState):
         self._lateness.observe([self._peers[member.id] for member in self.config.members], now)
         self._conclude(self._leader, now)
 
-    def announce(self) -> None:
+    def announce(self, *, to_all: bool = False) -> None:
         """Send D alone to the members that no append has told it. Call it at `announce_at`; `tick` does so too."""
         if self._leader is not None and not self._over:
-            self._leader.announce()
+            self._leader.announce(to_all=to_all)
 
     def next_deadline(self) -> float:
         """Return when `tick` has something to do. It is never later than the end of the lease."""

@@ -42,6 +42,7 @@ class Volume(Members):
         self.owner = owner
         self.silent = set[MemberId]()
         self.ends = dict.fromkeys(IDS, START)  # end of the log sent to each member
+        self.told = dict[MemberId, Lsn]()  # the last D sent to each member
         self.gaps = list[tuple[MemberId, Lsn, Lsn]]()
         # Epoch of a leader that the members still hear, so that they refuse every pre-vote
         self.living: Epoch | None = None
@@ -80,6 +81,7 @@ class Volume(Members):
             case m.BeginEpoch(epoch=epoch):
                 self._answers.append((id, m.EpochBegun(epoch=epoch, flush=START)))
             case m.Append(epoch=epoch, lsn=lsn, data=data, beat=beat):
+                self.told[id] = message.durable
                 if data:
                     self.gaps += [(id, lsn, self.ends[id])] if lsn != self.ends[id] else []
                     self.ends[id] = Lsn(lsn + len(data))
@@ -137,6 +139,19 @@ async def test_a_member_that_returns_under_load_is_sent_contiguous_log(monkeypat
     assert {id: at for id, at in volume.ends.items() if id not in volume.silent} == dict.fromkeys(IDS[:4], end)
     await owner.aclose(resign=False)
     writer.ended.cancel()
+
+
+async def test_a_leader_that_resigns_tells_all_members_its_last_commit(monkeypatch: pytest.MonkeyPatch) -> None:
+    owner = Leadership(config=CONFIG, tls=NOTHING, lease=60.0, log=WalFormat(16 << 20), make_image=NOTHING)
+    volume = Volume(owner)
+    monkeypatch.setattr(owner, "members", volume)
+    owner.start()
+    volume.deliver()
+    owner.append_wal(START, bytes(100))
+    volume.deliver()
+    assert max(volume.told.values()) < owner.durable
+    await owner.aclose(resign=True)
+    assert volume.told == dict.fromkeys(IDS, START + 100)
 
 
 async def candidate(monkeypatch: pytest.MonkeyPatch, *, living: int, lease: float) -> str:
