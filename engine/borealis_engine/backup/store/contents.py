@@ -125,7 +125,7 @@ class Contents:
 
     async def read(self) -> None:
         """Read the listings, and the description of each image that is not known yet."""
-        images, _ = await asyncio.gather(self._list(IMAGES), self.log.read())
+        images, _ = await asyncio.gather(_list(self, IMAGES), self.log.read())
         new = [name for name in images if name not in self.images]
         slots = asyncio.Semaphore(READS)
 
@@ -204,12 +204,12 @@ class Contents:
 
     async def delete_marks(self, below: Lsn) -> None:
         """Remove the marks below a position. Makers that have ended left them."""
-        names = [each for each in await self._list(MARKS) if _parse_mark(each) < below]
+        names = [each for each in await _list(self, MARKS) if _parse_mark(each) < below]
         await self.store.delete([self.folder + each for each in names])
 
     async def find_marked_end(self) -> Lsn:
         """Return the highest position up to which a mark says that the log was copied; 0 if there is no mark."""
-        return max(map(_parse_mark, await self._list(MARKS)), default=Lsn(0))
+        return max(map(_parse_mark, await _list(self, MARKS)), default=Lsn(0))
 
     async def exists(self) -> bool:
         """Return whether the folder has the description of its cluster. Without it, the folder is no backup."""
@@ -288,7 +288,7 @@ class Contents:
 
     async def _read_mark(self, found: Restorable) -> float:
         """Return the time of the last mark in the log after an image, or 0 if there is none."""
-        names = [each for each in await self._list(MARKS) if found.image.log_start <= _parse_mark(each) <= found.end]
+        names = [each for each in await _list(self, MARKS) if found.image.log_start <= _parse_mark(each) <= found.end]
         if not names:
             return 0.0
         name = self.folder + names[-1]
@@ -303,7 +303,7 @@ class Contents:
     async def _read_histories(self, *, may_repeat: bool = True) -> None:
         """List the histories, and read the newest one unless it is known."""
         old = frozenset(self.epochs)
-        names = await self._list(HISTORIES)
+        names = await _list(self, HISTORIES)
         self.epochs = {_parse_epoch(self.folder + name) for name in names} | (self.epochs - old)
         if max(self.epochs, default=0) > epoch_of(self._history):
             try:
@@ -313,14 +313,15 @@ class Contents:
                     raise
                 await self._read_histories(may_repeat=False)
 
-    async def _list(self, folder: str) -> list[str]:
-        listed = await self.store.list(f"{self.folder}{folder}")
-        return [each.name.removeprefix(self.folder) for each in listed]
-
 
 def history_name(epoch: int) -> str:
     """Return the name of the object that has the history up to an epoch."""
     return f"{HISTORIES}/{epoch:08X}"
+
+
+async def _list(contents: Contents, folder: str) -> list[str]:
+    listed = await contents.store.list(f"{contents.folder}{folder}")
+    return [each.name.removeprefix(contents.folder) for each in listed]
 
 
 async def _read_object(store: ObjectStore, name: str, parse: Callable[[bytes], T]) -> T:
