@@ -39,7 +39,9 @@ def test_snapshot_holds_deletion_up(scenario: Scenario, cluster: Kind, client: C
         assert SNAPSHOT in condition["message"], condition
         cluster.expect_no_foreground_deletion(quickstart.name)  # a second request can change the propagation policy
         ledger.wait_for_commits(200, timeout=60)
-        assert _available(cluster) == status, "a Snapshot moved"
+        later = wait_until("the Snapshot is still available", lambda: _available(cluster), timeout=60)
+        fixed = status.keys() - {"logStart", "logBytes"}  # these two follow its page image
+        assert {key: later[key] for key in fixed} == {key: status[key] for key in fixed}, "a Snapshot moved"
     ledger.audit(scenario)
     assert ledger.summary["refused"] == ledger.summary["unknown"] == 0, ledger.summary
     quickstart.wait_until_whole(READERS, timeout=60, word="deleting")

@@ -9,8 +9,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from borealis_engine.agent.travel.own_image import make_own_image
+from borealis_engine.agent.travel.own_image import NO_SPACE, make_own_image
 from borealis_engine.agent.travel.restoration import FAILURES
+from borealis_engine.client.errors import ImageNotMade
 from borealis_engine.client.images import ImageClient, repeat
 from borealis_engine.client.members import Members
 from borealis_engine.contract.progress import Work
@@ -26,7 +27,8 @@ from borealis_engine.transport.tasks import describe_error, start_task, stop_tas
 log = logging.getLogger(__name__)
 WATCH_S: Final = 1.0  # seconds between two looks at the configuration
 AGAIN_S: Final = 5.0  # seconds after the first failure
-LATEST_S: Final = 1800.0  # seconds after many failures
+LATEST_S: Final = 1800.0  # seconds after many failures, or after one for lack of space
+FULL_S: Final = 120.0  # seconds for which an attempt goes on after a node has had no space
 
 
 class SnapshotImaging:
@@ -80,12 +82,27 @@ class SnapshotImaging:
             try:
                 async with self._second_server:
                     with track_work(Work.SNAPSHOT):
-                        return await self._make_image(request.lsn, tell=log.debug)
+                        return await self._make_unless_full(request)
             except Exception as error:  # the Snapshot keeps its pin, so any failure only costs space
                 log.warning("Snapshot %s gets no image: %s", snapshot, error, exc_info=not isinstance(error, FAILURES))
                 fault = f"fails, so Snapshot {snapshot} retains the transaction log: {describe_error(error)}"
                 self._report(made={}, faults={SNAPSHOT_IMAGING: fault})
-            await backoff.wait()
+                is_full = str(error) == NO_SPACE
+            # Ordinary images come first, and the storage nodes take minutes to drop what this attempt has uploaded
+            await asyncio.sleep(LATEST_S if is_full else backoff.next_pause())
+
+    async def _make_unless_full(self, request: Pin) -> str:
+        def tell(step: str) -> None:
+            if step == NO_SPACE and limit.when() is None:
+                limit.reschedule(asyncio.get_running_loop().time() + FULL_S)
+
+        try:
+            async with asyncio.timeout(None) as limit:
+                return await self._make_image(request.lsn, tell=tell)
+        except TimeoutError as error:
+            if not limit.expired():
+                raise
+            raise ImageNotMade(NO_SPACE) from error
 
     def _report(self, *, made: dict[str, str], faults: dict[str, str]) -> None:
         self.made = made

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
+from typing import Final
 
 from borealis_engine.agent.travel.origin import VolumeOrigin
 from borealis_engine.agent.travel.restoration import restore_point
@@ -21,6 +22,8 @@ from borealis_engine.core.point import Point
 from borealis_engine.proto.manifest import parse_manifest, render_manifest
 from borealis_engine.sql_engine.engine import SqlEngine
 from borealis_engine.sql_engine.setup import InstanceSetup
+
+NO_SPACE: Final = "the storage nodes have no room for its pages: see spec.storage.size"
 
 
 async def make_own_image(
@@ -38,7 +41,7 @@ async def make_own_image(
 
     The image lies beyond `above`. Storage nodes of release 0.3.0 refuse one that lies below their newest image.
     """
-    on_full = partial(tell, "the storage nodes have no room for its pages: see spec.storage.size")
+    on_full = partial(tell, NO_SPACE)
     async with (
         aclosing(VolumeOrigin(Point(lsn=lsn), members, zone=zone)) as origin,
         aclosing(images.open_stream()) as stream,

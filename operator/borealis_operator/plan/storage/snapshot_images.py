@@ -132,7 +132,7 @@ def own_image_steps(facts: Facts) -> Iterator[Patch]:
 
 def write_own_image(snapshot: Snapshot, image: str) -> Patch:
     """Return the write by which a Snapshot gives up its log."""
-    status = {"image": image, "logStart": None, "logBytes": None}
+    status = {"image": image, "logStart": snapshot.status.get("lsn"), "logBytes": 0}
     body = {"metadata": {"resourceVersion": snapshot.version}, "status": status}
     return Patch(kind="Snapshot", name=snapshot.name, body=body, status=True, optional=True)
 

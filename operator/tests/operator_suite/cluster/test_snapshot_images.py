@@ -54,7 +54,7 @@ async def test_it_gets_an_image_once_it_retains_log_and_frees_that_when_it_is_de
     assert (is_pinned(taken), volume_of(taken).lent) == (True, set())
     await pass_it(taken)
     assert (is_pinned(taken), volume_of(taken).lent, volume_of(taken).snapshot_due) == (False, {IMAGE}, None)
-    assert said(taken, "one")["image"] == IMAGE
+    assert {"image": IMAGE, "logStart": "0/5000000", "logBytes": 0}.items() <= said(taken, "one").items()
     taken.kube.remove("Snapshot", KEY.namespace, "one")
     await taken.settle()
     assert not volume_of(taken).loans
