@@ -29,6 +29,7 @@ from borealis_engine.core.placement import places
 from borealis_engine.core.quorum import elects, sixes
 from borealis_engine.proto.manifest import Piece, parse_manifest
 from borealis_engine.service.backoff import Backoff
+from borealis_engine.service.progress import note_activity
 from borealis_engine.transport.errors import NetError, RequestRefused
 
 log = logging.getLogger(__name__)
@@ -76,6 +77,7 @@ class Delivery:
         if amount <= self._most.get(what, 0):
             return False
         self._most[what], self.moved_at = amount, time.monotonic()
+        note_activity()
         return True
 
 

@@ -91,6 +91,7 @@ def delete_histories(data: Path, below: Epoch) -> None:
     """Delete the history files of old timelines. PostgreSQL never does."""
     for file in (data / WAL_DIRECTORY).glob("*.history"):
         if int(file.stem, 16) < below:
+            (file.parent / "archive_status" / f"{file.name}.done").unlink(missing_ok=True)  # the WAL receiver's mark
             file.unlink(missing_ok=True)
 
 
