@@ -13,3 +13,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         markers = {marker.name for marker in item.iter_markers()}
         if "mysql" in markers or ("cluster" in markers and "smoke" not in markers):
             item.add_marker("long")
+
+
+def count_rounds(*, short: int, full: int) -> int:
+    """Return how often a test of ageing repeats its work: `ROUNDS` of the environment, or else by the depth."""
+    return int(os.environ.get("ROUNDS") or (full if FULL else short))

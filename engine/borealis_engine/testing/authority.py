@@ -20,9 +20,19 @@ HOST = "demo.default.svc"  # its name
 _DAY = timedelta(days=1)
 
 
-def make_certificates(directory: Path, *, cluster_uid: str) -> dict[str, Path]:
-    """Write `<directory>/<role>/{ca.crt,tls.crt,tls.key}` for each role and SERVER under a new CA; give the folders."""
-    ca_key = ec.generate_private_key(ec.SECP256R1())
+def make_key() -> ec.EllipticCurvePrivateKey:
+    """Return a new private key."""
+    return ec.generate_private_key(ec.SECP256R1())
+
+
+def make_certificates(
+    directory: Path, *, cluster_uid: str, ca_key: ec.EllipticCurvePrivateKey | None = None
+) -> dict[str, Path]:
+    """Write `<directory>/<role>/{ca.crt,tls.crt,tls.key}` for each role and SERVER, and return the folders.
+
+    A second call with the same `ca_key` renews them. Without one, the CA is new.
+    """
+    ca_key = ca_key or make_key()
     ca = _certificate(f"ca of {cluster_uid}", ca_key, None, ca_key, bears=())
     leaves: dict[str, x509.GeneralName] = {
         role: x509.UniformResourceIdentifier(role_uri(cluster_uid, role)) for role in ROLES
@@ -30,7 +40,7 @@ def make_certificates(directory: Path, *, cluster_uid: str) -> dict[str, Path]:
     leaves[SERVER] = x509.DNSName(HOST)
     folders = {}
     for name, borne in leaves.items():
-        key = ec.generate_private_key(ec.SECP256R1())
+        key = make_key()
         leaf = _certificate(name, key, ca, ca_key, bears=(borne,))
         folders[name] = _write(directory / name, ca, leaf, key)
     return folders

@@ -1,0 +1,71 @@
+"""Shows that what a process uses levels off while the same work is repeated."""
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, TypeAlias
+
+Amounts: TypeAlias = Mapping[str, int]  # by quantity, such as "descriptors"
+PROCESS_SLACK: Final[Amounts] = {"memory": 4 << 20, "descriptors": 2, "threads": 3, "mappings": 16}
+
+
+def measure_process(pid: int) -> Amounts:
+    """Return what a process holds. Its memory is the resident part that no file backs, in bytes."""
+    folder = Path("/proc", str(pid))
+    status = dict(re.findall(r"(\w+):\s+(\d+)", (folder / "status").read_text()))
+    return {
+        "memory": int(status["RssAnon"]) << 10,
+        "descriptors": len(os.listdir(folder / "fd")),
+        "threads": int(status["Threads"]),
+        "mappings": (folder / "maps").read_bytes().count(b"\n"),
+    }
+
+
+def measure_folder(folder: Path) -> Amounts:
+    """Return the number of files below a folder that may change meanwhile, and their bytes."""
+    sizes = []
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            with suppress(FileNotFoundError):
+                sizes.append(os.lstat(os.path.join(parent, name)).st_size)
+    return {"files": len(sizes), "bytes": sum(sizes)}
+
+
+class Levels:
+    """Samples of several subjects. The first quarter of each series is left to caches that fill.
+
+    A quantity grows if its lowest value in the last quarter exceeds its highest in the second one by more than its
+    slack. The slack is fixed, so more rounds find smaller leaks.
+    """
+
+    def __init__(self, slack: Amounts) -> None:
+        self._slack = slack
+        self._series = defaultdict[tuple[str, str], list[int]](list)
+
+    def record(self, subject: str, amounts: Amounts) -> None:
+        """Add a sample."""
+        for quantity, amount in amounts.items():
+            self._series[subject, quantity].append(amount)
+
+    def find_growing(self) -> list[str]:
+        """Return the names of the series that grow."""
+        growing = []
+        for (subject, quantity), series in self._series.items():
+            _, early, _, late = _split(series)
+            if min(late) > max(early) + self._slack[quantity]:
+                growing.append(f"{subject}: {quantity}")
+        return growing
+
+    def render(self) -> str:
+        """Return a line for each series, with its range in each quarter."""
+        return "\n".join(
+            f"{subject}: {quantity} " + ", ".join(f"{min(part)}-{max(part)}" for part in _split(series))
+            for (subject, quantity), series in self._series.items()
+        )
+
+
+def _split(series: list[int]) -> list[list[int]]:
+    return [series[len(series) * quarter // 4 : len(series) * (quarter + 1) // 4] for quarter in range(4)]
