@@ -18,6 +18,7 @@ from borealis_engine.images.capture import Capture
 from borealis_engine.main.image_commands import add_commands
 from borealis_engine.main.image_library import NO_IMAGE, ImageLibrary, ImagesUnavailable
 from borealis_engine.postgres.image_files import FILES
+from borealis_engine.postgres.page_checksums import sum_page
 from borealis_engine.proto.manifest import ImagePoint, parse_manifest
 from borealis_engine.proto.pages import PAGE
 from borealis_engine.store.blobs import file_of, stored_blobs
@@ -78,7 +79,8 @@ async def publish_two(nodes: StorageNodes, folder: Path) -> list[str]:
     capture = Capture(data, folder / "spool", FILES, keys=nodes.keys)
     client, made = ImageClient(members, zone="zone-a"), []
     for number in (1, 2):
-        relation.write_bytes(bytes(PAGE) * 3 + b"%d" % number + bytes(PAGE - 1))
+        page = bytes([number]) * PAGE
+        relation.write_bytes(bytes(PAGE) * 3 + page[:8] + sum_page(page, 3).to_bytes(2, "little") + page[10:])
         captured = capture.capture(point(number * SEGMENT), largest_blob=64 << 20)
         made.append(await client.publish(captured.manifest, captured.blobs))
         capture.published(captured)
