@@ -15,7 +15,7 @@ DATA_MB = 420  # of random bytes: with the log, more than seven tenths of the tw
 ZONES = 3
 GROWN_S = 240
 # Fills a table by 10 MB at a time. The volume may be read-only for a while, until an image has replaced log.
-# A vacuum would change every page, and two claims have no space for a second version of the table.
+# Autovacuum then changes every page with little WAL.
 FILL = """
 import sys, time
 import psycopg
@@ -25,7 +25,7 @@ while done < megabytes and time.monotonic() < until:
     try:
         with psycopg.connect(url, autocommit=True, connect_timeout=5) as connection:
             connection.execute("create extension if not exists pgcrypto")
-            connection.execute("create table if not exists filled (content bytea) with (autovacuum_enabled = off)")
+            connection.execute("create table if not exists filled (content bytea)")
             while done < megabytes:
                 connection.execute("insert into filled select gen_random_bytes(1000) from generate_series(1, 10000)")
                 done += 10

@@ -1,6 +1,6 @@
 """A volume with a long history: its disks do not fill, and readers can still attach.
 
-Updates are written through small claims that may not grow. Meanwhile the files of all storage nodes
+Updates are written as fast as they go through small claims that may not grow. Meanwhile the files of all storage nodes
 are measured from outside, and readers are attached.
 """
 
@@ -20,9 +20,6 @@ STORAGE: Final = {"size": "2Gi", "maxSize": "2Gi"}  # claims that may not grow
 SCALE: Final = 20  # of pgbench's tables: 300 MB
 CLIENTS: Final = 4
 ROWS: Final = 1000  # of one update
-# Updates a second, about 18 MB of WAL. The bounds below assume a rate: a reader that has attached holds 20 s of WAL,
-# and four unlimited clients write faster than one process replays
-RATE: Final = 60
 TURN_S: Final = 10.0
 ATTACHMENTS: Final = 10
 GB: Final = 1_000_000_000
@@ -90,7 +87,7 @@ def measure(bench: PgBench, cluster: Cluster, *, gigabytes: float, say: Say, att
     try:
         begin, attached = cluster.flushed(), list[float]()
         while (written := cluster.flushed() - begin) < gigabytes * GB:
-            words = (f"--file={script}", f"--define=scale={SCALE}", f"--rate={RATE}")
+            words = (f"--file={script}", f"--define=scale={SCALE}")
             rate = bench.measure(cluster.database, clients=CLIENTS, seconds=TURN_S, script=words).tps
             with cluster.database.connect() as connection:
                 connection.execute("VACUUM pgbench_accounts")
