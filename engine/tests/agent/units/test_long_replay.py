@@ -25,6 +25,7 @@ def replay(tmp_path, monkeypatch):
             yield ReplayProgress(receive=END, replay=END, epoch=1, connected=True, wait=Wait.LOG)
 
         replica = SimpleNamespace(
+            image=SimpleNamespace(log_start=0),
             records=SimpleNamespace(scanned=END, whole=END),
             server=SimpleNamespace(observe_replay=observe_replay),
             require_following=lambda: None,
