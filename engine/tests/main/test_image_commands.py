@@ -142,7 +142,7 @@ async def test_a_damaged_copy_is_named_with_its_node_and_only_files_need_the_key
         status, text = await run(nodes, "verify")
         assert (status, text[:9]) == (0, "all good;")
         manifest = parse_manifest(find_file(nodes, nodes.config.members[0], new).read_bytes())
-        [blob] = manifest.blobs
+        blob = manifest.tree[0].blob
         holder = places(blob, nodes.config)[1]
         path = find_file(nodes, holder, blob)
         path.write_bytes(bytes(path.stat().st_size))
