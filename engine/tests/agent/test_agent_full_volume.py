@@ -10,6 +10,7 @@ import pytest
 from borealis_engine.contract import names
 from borealis_engine.contract.settings import Settings
 from borealis_engine.contract.status import Role
+from borealis_engine.store import journal_file
 from borealis_engine.testing import StorageNodes
 from borealis_engine.testing.agents import DEADLINE_S, Agent, ask
 from borealis_engine.testing.forked import ENV_CONSTANTS
@@ -21,7 +22,6 @@ from .sources import SPEC
 
 pytestmark = [pytest.mark.postgres, pytest.mark.long]
 MIB = 1 << 20
-JOURNAL_FILE = 63 * MIB  # a finished one has more
 CONSTANTS = {
     **HURRIED,
     "agent.free_space.MEMORY_S": 3.0,
@@ -76,7 +76,8 @@ async def await_image(writer, maker):
 
     async def is_trimmed():
         status = await writer.nodes.status(0)
-        return status.bytes_used - status.page_bytes < JOURNAL_FILE and len(status.images) == 1
+        files = list(writer.nodes.data(0).glob(f"{journal_file.FOLDER}/*{journal_file.SUFFIX}"))
+        return len(files) == len(status.images) == 1
 
     await eventually(is_trimmed, maker.log, seconds=DEADLINE_S, every=0.5)
 
