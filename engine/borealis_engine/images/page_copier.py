@@ -16,6 +16,7 @@ from borealis_engine.proto.pages import PAGE, keep_plain, pack_pages
 
 Wanted: TypeAlias = tuple[str, int, int]  # path of a file, number of an extent, and its pages as bits
 AHEAD: Final = 4  # steps in memory for each thread
+SCATTERED: Final = 64  # extents of a step. Unless they fetch, threads would mostly contend for the interpreter's lock
 STEP_PAGES: Final = 256  # that a thread packs in one step, at least
 
 
@@ -36,6 +37,12 @@ def copy_pages(
     with ThreadPoolExecutor(threads, "copy pages") as pool:
         try:
             for step in _plan_steps(wanted):
+                path, extent, pages = step[0]
+                if len(step) >= SCATTERED and lazy.is_present(locate(path), extent, pages):
+                    while left:
+                        yield from left.popleft().result()
+                    yield from pack_step(step)
+                    continue
                 left.append(pool.submit(pack_step, step))
                 if len(left) >= threads * AHEAD:
                     yield from left.popleft().result()

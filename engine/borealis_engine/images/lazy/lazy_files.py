@@ -30,6 +30,10 @@ class LazyFiles:
         """Return the pages of an extent that only that image has, as bits. The server has not written them since."""
         return 0
 
+    def is_present(self, path: Path, extent: int, pages: int) -> bool:
+        """Return whether some pages of an extent are on the disk now."""
+        return True
+
     def list_deleted(self) -> frozenset[str] | None:
         """Return the files of that image that the server may have deleted. None means that no file is deferred."""
         return None
@@ -75,6 +79,10 @@ class CachedFiles(LazyFiles):
             return 0
         missing = self._faults.files.missing(file, extent)  # first, since a page is spilled before it is evicted
         return missing & ~self._faults.sources.spilled.pages_of((file, extent))
+
+    def is_present(self, path: Path, extent: int, pages: int) -> bool:
+        """Return whether none of the pages is missing."""
+        return not pages & ~self._faults.map.present(os.stat(path).st_ino, extent)
 
     def list_deleted(self) -> frozenset[str] | None:
         """Return the files that will not be created again."""
