@@ -85,7 +85,7 @@ class Year:
         await eventually(lambda: max(self._list_stored_images()) > before, self.maker.log, seconds=60)
 
     async def replace_snapshot(self) -> None:
-        """Give a new Snapshot an image and a hold in the backup, and delete the last one."""
+        """Make an image of a new Snapshot, hold it in the backup, and delete the last one."""
         lsn = parse_lsn(await read_lsn(self.writer, SPEC))
         pin = Pin(name=f"snapshot_{lsn}", lsn=lsn)
         await self._revise(pins=(pin,), backup_pins=(pin,), snapshot_due=pin)
