@@ -632,16 +632,7 @@ Message: TypeAlias = (
     | PutImage
     | GetImage
     | Retain
-    | PutBlob
-    | GetBlob
-    | GetRanges
-    | Publish
-    | ListImages
-    | HotPages
-    | StandbyFeedback
-    | ImageFeedback
-    | ReleaseBlobs
-    | SpillRequest
+    | PageRequest
     | PreVoteReply
     | Promise
     | EpochBegun

@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from borealis_engine.images.file_rules import FileRules
 from borealis_engine.images.piece_reader import Read, each_in_parallel
-from borealis_engine.images.tree.file_tree import FileTree, list_keys
+from borealis_engine.images.tree.file_tree import FileTree
 from borealis_engine.proto.pages import PAGE, ChunkCipher, Layer, unpack_pages
 from borealis_engine.proto.tree import count_pages, find_live
 
@@ -64,8 +64,8 @@ async def _count_changes(old: FileTree, new: FileTree, path: str, read: Read) ->
 async def _live_layers(tree: FileTree, path: str) -> list[Live]:
     """Return the layers of each extent of a file, with their live pages."""
     size = (await tree.nodes.load(tree.find_sizes([path]))).get(path, 0)
-    extents = await tree.nodes.load(tree.find_extents(list(list_keys({path: size}))))
-    return [dict(find_live(extent, count_pages(size, number))) for (_, number), extent in extents.items()]
+    extents = await tree.read_extents(path)
+    return [dict(find_live(extent, count_pages(size, number))) for number, extent in enumerate(extents)]
 
 
 def _union(masks: Iterable[int]) -> int:
