@@ -28,7 +28,7 @@ class BackupPlace(JsonValue):
 
 
 def allow_for_verification(size: int) -> float:
-    """Return the seconds after which the verification of a backup of `size` bytes is overdue."""
+    """Return how many seconds a test restore of a backup of `size` bytes may take before it counts as overdue."""
     return VERIFY_S + size / VERIFY_RATE
 
 

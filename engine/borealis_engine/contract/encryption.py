@@ -79,7 +79,7 @@ class KeyState(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyStatus(Extensible):
-    """The KMS key as one agent of an encrypted volume sees it."""
+    """An agent's report on whether it can use the KMS key of an encrypted volume, and has decrypted the data keys."""
 
     state: KeyState = KeyState.PENDING
     unwrapped: bool = False  # the agent has the data keys

@@ -45,9 +45,10 @@ class JsonValue(Extensible):
 
 
 def find_unknown(raw: Mapping[str, Any], known: Container[str]) -> dict[str, Any]:
-    """Return the fields of an object that are not `known`, and its list of required ones.
+    """Return the fields of the JSON object `raw` whose names are not in `known`.
 
-    Raise FormatTooNew if one of them is required, and TypeError if `raw` is not an object.
+    The result includes the field `required`, in which a later release lists the fields that must not be ignored. Raise
+    FormatTooNew if that list names an unknown field, and TypeError if `raw` is not an object.
     """
     if not isinstance(raw, Mapping):
         raise TypeError(f"an object is expected, not {type(raw).__name__}")

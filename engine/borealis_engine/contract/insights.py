@@ -109,10 +109,10 @@ class HistoryChunk(JsonValue):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryPage(JsonValue):
-    """The response to `GET /history?since=SECONDS&until=SECONDS`.
+    """One page of performance history, returned by `GET /history?since=SECONDS&until=SECONDS`.
 
-    It contains the instance's own recent chunks. With `&stored=NAME`, it contains the chunks on the storage nodes,
-    starting at that name.
+    It contains the instance's own recent 15-minute chunks of history. With `&stored=NAME`, it contains the chunks that
+    are kept on the storage nodes, starting at the chunk of that name.
     """
 
     chunks: Mapping[str, str] = field(default_factory=dict)  # packed and in base64, by ChunkName

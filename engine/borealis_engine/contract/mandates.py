@@ -115,7 +115,11 @@ def _decide_failover(known: GlobalConfig, request: MoveRequest) -> Move | Stay:
 def _handle_request(
     known: GlobalConfig, request: MoveRequest, seen: GatewayStatus | None, *, generation: int, now: float
 ) -> Move | Stay:
-    """Handle a new request from `spec.global` while this region is the primary."""
+    """Decide how the current primary region responds to a new choice of primary in `spec.global`.
+
+    If the request names this region, any switchover in progress is abandoned. If it names another region, a switchover
+    begins, unless something blocks it.
+    """
     heeded = replace(known, heeded=request.term)
     if request.primary == known.region:
         return _give_up(heeded, MoveKind.TAKEN_BACK if known.handover else MoveKind.CONFIRMED, "spec.global says so")

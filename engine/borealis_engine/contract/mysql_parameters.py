@@ -1,7 +1,8 @@
-"""MySQL's parameters that Borealis sets itself, with the reasons.
+"""The MySQL parameters that Borealis sets itself, each with the reason why users cannot set it.
 
-The operator refuses the names in `OWN`. An instance also refuses the families in `OWN_FAMILIES`, and what its mysqld
-does not know. Users may set those in `AT_CREATION` only when the cluster is created.
+The operator refuses the parameters in `OWN`. An instance also refuses the groups of parameters in `OWN_FAMILIES`, and
+any parameter that its mysqld does not know. Users may set the parameters in `AT_CREATION` only when the cluster is
+created.
 """
 
 from collections.abc import Mapping

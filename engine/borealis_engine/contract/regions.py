@@ -217,7 +217,10 @@ class PeerStatus(JsonValue):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GatewayStatus(JsonValue):
-    """State of a gateway. The lag is that of its volume behind the primary's, as of the last contact."""
+    """The replication status that a region's gateway reports to its operator.
+
+    The lag is how far this region's volume was behind the primary region's volume at their last contact.
+    """
 
     state: RelayState = RelayState.DISCONNECTED
     tip: Tip = Tip()
@@ -229,7 +232,7 @@ class GatewayStatus(JsonValue):
     peers: tuple[PeerStatus, ...] = ()
     asking: bool = False  # it still waits for the first report of a peer
     kept: Mapping[str, str] = field(default_factory=dict)  # name of the image, by Snapshot of `GlobalConfig.keep`
-    message: str = ""  # progress, or why it does not follow
+    message: str = ""  # progress, or why the gateway is not replicating
 
     @property
     def at_stake_s(self) -> float | None:

@@ -32,7 +32,7 @@ class PauseState(StrEnum):
 
     @property
     def holds_clients(self) -> bool:
-        """Whether a new connection waits."""
+        """Whether a serverless instance in this state makes new client connections wait."""
         return self not in (PauseState.ACTIVE, PauseState.PREPARING)
 
 

@@ -29,14 +29,17 @@ class ChangeKind(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TableChange(JsonValue):
-    """One effect of a transaction. The names are those from just before its commit."""
+    """A change that one transaction made to a table or a database, such as a DROP or a deletion of rows.
+
+    Objects are identified by the names that they had just before the transaction committed.
+    """
 
     kind: ChangeKind
     database: str
     schema: str = ""  # empty on MySQL
     table: str = ""  # empty for a database. The rows of partitions count for the partitioned table
     rows: int | None = None  # that were updated or deleted; None for other kinds
-    partitions: tuple[str, ...] = ()  # that it concerns, if the log says so
+    partitions: tuple[str, ...] = ()  # the affected partitions, if the log identifies them
     more_partitions: int = 0  # beyond MOST_PARTITIONS
 
 
@@ -54,7 +57,10 @@ class FoundTransaction(JsonValue):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionQuery(JsonValue):
-    """Selects transactions. Times are those of their commits, in seconds since 1970."""
+    """The filters of a search of the transaction log for transactions that destroyed data.
+
+    `since` and `until` bound the commit time, in seconds since 1970.
+    """
 
     since: float = 0.0
     until: float | None = None

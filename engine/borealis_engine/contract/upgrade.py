@@ -9,7 +9,10 @@ from borealis_engine.contract.settings import Settings
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataVersion(JsonValue):
-    """The major version of a volume's data, as found by an instance. The report with the highest epoch wins."""
+    """The database major version of a volume's data, as reported by an instance.
+
+    If instances report different versions, the report with the highest epoch is the current one.
+    """
 
     major: str
     epoch: int = 0  # the last one of the volume's history; 0: this is the version of a new volume's source
@@ -30,11 +33,11 @@ class UpgraderTask(JsonValue):
 
 
 class UpgraderStage(StrEnum):
-    """The stages of an upgrader's work."""
+    """The stages of the upgrader pod, which changes the major version of a cluster's database."""
 
-    PREPARING = "preparing"  # it rehearses the upgrade, or restores the point; the writer serves
+    PREPARING = "preparing"  # a dry run of the upgrade, or a point-in-time recovery; the writer still serves
     READY = "ready"
-    SWITCHING = "switching"  # it leads the volume
+    SWITCHING = "switching"  # the upgrader is the volume's leader
     DONE = "done"
     FAILED = "failed"  # the database is unchanged, and the upgrader does not retry
 

@@ -178,7 +178,7 @@ class VolumeConfig:
 
     @property
     def read_quorum(self) -> int:
-        """How many members must answer, so that one of them belongs to each write quorum."""
+        """The number of members that must answer for at least one to have each acknowledged write: three of six."""
         return len(self.members) - self.write_quorum + 1
 
     @property
@@ -258,7 +258,7 @@ class VolumeConfig:
 
     @property
     def everyone(self) -> tuple[Member, ...]:
-        """The members, and the joining one if there is any."""
+        """The volume's members, plus the storage node that is joining as a new member, if there is one."""
         return self.members if self.joining is None else (*self.members, self.joining.member)
 
     @property

@@ -57,7 +57,10 @@ class PeerLag:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReplicationState:
-    """`status.replication`: the lag of this secondary, or that of this primary's `peers`."""
+    """`status.replication`: the replication lag between the regions of a global database.
+
+    A secondary region reports its own lag. The primary region reports the lag of each secondary in `peers`.
+    """
 
     lag_seconds: float | None = None
     lag_bytes: int | None = None

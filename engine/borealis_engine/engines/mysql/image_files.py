@@ -62,7 +62,10 @@ class MysqlFiles:
         return _TABLE.fullmatch(path) is not None
 
     def may_rebase(self, path: str) -> bool:
-        """Return False: pages of a later image cannot be substituted, because each server lays out rows differently."""
+        """Return False: a MySQL file's local pages can never be replaced by those of a newer page image.
+
+        Each mysqld arranges the same rows differently in its pages, so pages from two servers cannot be mixed.
+        """
         return False
 
     def find_damaged(self, path: str, offset: int, pages: bytes) -> int | None:
@@ -110,7 +113,7 @@ def drop_redo(data: Path) -> None:
 
 
 def is_of_other_version(data: Path, version: str) -> bool:
-    """Return whether a mysqld of this version has never opened a data directory, and so upgrades it at its start."""
+    """Return whether mysqld `version` will upgrade the data directory at startup, not having opened it before."""
     history = data / "mysql_upgrade_history"
     return history.exists() and f'"{version}"' not in history.read_text()
 

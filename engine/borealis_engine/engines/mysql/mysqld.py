@@ -86,7 +86,10 @@ class Mysqld(ServerProcess):
         return sum(map(int, read_stat(Path(f"/proc/{self.pid}"))[11:13])) / os.sysconf("SC_CLK_TCK")
 
     def observe_clients(self) -> object:
-        """Return None if mysqld's CPU use since the last call suggests client activity, otherwise a constant value."""
+        """Detect client activity from the CPU time that mysqld has used since the last call.
+
+        Return None if clients may have been active. While mysqld is idle, each call returns the same value, its PID.
+        """
         before = self._observed_s
         self._observed_s = self.cpu_seconds
         return None if self._observed_s - before > IDLE_CPU_S else self.pid

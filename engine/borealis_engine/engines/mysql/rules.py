@@ -49,7 +49,7 @@ class MysqlRules:
 
     @property
     def is_writing(self) -> bool:
-        """Return whether a thread of the server is within a call that changes a file."""
+        """Return whether any mysqld thread is currently in a system call that modifies a file."""
         return bool(self._table.writing)
 
     def extend(self, variables: Mapping[str, str]) -> Mapping[str, str]:

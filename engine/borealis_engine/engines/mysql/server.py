@@ -165,7 +165,10 @@ class MysqlServer:
         return ReplayLimits()
 
     def complete_directory(self) -> None:
-        """Make the folders for sockets and temporary files, and install certificate and plugin."""
+        """Prepare the data directory and the command-line options for starting mysqld.
+
+        This creates the directories for sockets and temporary files, and installs the TLS certificate and the plugin.
+        """
         setup = self._setup
         configuration = self.configuration
         shutil.rmtree(self._folder, ignore_errors=True)
@@ -299,7 +302,10 @@ class MysqlServer:
         await require_intact(self.sessions, tell)
 
     async def shut_down(self, *, is_current: bool = False) -> Lsn:
-        """Shut mysqld down cleanly. Return 0: InnoDB has its own LSNs, so the volume's log may continue at any LSN."""
+        """Shut mysqld down cleanly, and return the lowest LSN at which the volume's log may continue.
+
+        The result is always 0, because the LSNs in InnoDB's pages are unrelated to the volume's LSNs.
+        """
         if not is_current:
             await _mark_branch(self.sessions)
         await self.sessions.aclose()

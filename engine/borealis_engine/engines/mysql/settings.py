@@ -130,7 +130,7 @@ def choose_class_defaults(size: ClassSize, memory: int) -> dict[str, str]:
 def choose_options(
     place: LocalSettings, purpose: Purpose, parameters: Mapping[str, str], created: Mapping[str, str]
 ) -> dict[str, str]:
-    """Return the options of a server, without those that name its directory, its socket and its id.
+    """Return mysqld's command-line options, except for its data directory, socket and server ID.
 
     `created` holds the options that were stored when the database was created.
     """

@@ -84,7 +84,10 @@ class MysqlWriter:
             raise PromotionFailed(str(error)) from error
 
     def background_tasks(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
-        """Return the background tasks that throttle for lagging readers, track events and enforce `read_only`."""
+        """Return the background tasks that the writer requires.
+
+        They throttle commits while readers lag, record which scheduled events are enabled, and enforce `read_only`.
+        """
         return heed_backlog(members, self._gate), keep_events(self._sessions), self._variables.keep_read_only()
 
     def optional_background_tasks(self, members: Members) -> Sequence[Coroutine[Any, Any, None]]:
@@ -137,7 +140,7 @@ class MysqlWriter:
         return await draining.rehearse_drain(self._sessions)
 
     async def drain_consumers(self, seconds: float) -> None:
-        """Send the whole binlog to the connected consumers, and let no commit follow."""
+        """Before a major upgrade, block commits and let any connected binlog consumers receive the whole binlog."""
         await draining.drain_consumers(self._sessions, self._variables, seconds)
 
     async def pad_segment(self, size: int) -> None:

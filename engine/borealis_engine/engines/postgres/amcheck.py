@@ -116,7 +116,10 @@ async def _check_database(connection: Session, database: str, tell: Callable[[st
 
 
 async def _check_index(connection: Session, function: str, oid: int, subject: str, *, is_computed: bool) -> None:
-    """Compare an index with its table. If a user's function in it fails, check the index by itself."""
+    """Verify a B-tree index with amcheck, including that it has an entry for every row of its table.
+
+    If an expression of the index raises an error, verify only the index's structure.
+    """
     try:
         await _fetch(connection, f"select {function}({oid}, true)")
     except psycopg.Error as error:

@@ -77,7 +77,10 @@ class Catalogue:
         return f"this engine image has no library {missing}" if missing else ""
 
     def find_missing(self, libraries: str) -> str:
-        """Return the first library that PostgreSQL would not find; empty if all are there, or that is unknown."""
+        """Return the first library in the comma-separated list `libraries` that is not installed.
+
+        Return an empty string if all are installed, or if PostgreSQL's library directory cannot be found.
+        """
         installation = find_installation(self._binaries)
         names = (name for name in split_libraries(libraries) if name and "/" not in name)
         missing = (n for n in names if not (installation.has_library(n) or installation.has_library(f"plugins/{n}")))

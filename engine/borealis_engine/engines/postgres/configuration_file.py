@@ -24,7 +24,7 @@ _FAULTS: Final = "select name, error from pg_file_settings where error is not nu
 
 
 class ConfigurationFile:
-    """The configuration of the server in `data`."""
+    """Writes and reloads the configuration files of the PostgreSQL server whose data directory is `data`."""
 
     def __init__(
         self, configuration: PostgresConfiguration, data: Path, account: Account | None, sql_address: SqlAddress

@@ -53,7 +53,10 @@ class PostgresFence:
             return await persist(self._sql_address, _read_activity)
 
     async def request_image(self) -> None:
-        """Request a page image: run CHECKPOINT, and commit its redo LSN in a row that the materializer replays."""
+        """Ask the materializer for a new page image. Do nothing on a standby.
+
+        This runs CHECKPOINT and stores its redo LSN in a catalog row, which reaches the materializer through the WAL.
+        """
         with sql_errors():
             async with session(self._sql_address) as connection:
                 if await rows(connection, "select where pg_is_in_recovery()"):
@@ -65,7 +68,7 @@ class PostgresFence:
 
 
 async def is_image_requested(connection: Session) -> bool:
-    """Return whether the writer has asked for an image that begins after this standby's last restartpoint."""
+    """Return whether the writer has requested a page image at a checkpoint after this standby's last restartpoint."""
     return bool(await rows(connection, _IS_REQUESTED))
 
 

@@ -107,8 +107,9 @@ class Limits:
         """Return seconds to add to the estimated replay time, to force a new page image after a setting was lowered.
 
         After the user lowers a setting such as max_connections, replicas that start from an older page image still need
-        the higher value. So the result grows with each call, until there is a restartpoint on the timeline on which the
-        lower value was first seen.
+        the higher value. The materializer makes a new image once the estimated replay time is high enough. So the
+        result grows with each call, until there is a restartpoint on the timeline on which the lower value was first
+        seen.
         """
         restartpoint = self._read_control()
         if any(value < self._imaged[name] for name, value in self._needed.items()):
@@ -118,7 +119,10 @@ class Limits:
         return self._lowered_s
 
     def _read_control(self) -> int:
-        """Read pg_control, unless the directory is gone. Return the timeline of its restartpoint, or 0."""
+        """Read from pg_control the minimum values that WAL replay requires for settings such as max_connections.
+
+        Return the timeline of the last restartpoint, or 0 if the data directory has been deleted.
+        """
         timeline = 0
         with suppress(FileNotFoundError):
             control = self._control.read_bytes()

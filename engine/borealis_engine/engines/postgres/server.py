@@ -196,7 +196,7 @@ class PostgresServer:
     async def start(
         self, environment: Mapping[str, str], on_text: Callable[[str], object], while_closed: WhileClosed
     ) -> None:
-        """Start the feed and PostgreSQL, and wait for the first session."""
+        """Start PostgreSQL as a standby that streams WAL from the agent, and wait until it accepts connections."""
         if not directory.startable(self._data):
             raise AttachFailed(f"{self._data} is not the data directory of a standby; it would open read-write")
         setup = self._setup

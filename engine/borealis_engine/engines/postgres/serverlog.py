@@ -1,12 +1,15 @@
 """Recognizes important messages in PostgreSQL's server log, and masks passwords in it.
 
-It searches for messages of backends that have stopped waiting for the synchronous standby (`guard` reacts).
+One such message says that a backend has stopped waiting for the synchronous standby. The module `guard` then checks
+that the backend's commit becomes durable.
 
-Invariant: text that a user can have logged is not mistaken for such a message. PostgreSQL begins each continuation line
-of a message with a tab, and only its own code names the function in a LOCATION line (log_error_verbosity=verbose). The
-parameters behind this are on PostgreSQL's command line (`settings.DISPOSABLE`). There is one exception. Processes share
-the pipe, and while it is full another message can split one of more than 4 KiB. Then a part may look like a line of
-PostgreSQL's own, or may split such a line. The guard then only checks once more, so a forgery gains nothing.
+Invariant: user-supplied text in the log is not mistaken for that message. PostgreSQL begins each continuation line of a
+message with a tab, and only its own code names the function in a LOCATION line (log_error_verbosity=verbose). The
+necessary logging parameters are fixed on PostgreSQL's command line (`settings.DISPOSABLE`).
+
+There is one exception. All server processes log to one pipe, and while it is full, a message of more than 4 KiB can be
+interleaved with another message. A fragment may then look like a line of PostgreSQL's own, or may split such a line. A
+forged message is harmless, because it only causes one more durability check.
 """
 
 import re

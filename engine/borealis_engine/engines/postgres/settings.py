@@ -236,7 +236,7 @@ def command_line(major: int, *, has_clients: bool = True, is_hot: bool = True) -
 
 
 def render_arguments(settings: Mapping[str, str]) -> list[str]:
-    """Return settings as arguments of `postgres`. Of two with one name, the later one counts."""
+    """Return settings as `-c name=value` arguments. If a command line repeats a name, its last value applies."""
     return [part for name, value in settings.items() for part in ("-c", f"{name}={value}")]
 
 

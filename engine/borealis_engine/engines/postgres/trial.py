@@ -62,7 +62,10 @@ class _Attempt:
         own(data, setup.account)
 
     def __call__(self, parameters: Mapping[str, str]) -> str:
-        """Start with these parameters alone. Return the error message, or an empty string."""
+        """Start a trial PostgreSQL with `parameters` as its only user settings.
+
+        Return its error message, or an empty string if it starts.
+        """
         binaries = self._binaries
         setup = self._setup
         data = self._data

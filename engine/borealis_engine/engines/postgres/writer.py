@@ -150,7 +150,7 @@ class PostgresWriter:
         return ()
 
     async def save_counters(self) -> None:
-        """Store autovacuum's counters."""
+        """Save autovacuum's per-table counters, such as dead tuples, in the database for the next writer."""
         with sql_errors():
             await self._counters.save()
 
@@ -185,9 +185,10 @@ class PostgresWriter:
 
 
 async def commit_epoch(sql_address: SqlAddress, epoch: Epoch, rules: WriterRules | None) -> None:
-    """Make the writer's first commit, and finish verifying the preloaded library's memory offsets.
+    """Make the new writer's first commit, a logical message with its epoch.
 
-    Both share one session, because users may have left only one connection free.
+    Then finish verifying that the preloaded library reads PostgreSQL's memory at the right offsets. Both steps use one
+    session, because users may have left only one connection free.
     """
     async with session(sql_address) as connection:
         await with_transaction_id(connection, lambda: connection.execute(_MESSAGE, (f"epoch {epoch}",)))

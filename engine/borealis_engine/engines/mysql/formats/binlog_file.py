@@ -110,7 +110,7 @@ class FileBuilder:
 
     @property
     def is_complete(self) -> bool:
-        """Whether all transactions were added."""
+        """Whether the binlog file that is being rebuilt has received all of its transactions."""
         return self._missing <= 0
 
     def receive_data(self, data: bytes) -> None:
@@ -149,9 +149,10 @@ class FileBuilder:
         self._writer.add(memoryview(events))
 
     def _renumber(self, gtid: Gtid, events: bytearray) -> None:
-        """Rewrite the logical clock to count from 1 within this file, as parallel replicas require.
+        """Rewrite a GTID event's `sequence_number` and `last_committed` to count from 1 in the rebuilt binlog file.
 
-        The original sequence numbers restart in each of the writer's own binlog files.
+        Replicas that apply transactions in parallel require that numbering. The original numbers do not fit, because
+        they restart in each of the writer's own binlog files.
         """
         last, self._last = self._last, gtid
         self._count += 1

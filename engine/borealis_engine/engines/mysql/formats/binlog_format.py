@@ -65,7 +65,10 @@ class BinlogFormat:
         return TransactionScanner(start, until)
 
     def begun_epochs(self, history: History, durable: Lsn) -> History:
-        """Return the whole history: unlike PostgreSQL's timelines, epochs are invisible to mysqld."""
+        """Return the epochs whose log may be replayed, which for MySQL is all of `history`.
+
+        PostgreSQL sees epochs as timelines, so its newest epoch may have to be withheld. mysqld never sees epochs.
+        """
         return history
 
 

@@ -50,7 +50,11 @@ def drop_expired(cuts: Sequence[Cut], oldest: float) -> list[Cut]:
 
 
 def find_binlog_start(history: History) -> Lsn:
-    """Return the start of the last branch that has changed the data, or 0. A major upgrade continues the binlog."""
+    """Return the LSN from which the binlog is continuous: that of the last backtrack, or 0 if there was none.
+
+    `history` records a major upgrade as a backtrack too. Upgrades are ignored, because the binlog continues across
+    them.
+    """
     for entry in reversed(backtracks(history)):
         if entry.backtrack and not entry.backtrack.name.startswith(f"{UPGRADE}:"):  # see `UpgraderTask.name`
             return entry.start

@@ -79,7 +79,10 @@ def _divide(sizes: Mapping[Table, int]) -> Iterator[list[Table]]:
 
 
 async def _publish_part(sessions: Sessions, gate: Gate, tables: Sequence[Table]) -> None:
-    """Write the checksums of `tables` to the log, then sleep for as long as that took, so that replicas keep up."""
+    """Checksum `tables` on the writer, and append the checksums to the log for replicas to compare with their own.
+
+    Afterwards, sleep for as long as the checksums took, so that the replicas keep up.
+    """
     for _ in range(REPEATS):
         began = time.monotonic()
         name = secrets.token_hex(8)
@@ -129,7 +132,7 @@ class ReplicaComparison:
 
     @property
     def differing(self) -> tuple[str, ...]:
-        """Return some of the tables that differed when they were last compared."""
+        """Return the names of the first few tables whose checksums differed from the writer's when last compared."""
         return tuple(map(str, sorted(self._differing)[:NAMED]))
 
     async def begin(self, body: bytes, count_statements: Callable[[], int]) -> None:
@@ -149,7 +152,10 @@ class ReplicaComparison:
         await asyncio.wait({taken, task}, return_when=asyncio.FIRST_COMPLETED)
 
     def note_checksums(self, body: bytes) -> None:
-        """Pass the writer's CHECKSUMS record to the matching check. Ignore it if this replica runs no such check."""
+        """Pass the writer's table checksums, from a CHECKSUMS log record, to the comparison that waits for them.
+
+        The record is ignored if this replica is not running that comparison.
+        """
         record = json.loads(body)
         for name, theirs, _ in self._checks:
             if name == record["check"] and not theirs.done():

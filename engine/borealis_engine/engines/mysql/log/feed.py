@@ -116,7 +116,10 @@ class BinlogFeed:
             self._channel.abort()
 
     async def _apply_all(self) -> bool:
-        """Wait until all that was sent is applied. Return False as soon as the applier fails or waits for a lock."""
+        """Wait until mysqld has applied all transactions sent to it, and return True.
+
+        Return False as soon as the replication applier fails or waits for a lock.
+        """
         applier = self.applier
         while applier.marks.applied < applier.marks.sent:
             await applier.wait_a_little(applier.marks.sent)
@@ -136,7 +139,10 @@ class BinlogFeed:
         await self._channel.open()
 
     async def _reconnect(self) -> None:
-        """Reconnect mysqld, unless the current task is being cancelled, in which case the server is being discarded."""
+        """Reopen mysqld's replication connection to the agent.
+
+        Do nothing if the current task is being cancelled, because the server is then being discarded.
+        """
         task = asyncio.current_task()
         if task is None or not task.cancelling():
             await self._connect()

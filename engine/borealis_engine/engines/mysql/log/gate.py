@@ -110,7 +110,10 @@ class Gate(asyncio.Protocol):
             self._go_on(0)
 
     def add_note(self, kind: Kind, body: bytes) -> None:
-        """Append a control record to the log, immediately or after the transaction that is being framed."""
+        """Append a record that is not a transaction, such as table checksums or padding, to the volume's log.
+
+        If a transaction has been only partly copied from the binlog, the record follows that transaction.
+        """
         self._notes.append((kind, body))
         self._pass_on()
 
@@ -160,7 +163,10 @@ class Gate(asyncio.Protocol):
         return b"", self._request
 
     def keep(self, rest: bytes) -> None:
-        """Do nothing if the handover to the fast path is abandoned: `describe` has no side effects to undo."""
+        """Continue handling commits in Python, because the native fast path has declined to take over.
+
+        No action is needed, since `describe` only copied the state when it prepared the handover.
+        """
 
     def lend(self) -> None:
         """Stop reading from mysqld's connection, so that the native fast path can read it."""

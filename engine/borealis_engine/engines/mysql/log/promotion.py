@@ -98,7 +98,7 @@ class MysqlPromotion:
         await self._sessions.rows("set global super_read_only = off")
 
     async def begin_without_session(self, epoch: Epoch, end: Lsn) -> None:
-        """Do nothing: the agent can always connect to mysqld, so no promotion without a session is needed."""
+        """Do nothing. This step promotes a server that accepts no connections, but mysqld always accepts the agent."""
 
     def close(self) -> None:
         """Close the socket on which mysqld's commits wait for durability, after the server has exited."""

@@ -62,7 +62,10 @@ class Reapplication:
         self._has_deleted = False  # a row was deleted, so a cascade may have deleted others
 
     async def run(self, description: bytes, events: AsyncIterator[bytes]) -> None:
-        """Commit the transaction. `description` is the binlog's format description, and `events` follow the GTID."""
+        """Apply one transaction's binlog events in the agent's session, and commit under the original GTID.
+
+        `events` are the events after the GTID event, and `description` is the binlog's format description event.
+        """
         await self._binlog(description)
         await self._session.rows("set gtid_next = %s", (str(self._gtid),))
         async for event in events:

@@ -54,7 +54,11 @@ class Reapplier:
         return ""
 
     async def _apply_next(self, applied: Lsn, executed: str, failed: str) -> None:
-        """Apply the first unexecuted transaction. It may precede `failed`, if the failure rolled it back too."""
+        """Apply, row by row, the first transaction after the LSN `applied` that is not in the GTID set `executed`.
+
+        This is normally the transaction with the GTID `failed`, at which the applier stopped. It is an earlier one if
+        the applier rolled that back too.
+        """
         self._doubts.forget()
         async with aclosing(self._read_events(applied)) as events:
             async for event in events:
@@ -65,7 +69,7 @@ class Reapplier:
                 with nullcontext() if str(gtid) == failed else suppress(NotReapplied):
                     attempt = Reapplication(session, gtid, leniency, self._doubts)
                     await attempt.run(self.description, _take(events, gtid.size - len(event)))
-                    log.info("transaction %s was applied row by row", gtid)
+                    log.info("transaction %s was applied row by row after MySQL's replication applier failed", gtid)
 
     async def _read_events(self, start: Lsn) -> AsyncGenerator[bytes, None]:
         parser = RecordParser(start)

@@ -84,7 +84,10 @@ class Gatekeeper:
         self._answers = Tasks(lambda error: None)  # an exception is logged, and the plugin refuses only that statement
 
     def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Begin to serve one connection, which the plugin keeps open until the statement has ended."""
+        """Start a task that answers one request from the mysqld plugin: whether a statement is safe to replicate.
+
+        The plugin keeps the connection open until the statement has ended.
+        """
         self._answers.spawn(self._answer(reader, writer)).add_done_callback(lambda task: writer.close())
 
     async def aclose(self) -> None:

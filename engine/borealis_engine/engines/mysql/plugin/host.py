@@ -147,5 +147,8 @@ class PluginHost:
 
 
 def _render_lines(names: Sequence[str]) -> str:
-    """Return names with a line break before and after each, as `is_listed` in channel.c takes them."""
+    """Format a list of names for the mysqld plugin, with a newline before and after each name.
+
+    The plugin searches this format with `is_listed` in channel.c.
+    """
     return "\n".join(("", *names, ""))

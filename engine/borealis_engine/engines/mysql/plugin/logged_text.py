@@ -32,7 +32,10 @@ class SourceColumn:
 
 
 def find_garbled(code: Code, charset: str, sql_mode: str, sources: Iterable[SourceColumn] = ()) -> str:
-    """Describe the part of the definition that a replica would parse differently, or return an empty string."""
+    """Describe the part of a CREATE TABLE that replicas would misread after mysqld has rewritten it for the binlog.
+
+    Return an empty string if there is no such part.
+    """
     defining = list(takewhile(lambda token: token.key != "from" or token.depth > 0, code))
     texts = [token.name for token in defining if token.kind is not TokenKind.SIGN]
     members = [each for at, token in enumerate(code) if token.key in ("enum", "set") for each in enclosed(code, at + 1)]
@@ -61,7 +64,7 @@ def explain_selection(garbled: str) -> str:
 
 
 def _find_bytes(code: Code) -> Iterator[str]:
-    """Yield the hexadecimal and bit literals, which may stand for any character."""
+    """Yield the hexadecimal and bit literals among SQL tokens. Such literals can encode non-ASCII characters."""
     words = (token.key for token in code)
     prefixed = (first.key + second.key for first, second in pairwise(code))
     return filter(_BYTES.fullmatch, (*words, *prefixed))

@@ -139,7 +139,10 @@ class ReportParser:
 
 
 def _also_reads(report: PluginReport) -> bool:
-    """Return whether a statement outside the `read` class also reads a table, or may do so in its truncated part."""
+    """Return whether a statement of another audit class, such as INSERT ... SELECT, must also be audited as a read.
+
+    It must if it reads a table, or if its reported text is truncated and the missing part may read one.
+    """
     if report.name not in MAY_READ:
         return False
     if report.name in JOINING or report.name.endswith("_select") or report.rest_may_read:

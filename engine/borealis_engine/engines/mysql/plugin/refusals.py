@@ -174,9 +174,10 @@ def _find_unsteady(code: Code) -> str:
 
 
 def _uses_zone(code: Code, columns: Collection[str], stamps: Collection[str]) -> bool:
-    """Return whether an expression reads one of the TIMESTAMP `columns` as a local time.
+    """Return whether an expression uses one of the TIMESTAMP `columns` in a way that depends on the time zone.
 
-    NULL tests and comparisons between two TIMESTAMP columns do not. `stamps` lists all TIMESTAMP columns of the table.
+    NULL tests and comparisons between two TIMESTAMP columns are independent of the time zone. `stamps` lists all
+    TIMESTAMP columns of the table.
     """
     names = ["" if token.text[0] == "'" else token.name.lower() for token in code]
     keys = ["", "", *(token.key if token.kind is not TokenKind.QUOTED else "`" for token in code), "", ""]

@@ -22,7 +22,10 @@ _ACCOUNTS: Final = """
 
 
 async def answer_token_checks(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, check: CheckToken) -> None:
-    """Serve the single token check of a plugin connection. Raise ValueError or EOFError for a malformed request."""
+    """Read a role and its login token from the mysqld plugin, verify the token, and reply with the result.
+
+    Each connection carries one request. Raise ValueError or EOFError if it is malformed.
+    """
     role, token = await read_fields(reader.readexactly, LONGEST)
     ticket = secrets.token_hex(8)
     attempt = await check(ticket, role.decode(), token.decode(errors="replace"))

@@ -143,7 +143,10 @@ class MysqlCatalog:
                 await self._change("spec.memberOf", "revoke %s@'%%' from %s@'%%'", group, role.name)
 
     async def _confirm_revoked(self, name: str, database: str, revoked: frozenset[str]) -> None:
-        """Verify a revocation, and terminate the sessions that would keep the old privileges until their next USE."""
+        """Verify that account `name` has lost the `revoked` privileges on `database`, or raise SpecInvalid.
+
+        Then terminate the account's sessions in that database, which would keep the privileges until their next USE.
+        """
         held = await self._list_privileges(name)
         if left := revoked & held.get(database, set()):
             raise SpecInvalid(f"spec.grants: {name} still has {', '.join(sorted(left))} on {database}; revoke that")

@@ -91,7 +91,10 @@ class _Keeper:
 
 
 def _plan_changes(events: Sequence[Row], enabled_rows: Sequence[Row], was_dormant: set[Name] | None) -> _Plan:
-    """Compare the events with the table of enabled ones. There may be very many, so this runs in a thread."""
+    """Decide which scheduled events to enable or disable, and how to update Borealis's table of enabled events.
+
+    There may be very many events, so the caller runs this in a thread.
+    """
     there = {(database, name): Event(*rest) for database, name, *rest in events}
     noted = {(database, name) for database, name in enabled_rows}
     replicated = {name for name, event in there.items() if event.status.endswith("SIDE_DISABLED")}

@@ -92,7 +92,7 @@ class MysqlProvisioner:
         return await apply_declared(MysqlCatalog(self._sessions), spec)
 
     async def ensure_extensions(self, spec: DatabaseSpec) -> Mapping[str, str]:
-        """Return nothing: the schema of a DBCluster refuses extensions for MySQL."""
+        """Do nothing, and return an empty result: a MySQL DBCluster cannot specify extensions."""
         return {}
 
     async def watch_collations(self, spec: DatabaseSpec, report: Callable[[tuple[str, ...]], None]) -> None:

@@ -20,7 +20,7 @@ class MysqlStatistics:
         self._figures: ServerFigures | None = None  # the most recent sample
 
     async def read_figures(self) -> ServerFigures:
-        """Read the status variables, InnoDB's metrics and the threads."""
+        """Return a sample of mysqld's statistics, from its status variables, InnoDB metrics and thread list."""
         if self._figures is None:
             await self._sessions.rows(COUNT_ROLLBACKS)
         self._figures = await read_figures(self._sessions, self._pid())

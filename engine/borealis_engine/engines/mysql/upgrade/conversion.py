@@ -36,7 +36,10 @@ _DYNAMIC_PRIVILEGES: Final = f"""
 
 
 class MysqlUpgrade:
-    """An upgrade between two installations. The constructor runs their programs, and blocks."""
+    """A major upgrade of a database from one installed MySQL release series to another.
+
+    The constructor blocks, because it runs both versions of mysqld to validate the user's parameters.
+    """
 
     def __init__(self, old: MysqlBinaries, new: MysqlBinaries, setup: InstanceSetup, task: UpgraderTask) -> None:
         self.source = MysqlEngine(old)
@@ -50,7 +53,10 @@ class MysqlUpgrade:
         self._parameters = vet(MysqlEngine(new), vet(self.source, in_effect).accepted)
 
     async def convert(self, server: Server, conversion: Conversion) -> Converted:
-        """Upgrade the directory in place. A rehearsal also starts the result with the user's parameters."""
+        """Upgrade the data directory in place to the new MySQL release series.
+
+        A dry run also checks that the upgraded database starts with the user's parameters.
+        """
         assert isinstance(server, MysqlServer)
         if conversion.environment:
             require_wrapped(self._new.path("mysqld"))

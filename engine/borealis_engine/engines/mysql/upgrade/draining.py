@@ -45,7 +45,7 @@ async def rehearse_drain(sessions: Sessions) -> float:
 
 
 async def drain_consumers(sessions: Sessions, variables: Variables, seconds: float) -> None:
-    """Stop commits if there are consumers, and send them the rest of the binlog.
+    """If binlog consumers are connected, block commits and wait until mysqld has sent them the whole binlog.
 
     Raise ConsumersBehind after `seconds`. The writer then accepts commits again.
     """

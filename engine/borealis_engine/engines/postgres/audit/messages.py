@@ -106,7 +106,10 @@ class _Login:
     classes: set[str] = field(default_factory=set)  # the audit classes already recorded for that statement
 
     def note_class(self, statement: str, statement_class: str) -> bool:
-        """Record a statement's audit class; return False for a duplicate. pgaudit logs a statement once per table."""
+        """Record that a statement was audited under a class, such as READ. Return False if it already was.
+
+        This filters out duplicates, because pgaudit logs a statement once for each table that it uses.
+        """
         if statement != self.statement:
             self.statement = statement
             self.classes = set()
@@ -142,7 +145,10 @@ class AuditParser:
         return [describe_message(message)]
 
     def _parse_session(self, message: Message) -> list[LogEvent]:
-        """Follow a connection through the messages of log_connections and log_disconnections."""
+        """Return the login or logout event, if any, for a message of log_connections or log_disconnections.
+
+        The authenticated identity is remembered for the connection's later events. The agent's sessions are ignored.
+        """
         pid = message["pid"]
         text = message.get("message", "")
         kind = None

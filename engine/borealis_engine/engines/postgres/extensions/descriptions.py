@@ -65,7 +65,10 @@ class Installation:
 
 
 def find_installation(binaries: Binaries) -> Installation:
-    """Return the extension directories from pg_config (cached), or the `make install` defaults if it is missing."""
+    """Return the directories that hold PostgreSQL's extension scripts and libraries.
+
+    They are read from pg_config and cached. Without pg_config, the default layout of `make install` is assumed.
+    """
     program = binaries.directory / "pg_config"
     prefix = binaries.directory.parent
     found = ask_once(program, _ask_folders) if program.exists() else None

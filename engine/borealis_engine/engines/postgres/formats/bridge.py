@@ -27,8 +27,8 @@ _FIRST_TIMELINE: Final = 1  # the timelines of pages must not decrease
 def find_bridge_start(lsn: Lsn, segment_size: int) -> Lsn:
     """Return the LSN just after the header of the WAL segment that contains `lsn`.
 
-    That is where the segment's only record lies in the bridge, the filler WAL that logical slots read in place of the
-    WAL from before a major upgrade.
+    After a major upgrade, logical slots read filler segments (the bridge) in place of the old version's WAL. Each
+    filler segment contains a single record, which begins at this LSN.
     """
     return Lsn(lsn - lsn % segment_size + wal.LONG_HEADER)
 
@@ -45,7 +45,10 @@ def render_bridge_page(start: Lsn, *, major: int, segment_size: int) -> bytes:
 
 
 def begins_segment(page: bytes, start: Lsn) -> bool:
-    """Return whether the page's header has the address `start`. In a recycled or preallocated segment it does not."""
+    """Return whether `page` is the first WAL page of the segment at the LSN `start`, according to its xlp_pageaddr.
+
+    The result is False for a recycled or preallocated segment file that has not been written yet.
+    """
     return len(page) == wal.PAGE and _PAGE_HEADER.unpack_from(page)[3] == start
 
 

@@ -7,8 +7,8 @@ If pages have higher LSNs than the end of the log, the checkpoint is the tail of
 gap. The volume sees one record, which is durable as a whole or not at all. PostgreSQL begins to read at the checkpoint,
 and never sees the record around it.
 
-Invariant: the record has no xl_prev. PostgreSQL accepts that where it begins to replay, and nowhere else
-(ValidXLogRecordHeader, access/xlogreader.c). So no standby with other files can replay past it.
+Invariant: the checkpoint record has no xl_prev. PostgreSQL accepts that only in the record at which replay begins
+(ValidXLogRecordHeader, access/xlogreader.c). So a standby with older data files cannot replay past the checkpoint.
 """
 
 import struct
@@ -80,7 +80,10 @@ def find_timeline(control: bytes) -> int:
 
 
 def find_next_xid(control: bytes) -> int:
-    """Return the checkpoint's next transaction ID. No transaction from it on has WAL before the redo point."""
+    """Return the next transaction ID (nextXid) of the checkpoint in pg_control.
+
+    Transactions with this ID or a later one have written no WAL before the checkpoint's redo point.
+    """
     return int(_NEXT_XID.unpack_from(control, _find_layout(control).next_xid_at)[0]) & 0xFFFFFFFF
 
 

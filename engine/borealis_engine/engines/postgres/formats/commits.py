@@ -57,7 +57,10 @@ class CommitScanner:
             self._scan(data[first - start : self._at - start], first)
 
     def _scan(self, data: bytes, start: int) -> None:
-        """Scan part of one page, excluding its header. This loop runs for every record, so it is kept minimal."""
+        """Look for commit, abort and prepare records in `data`, a part of one WAL page without the page header.
+
+        The loop runs for every WAL record, so it does as little as possible.
+        """
         at = self._left
         size = len(data)
         unpack = _LENGTH.unpack_from

@@ -41,7 +41,7 @@ class Packet(NamedTuple):
 
 
 class Feedback(NamedTuple):
-    """A receiver's hot-standby feedback: the oldest transaction that its queries need, with its epoch, or 0."""
+    """A hot standby feedback message: the standby's xmin, including the XID epoch, or 0 if it has no xmin."""
 
     xmin: int
 

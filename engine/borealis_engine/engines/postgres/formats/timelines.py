@@ -81,10 +81,11 @@ def render_history(named: tuple[EpochStart, ...], timeline: Epoch) -> bytes:
 
 
 def standby_files(named: tuple[EpochStart, ...], start: Lsn) -> Iterator[tuple[str, bytes]]:
-    """Yield (name, content) of the history files of a new standby whose WAL begins at `start`.
+    """Yield (name, content) of the timeline history files for a new standby whose WAL begins at `start`.
 
-    PostgreSQL searches from its checkpoint's timeline on for the first number without a file, and reads only the file
-    before it (findNewestTimeLine, readTimeLineHistory in access/timeline.c). So only that file has content.
+    Only the newest timeline's file has content. PostgreSQL finds the newest timeline by counting up from its
+    checkpoint's timeline until a history file is missing, and reads only the last file that exists (findNewestTimeLine,
+    readTimeLineHistory in access/timeline.c).
     """
     last = newest(named)
     first = next((entry for entry in reversed(named) if entry.start <= start), named[0]).timeline

@@ -134,14 +134,17 @@ class _ScanWindow:
         return Lsn(self.base + len(self.data))
 
     def forget(self) -> None:
-        """Drop all pages but the last two. A segment switch that ends in the last one may begin in the one before."""
+        """Discard all buffered WAL pages except the last two.
+
+        Two are kept because a segment switch record (XLOG_SWITCH) may span a page boundary.
+        """
         keep = ((len(self.data) - 1) // PAGE - 1) * PAGE
         if keep > 0:
             del self.data[:keep]
             self.base = Lsn(self.base + keep)
 
     def last_boundary(self, *, above: Lsn, long: bool, may_pad: bool = False) -> Lsn | None:
-        """Search the buffered WAL page headers backwards for a record end after the LSN `above`; None if none shows.
+        """Return a record boundary after the LSN `above`, from the newest buffered WAL page that has one, or None.
 
         `long` means that the record in progress at `above` began before the buffer, and so is too long to be a segment
         switch. With `may_pad`, the result may lie beyond the buffered data, since a switch extends to its segment's

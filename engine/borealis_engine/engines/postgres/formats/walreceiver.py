@@ -31,9 +31,10 @@ class StreamRefused(WireError):
 
 
 class WalReceiver:
-    """One streaming connection to the slot `slot` of a PostgreSQL on timeline `timeline`, from `start` on.
+    """The client side of a physical replication connection, which streams WAL from the LSN `start` on `timeline`.
 
-    `options` are session parameters in the form of libpq. If `held`, it only connects, and streams after `release`.
+    `slot` names the replication slot, and `options` holds session parameters in the format of libpq's `options`. With
+    `held`, the client logs in, but does not request WAL until `release` is called.
     """
 
     def __init__(
@@ -66,9 +67,10 @@ class WalReceiver:
         return data
 
     def surrender(self) -> bytes:
-        """Return and clear the buffered bytes of an incomplete message.
+        """Return and clear the buffered bytes of an incomplete replication message.
 
-        This is called when the native (C) fast path takes over reading the connection. `go_on` resumes parsing here.
+        This is called when the native (C) fast path takes over reading the connection. When the fast path returns the
+        connection, `go_on` resumes parsing in Python.
         """
         return self._inbox.surrender()
 

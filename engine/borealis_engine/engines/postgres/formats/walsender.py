@@ -152,7 +152,10 @@ class WalSender:
         self._outbox += pgwire.render_keepalive(wal_end, now, reply=reply)
 
     def end_copy(self) -> None:
-        """End the copy, because this timeline has no more WAL. The receiver answers with CopyEnded."""
+        """Send CopyDone to end streaming, because this timeline has no more WAL.
+
+        The WAL receiver's reply is reported as a `CopyEnded` event.
+        """
         self.phase = SenderPhase.COPY_DONE
         self._outbox += pgwire.packet(b"c")
 

@@ -1,10 +1,11 @@
 """The checkpoint policy: checkpoints are frequent enough for a page image to always begin near the end of the WAL.
 
-A page image begins at a checkpoint of the writer. A light checkpoint writes no buffers and costs little more than its
-record, so the agent requests one every few seconds, whether a page image follows or not (decision 140).
+A page image begins at a checkpoint of the writer. Borealis's preloaded library provides light checkpoints, which write
+no buffers and cost little more than their WAL record. So the agent requests one every few seconds, whether a page image
+follows or not (decision 140).
 
-Without the preloaded library, each checkpoint writes all dirty buffers. `max_wal_size` then follows from the time that
-replay may take, because PostgreSQL spreads the writing of the checkpoints that it begins by itself. Pure.
+Without that library, each checkpoint writes all dirty buffers. The agent then sets `max_wal_size` according to the
+permitted replay time, so that PostgreSQL starts the checkpoints itself and spreads their writes over time. No I/O.
 """
 
 from typing import Final

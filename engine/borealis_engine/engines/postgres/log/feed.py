@@ -38,7 +38,10 @@ FRESH_S: Final = 1.0  # maximum age in seconds of the cached history with which 
 
 
 class FeedServer:
-    """Streams WAL to this instance's walreceiver. The public fields hold its latest reports, and are never reset."""
+    """An emulated walsender that streams the volume's WAL to this instance's PostgreSQL.
+
+    `applied`, `xmin` and `timeline` hold the walreceiver's last reported state, even after it has disconnected.
+    """
 
     def __init__(self, records: RecordStream, *, identifier: int, version: str) -> None:
         """Create an emulated primary that serves the WAL from `records` to the local PostgreSQL.
@@ -107,7 +110,10 @@ class _CountingReader(asyncio.StreamReader):
 
 
 class _FeedConnection:
-    """One connection of a walreceiver. It is a `ReplicaStream`."""
+    """Streams WAL over one connection from the local walreceiver.
+
+    It implements `ReplicaStream`, the interface through which the native fast path takes over the socket.
+    """
 
     def __init__(self, feed: FeedServer, reader: _CountingReader, writer: asyncio.StreamWriter) -> None:
         self._feed = feed

@@ -43,11 +43,12 @@ _END_NAMESAKES: Final = """
 
 
 async def take_first_place(sql_address: SqlAddress, connect: Callable[[], Awaitable[LogWriter]]) -> LogWriter:
-    """Connect the log writer in PostgreSQL's first walsender slot, before there is anything to commit.
+    """Connect the agent's log writer as PostgreSQL's first walsender, so that only it can acknowledge commits.
 
-    Of several walsenders with the same name, the one in the lowest slot releases commits (standby_priority_comparator,
-    syncrep.c). So no other one counts while the log writer streams. Other walsenders are terminated and may connect
-    again. Raise PromotionFailed if they take the first slot in every attempt.
+    Among standbys with the same name, PostgreSQL treats the first in its walsender array as the synchronous one
+    (standby_priority_comparator, syncrep.c). So other walsenders are terminated beforehand; their clients may
+    reconnect. Call this before any commit. Raise PromotionFailed if another client takes the first position in every
+    attempt.
     """
     for _ in range(PLACE_TRIES):
         async with session(sql_address) as connection:

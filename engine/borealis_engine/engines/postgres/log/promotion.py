@@ -159,7 +159,10 @@ class PostgresPromotion:
                     await self.rules.prove_waiting(self._sql_address, connection)
 
     async def begin_without_session(self, epoch: Epoch, end: Lsn) -> None:
-        """Promote by signal, like `pg_ctl promote`, once replay is at `end`. For a server that accepts no sessions."""
+        """Promote a standby that accepts no connections, by signalling it as `pg_ctl promote` does.
+
+        Do nothing unless replay is exactly at the LSN `end` and the promotion has not begun yet.
+        """
         if self._feed.applied == end and not self.begun:
             await self._begin(epoch)
             (self._data / PROMOTE_SIGNAL).touch()

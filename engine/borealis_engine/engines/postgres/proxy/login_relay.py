@@ -68,12 +68,12 @@ class LoginRelay:
                 await asyncio.sleep(SEND_S)
 
     async def finish(self) -> None:
-        """Send the remaining events, after `run` has ended."""
+        """At shutdown, send the login events that are still queued to the writer's agent. `run` must have ended."""
         try:
             async with asyncio.timeout(LAST_SEND_S), aiohttp.ClientSession(timeout=TIMEOUT) as session:
                 await self._send_all(session)
         except TimeoutError:
-            log.error("the last logins and logouts are missing from the audit log: the writer is unreachable")
+            log.error("the proxy's last logins and logouts are missing from the audit log: the writer is unreachable")
 
     async def _send_all(self, session: aiohttp.ClientSession) -> None:
         reported = False
@@ -93,7 +93,7 @@ class LoginRelay:
                 await backoff.wait()
 
     async def _send(self, session: aiohttp.ClientSession, writer: Target, batch: LoginBatch) -> None:
-        """Send a batch, or discard it if the cluster has no audit log."""
+        """Send a batch of login events to the writer's agent, or discard it if the cluster has no audit log."""
         if not writer.address:
             raise ConnectionError("there is no writer yet")
         if writer.audited:

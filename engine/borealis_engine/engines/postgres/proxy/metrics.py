@@ -30,7 +30,10 @@ class _ProxyCollector(Collector):
 
 
 def make_proxy_registry(read: Callable[[], tuple[ProxyStatus, PoolUsage, float]]) -> CollectorRegistry:
-    """Return the metrics. `read` returns the status, the usage, and the seconds for which clients were held back."""
+    """Return the Prometheus registry with a proxy pod's metrics.
+
+    `read` returns the proxy's status, its connection counts, and the seconds for which it has made clients wait.
+    """
     registry = CollectorRegistry()
     registry.register(_ProxyCollector(read))
     return registry

@@ -169,11 +169,17 @@ class PgBouncer:
             await self._console.execute(f"SET server_check_delay = '{IDLE_S}'".encode())
 
     async def renew_pools(self, patterns: Collection[Pool]) -> None:
-        """Replace the server connections of the pools that match, each at the end of its transaction."""
+        """Make PgBouncer reconnect to the writer for the pools whose role and database match one of `patterns`.
+
+        A server connection that is in use is replaced when its transaction ends.
+        """
         pools = [Pool(pool["user"], pool["database"]) for pool in await self._list_pools()]
         if not (databases := find_stale_databases(pools, patterns)):
             return
-        log.info("roles or settings have changed: renewing the connections to %s", ", ".join(sorted(databases)))
+        log.info(
+            "roles or settings have changed: reopening the pooled connections to databases %s",
+            ", ".join(sorted(databases)),
+        )
         await self._console.execute("SET default_pool_size = 1")  # no pool grows: RECONNECT would interrupt its login
         plain = all(re.fullmatch(r"[\w .@-]+", name) for name in databases)  # else the console may not know the name
         for command in (
@@ -195,7 +201,7 @@ class PgBouncer:
         return len(linked)
 
     async def read_usage(self) -> PoolUsage:
-        """Count the connections. Those of the console are left out."""
+        """Count PgBouncer's client and server connections by state, excluding connections to its admin console."""
         pools = await self._list_pools()
 
         def count(*columns: str) -> int:

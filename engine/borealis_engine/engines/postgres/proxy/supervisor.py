@@ -268,7 +268,10 @@ class ProxySupervisor:
             await _wait(self._unchecked, backoff.next_pause() if fault else CHECK_S)
 
     async def _outlast_clients(self) -> None:
-        """During shutdown, serve until the clients have left or the grace period ends, then drain briefly."""
+        """Delay the proxy's shutdown until all clients have disconnected or the grace period ends.
+
+        Then block new transactions, and wait briefly for the open ones to finish.
+        """
         self._leaving = True
         began = time.monotonic()
         self._on_change()

@@ -26,7 +26,7 @@ FOLLOWED: Final = (PG_CLASS, PG_DATABASE, *UNMAPPED)
 
 
 class CatalogEdit(NamedTuple):
-    """A change of one row, which takes effect if its transaction commits."""
+    """A change to one row of a system catalog, which takes effect if its transaction commits."""
 
     order: int  # its LSN, or a small number if the page image has it
     database: int
@@ -126,7 +126,10 @@ class DatabaseCatalog:
         return self.find_root(parent) if parent else table
 
     def _store(self, file: int, place: tuple[int, int], row: bytes) -> bytes:
-        """Store the row version at a (block, offset). Return the row, or empty bytes if it is irrelevant."""
+        """Remember the catalog tuple at `place`, a (block, offset) in the relation file `file`, and return it.
+
+        A pg_class row that describes neither a user table nor a tracked catalog is discarded, and the result is empty.
+        """
         if row and self.files[file] == PG_CLASS:
             table = parse_class(row, self.major)
             row = row if table.is_user_table or table.oid in UNMAPPED else b""

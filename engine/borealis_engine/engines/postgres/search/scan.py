@@ -1,7 +1,8 @@
 """Scans the transactions in the WAL that follows a page image, and reports those that destroyed data.
 
-The scan begins at the image's redo point, because pg_control says which transactions had begun by then. Up to the
-image's end it only counts rows: the image has those changes of the catalogs already.
+The scan begins at the image's redo point, because pg_control shows which transactions had begun by then. Between the
+redo point and the image's end LSN, the scan only counts changed rows. It skips catalog changes in that range, because
+the image already contains them.
 """
 
 import struct
@@ -45,7 +46,7 @@ _WITH_FLAG: Final = (records.RM_XACT, records.RM_HEAP, records.RM_HEAP2)  # in t
 
 @dataclass(slots=True)
 class _OpenTransaction:
-    """What a transaction or subtransaction has done besides changing rows."""
+    """The catalog changes, locking and PREPARE of a (sub)transaction whose end the WAL scan has not reached yet."""
 
     edits: list[CatalogEdit] = field(default_factory=list)
     has_lock: bool = False  # ACCESS EXCLUSIVE

@@ -119,7 +119,7 @@ class LastingSlots:
         return Lsn(max((slot.landing for slot in self.stored.values()), default=0) if self.is_loaded else 0)
 
     def list_inherited(self) -> tuple[str, ...]:
-        """Return the names of the stored slots that this replica could continue if promoted. Empty on the writer."""
+        """Return the names of the logical slots that would survive a failover to this replica. Empty on the writer."""
         history = self._records.history
         if self.is_loaded or not history:
             return ()

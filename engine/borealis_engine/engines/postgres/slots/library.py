@@ -76,7 +76,7 @@ class SlotLibrary:
         await self._take_step(connection, 0)
 
     def admit_users(self) -> None:
-        """Let users create slots, and have PostgreSQL ask the agent before each change of one."""
+        """Allow users to create replication slots. From now on, PostgreSQL asks the agent before it changes a slot."""
         self._table.loaded = 1
 
     async def _take_step(self, connection: Session, control_size: int) -> None:

@@ -157,7 +157,7 @@ class Slots:
             await connection.execute(_DROP, (STANDBY_NAME,))
 
     async def read_stored(self, connection: Session) -> None:
-        """Read the stored slots, once replay has reached the end of the log."""
+        """Read the logical slots that the previous writer has persisted. Replay must have reached the WAL's end."""
         async with self._lock:
             if self.lasting is not None:
                 await self.lasting.read(connection, self._replayed or Lsn(0))
@@ -238,7 +238,9 @@ async def _create_own(connection: Session) -> None:
 async def _drop_all(connection: Session) -> None:
     for (name,) in await rows(connection, "select slot_name from pg_replication_slots"):
         if await _drop(connection, str(name)) and name != STANDBY_NAME:
-            log.warning("replication slot %s is dropped: readers keep none; see docs/guides/replication.md", name)
+            log.warning(
+                "replication slot %s is dropped: only the writer can have slots; see docs/guides/replication.md", name
+            )
 
 
 async def _drop(connection: Session, name: str) -> bool:

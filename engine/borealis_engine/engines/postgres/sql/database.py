@@ -139,7 +139,7 @@ async def _name_holders(connection: Session, spec: DatabaseSpec) -> str:
 
 
 async def _make_database(connection: Session, spec: DatabaseSpec) -> None:
-    """Create the first database, unless an interrupted creation already has."""
+    """Create the cluster's initial database, unless it already exists from an interrupted earlier attempt."""
     if await _one(connection, "select from pg_database where datname = %s", spec.database_name) is None:
         names = sql.Identifier(spec.database_name), sql.Identifier(spec.master_username)
         await connection.execute(sql.SQL("create database {} owner {}").format(*names))

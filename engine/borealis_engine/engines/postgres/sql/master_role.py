@@ -73,7 +73,10 @@ async def keep_role(connection: Session, spec: DatabaseSpec, verified: str = "")
 
 
 async def has_password(sql_address: SqlAddress, role: str, password: str) -> bool:
-    """Return whether a role has this password. libpq normalizes a password before it hashes it (RFC 4013)."""
+    """Return whether `password` matches the role's SCRAM verifier.
+
+    The password's Unicode-normalized form is tried too, because libpq normalizes before hashing (RFC 4013).
+    """
     with sql_errors():
         found = await persist(sql_address, lambda connection: rows(connection, _ROLE, (role,)))
     forms = {password, unicodedata.normalize("NFKC", password)}
@@ -81,9 +84,10 @@ async def has_password(sql_address: SqlAddress, role: str, password: str) -> boo
 
 
 async def find_barriers(connection: Session, role: str | None) -> list[tuple[str, str]]:
-    """Return (database, name) of the settings that keep a role from logging in. An empty database stands for all.
+    """Return (database, parameter name) for each per-role setting that keeps `role` from logging in.
 
-    With None, return the settings for all roles.
+    An empty database name means that the setting applies in all databases. If `role` is None, examine the settings that
+    apply to all roles instead.
     """
     return [(str(database or ""), str(name)) for database, name in await rows(connection, _BARRIERS, (role,))]
 

@@ -147,7 +147,10 @@ async def _connect(sql_address: SqlAddress, database: str) -> Session:
 
 @contextmanager
 def sql_errors(kind: type[InstanceError] = StatementFailed) -> Iterator[None]:
-    """Convert psycopg errors to `kind`. Every engine method needs this, because the agent is driver-independent."""
+    """Re-raise any psycopg error inside the context as the exception class `kind`.
+
+    Every method that the agent's engine-independent code calls needs this, since that code knows no driver's errors.
+    """
     try:
         yield
     except psycopg.Error as error:

@@ -3,9 +3,10 @@
 Removing either blocker needs a transaction ID, which neither autovacuum nor a user gets by then:
 
 - Orphaned temporary tables, including those of a previous writer. Autovacuum cannot freeze them.
-- Empty pages at the end of pg_shseclabel, such as a dropped slot leaves. The failsafe of vacuum does not truncate an
-  old table, but judges this shared catalog by its age in whichever database has filled the relation cache's file.
-  So the truncation fails at each attempt, and the catalog stays old in template0.
+- Empty pages at the end of pg_shseclabel, left for example when Borealis deletes a stored replication slot. Vacuum's
+  failsafe mode normally skips truncation for a table near wraparound. But it takes this shared catalog's age from
+  whichever database wrote the relcache init file, and so may not apply. Each vacuum then fails at the truncation, and
+  the catalog's relfrozenxid in template0 never advances.
 """
 
 import asyncio
@@ -66,14 +67,18 @@ async def assist_vacuum(sql_address: SqlAddress) -> None:
 
 
 async def _look(sql_address: SqlAddress, connection: Session, stopped_at: object) -> object:
-    """Remove vacuum's blockers if XIDs have run out. Return when that was first seen, or None if they have not."""
+    """If transaction IDs have run out, remove what blocks the anti-wraparound vacuum.
+
+    Return the time at which the exhaustion was first detected, to be passed to the next call as `stopped_at`. Return
+    None if transaction IDs are available.
+    """
     [(age, now)] = await rows(connection, _AGE)
     if int(str(age)) < STOP_AGE:
         if await read_records(connection, Subject.FILLER):
             await delete_records(connection, Subject.FILLER)
         return None
     if stopped_at is None:
-        log.warning("transaction IDs have run out: see docs/guides/wraparound.md")
+        log.warning("transaction IDs have run out, so PostgreSQL refuses writes: see docs/guides/wraparound.md")
         stopped_at = now
     if await rows(connection, _ENDS_EMPTY) == [(True,)]:
         await with_transaction_id(connection, partial(connection.execute, _FILL.encode()))

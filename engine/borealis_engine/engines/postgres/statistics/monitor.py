@@ -64,7 +64,10 @@ async def keep_monitor_role(sql_address: SqlAddress) -> None:
 async def open_monitor(
     sql_address: SqlAddress, query: MetricQuery, end_backend: Callable[[int], Awaitable[None]]
 ) -> AsyncIterator[PostgresMonitor]:
-    """Yield a session of the monitoring role. It uses the agent's application_name, so it counts as no client."""
+    """Yield a session of the monitoring role in which to run one user-defined metric query.
+
+    The session uses the agent's application_name, so it is not counted as a client session.
+    """
     options = f"-c statement_timeout={query.timeout_s + 1:g}s -c client_encoding=UTF8 -c client_min_messages=error"
     conninfo = sql_address.conninfo(query.database or "postgres")
     try:

@@ -29,7 +29,7 @@ ADDRESS: Final = "127.0.0.1"
 async def primary(
     binaries: Binaries, image: Image, folder: Path, parameters: Mapping[str, str] | None = None
 ) -> AsyncIterator[SqlAddress]:
-    """Start an image as a primary without a synchronous standby, and return the address of its private socket."""
+    """Run PostgreSQL from a page image as a primary without a synchronous standby. Yield its Unix socket's address."""
     port = allocate_port()
     account = choose_account()
     data = folder / "primary"

@@ -145,7 +145,7 @@ class PostgresUpgrade:
             prepare_template(self._new, data, account, used)
 
     def _choose_settings(self, survey: ServerSurvey) -> Mapping[str, str]:
-        """Return the parameters of the new server under pg_upgrade."""
+        """Return the parameters with which pg_upgrade runs the server of the new major version."""
         libraries = [*self._libraries, self._parameters.get(PRELOAD, "").strip()]
         return {
             PRELOAD: ",".join(filter(None, libraries)),

@@ -1,8 +1,9 @@
-"""Drains the writer's transactions and logical slots before a major upgrade, and rehearses that while it serves.
+"""Lets open transactions end and logical slot consumers catch up before a major upgrade, or in a dry run of it.
 
-The new version cannot decode the old one's WAL. So a slot continues without a gap only if its consumer has confirmed
-every commit that the volume has. Transaction IDs prove that: the writer commits a message once all older transactions
-have ended, waits for the consumers to confirm it, holds the log, and finds that no user has taken an ID since.
+The new version cannot decode the old version's WAL. So a slot continues without a gap only if its consumer has
+confirmed every commit that the volume has. To establish that, the writer commits a marker message once all older
+transactions have ended, and waits for the consumers to confirm it. The writer then suspends WAL appends to the volume,
+and checks that no user has been assigned a transaction ID since the marker.
 """
 
 import asyncio
@@ -123,7 +124,7 @@ async def drain_slots(
 
 
 class _Drain:
-    """Repeated attempts to have the slots' consumers confirm the very last commit."""
+    """Tries, before a major upgrade, to get all logical slot consumers to confirm the writer's final commit."""
 
     def __init__(self, slots: LastingSlots | None, leadership: Leadership, confirmation: Confirmation) -> None:
         self.has_met_writes = False  # the consumers have confirmed a mark, but a user has written after it

@@ -60,7 +60,10 @@ async def run_pg_upgrade(
     sockets: Path,
     account: Account | None,
 ) -> list[str]:
-    """Upgrade in link mode, and return its warnings. Both servers run with `settings`; the new one has no others.
+    """Run `pg_upgrade --link`, and return its warnings.
+
+    `settings` is the whole postgresql.conf of the new server. The old server keeps its own configuration, and takes
+    only `fsync` and `max_locks_per_transaction` from `settings`.
 
     Raise UpgradeBlocked with pg_upgrade's own message if it fails, and CommandFailed if it is killed.
     """

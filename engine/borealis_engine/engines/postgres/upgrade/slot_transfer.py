@@ -24,7 +24,10 @@ from borealis_engine.service.host.errors import CommandFailed, UpgradeBlocked
 
 
 async def create_slots(sql_address: SqlAddress, data: Path, old: Mapping[str, StoredSlot]) -> dict[str, StoredSlot]:
-    """Recreate the slots on the new server and return them. Afterwards, no catalog that decoding reads may change."""
+    """Recreate the old server's logical replication slots on the upgraded server, and return their state by name.
+
+    Each slot's decoding snapshot is taken now, so the catalogs that logical decoding reads must not change afterwards.
+    """
     async with session(sql_address) as connection:
         databases = {oid: str(name) for oid, name in await rows(connection, "select oid, datname from pg_database")}
     created = dict[str, StoredSlot]()

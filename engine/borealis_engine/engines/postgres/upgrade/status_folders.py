@@ -16,15 +16,19 @@ COPIED: Final = ("pg_xact", "pg_multixact/offsets", "pg_multixact/members")
 
 
 def list_copied(old: int, new: int) -> tuple[str, ...]:
-    """Return the folders that pg_upgrade copies between two major versions. It converts the others."""
+    """Return the transaction status directories that pg_upgrade copies unchanged from major version `old` to `new`.
+
+    pg_xact is always copied. pg_multixact is converted instead if its format differs between the versions.
+    """
     return COPIED if LAYOUTS[old].multixact_offset_size == LAYOUTS[new].multixact_offset_size else ("pg_xact",)
 
 
 @contextmanager
 def moving_status_folders(old: Path, new: Path, copied: Iterable[str]) -> Iterator[None]:
-    """Replace the folders by links while pg_upgrade runs in the block, and then move them into `new`.
+    """Move the directories `copied`, such as pg_xact, from `old` to `new` instead of letting pg_upgrade copy them.
 
-    Raise CommandFailed if it has copied their content. No server can start in `old` afterwards.
+    While pg_upgrade runs inside the context, they are replaced by symbolic links, so it copies only the links. Raise
+    CommandFailed if it has copied their content anyway. No server can start in `old` afterwards.
     """
     moved = {name: old.absolute() / f"{name}.moved" for name in copied}
     for name, folder in moved.items():

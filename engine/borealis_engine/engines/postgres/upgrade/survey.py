@@ -90,7 +90,11 @@ class ServerSurvey:
 
 
 async def take_survey(sql_address: SqlAddress, origin: Lsn) -> ServerSurvey:
-    """Survey all databases. Slots inherited from another cluster, whose WAL did not begin at `origin`, are ignored."""
+    """Collect from all databases of the old server what a major upgrade must check or carry over.
+
+    `origin` is the LSN at which this cluster's WAL began. A stored logical slot with a different origin belongs to the
+    cluster from which this one was cloned or restored, and is ignored.
+    """
     async with session(sql_address) as connection:
         names = [str(name) for (name,) in await rows(connection, DATABASES)]
         slots = await read_slots(connection)

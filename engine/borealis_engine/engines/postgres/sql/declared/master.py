@@ -36,7 +36,7 @@ def name_group(database: str, access: Access) -> str:
 
 
 def has_grant_options(connection: Session) -> bool:
-    """Return whether the server keeps a membership for each grantor, with the options INHERIT and SET."""
+    """Return whether role memberships are per grantor and have INHERIT and SET options (PostgreSQL 16 and later)."""
     return connection.info.server_version // 10000 >= OPTIONS_SINCE
 
 

@@ -31,7 +31,7 @@ async def read_granted(connection: Session, name: str) -> set[str] | None:
 
 
 async def note_granted(connection: Session, name: str, groups: Collection[str]) -> None:
-    """Record that a role is managed, and that declarations have granted it exactly these memberships."""
+    """Record that a DatabaseRole resource manages role `name`, and has made it a member of exactly `groups`."""
     role = await _require_oid(connection, name)
     await put_record(connection, CatalogRecord(Subject.ROLE, _GRANTED, json.dumps(sorted(groups)), role))
 
@@ -54,7 +54,10 @@ async def note_owning(connection: Session, name: str, group: str) -> None:
 
 
 async def forget_owning(connection: Session, name: str, group: str) -> None:
-    """Record that a role has transferred its objects to a group."""
+    """Delete the record that role `name` may own objects in the database that the role `group` owns.
+
+    Call this once those objects have been transferred to `group`.
+    """
     await delete_records(connection, Subject.OWNING, group, role=await _require_oid(connection, name))
 
 
